@@ -3,8 +3,9 @@
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from junitparser import Failure, JUnitXml, Skipped, TestCase, TestSuite
+from junitparser import Skipped, TestCase
 
+from malachi_model.checker.ci_formats import annotation, case_of, failed, junit_xml
 from malachi_model.checker.commands.reports import (
     Searched,
     applied,
@@ -13,7 +14,7 @@ from malachi_model.checker.commands.reports import (
     why_undetermined,
 )
 from malachi_model.checker.commands.summary import left_open, not_searched
-from malachi_model.checker.conform.reports.markdown import data_of, escaped, property_of
+from malachi_model.checker.conform.reports.markdown import escaped
 from malachi_model.checker.output import write_file
 from malachi_model.checker.pages.citations import keeping, place_of_law
 from malachi_model.checker.pages.recorded import Expected
@@ -27,6 +28,7 @@ from malachi_model.spec.clauses import clauses
 Unsearched = Mapping[str, Sequence[str]]
 """The names of the `scopes`, `defects` and `findings` for which a check has no result."""
 STOPPED = "the search ended before every state was judged"
+AS_RECORDED = "its size and goals are as recorded"
 
 
 def publish(
@@ -51,54 +53,34 @@ def junit(searched: Searched, expected: Expected | None, unsearched: Unsearched)
 
     Defects and findings get suites of their own, and so does all that was not searched.
     """
-    xml = JUnitXml()
+    suites = {}
     for scope, report in searched:
-        suite = TestSuite(scope.name)
-        for law in report.laws:
-            suite.add_testcase(_law_case(scope, report, law))
-        problems = list(changes_of(scope, report))
-        size = _case("its size and goals are as recorded", scope.name, problems)
-        if report.stopped_by is not None and not problems:
-            size.result = [Skipped(STOPPED)]
-        size.time = round(report.seconds, 3)
-        suite.add_testcase(size)
-        xml.add_testsuite(suite)
+        changes = [failed(each, "changed") for each in changes_of(scope, report)]
+        results = changes or ([Skipped(STOPPED)] if report.stopped_by is not None else [])
+        size = case_of(AS_RECORDED, scope.name, *results, seconds=report.seconds)
+        suites[scope.name] = [*(_law_case(scope, report, law) for law in report.laws), size]
     for kind in ("defects", "findings") if expected is not None else ():
-        suite = TestSuite(kind)
+        suites[kind] = []
         for each in getattr(expected, kind).caught:
-            named = f"{each.record.name} {each.record.title}"
-            suite.add_testcase(_case(named, kind, [each.problem] if each.problem else []))
-        xml.add_testsuite(suite)
+            changes = [failed(each.problem, "changed")] if each.problem else []
+            suites[kind].append(case_of(f"{each.record.name} {each.record.title}", kind, *changes))
     for kind, names in unsearched.items():
-        suite = TestSuite(f"{kind} not searched")
-        for name in names:
-            case = TestCase(name, classname=kind, time=0)
-            case.result = [Skipped("not searched: the check did not finish")]
-            suite.add_testcase(case)
-        xml.add_testsuite(suite)
-    xml.update_statistics()  # type: ignore[no-untyped-call] # junitparser has some types
-    return str(xml.tostring().decode())  # type: ignore[no-untyped-call] # see above
+        reason = "not searched: the check did not finish"
+        suites[f"{kind} not searched"] = [case_of(each, kind, Skipped(reason)) for each in names]
+    return junit_xml(suites)
 
 
 def _law_case(scope: Scope, report: Report, law: LawReport) -> TestCase:
-    case = TestCase(f"{law.name} [{law.clause}]", classname=scope.name, time=0)
+    case, trace = case_of(f"{law.name} [{law.clause}]", scope.name), report.trace
     if law.verdict == "broken":
-        failure = Failure(law.sentence, law.clause)
-        if report.trace is not None and report.trace.law.name == law.name:
-            failure.text = told(scope, report.trace, scope.command)
-        case.result = [failure]
+        text = told(scope, trace, scope.command) if trace and trace.law.name == law.name else ""
+        case.result = [failed(law.sentence, law.clause, text)]
     elif law.verdict == "unfinished":
         case.result = [Skipped(STOPPED)]
     elif (reason := why_undetermined(report)) is not None:
         case.result = [Skipped(f"the scope shows nothing: {reason}")]
     elif law.but_for:
         case.system_out = f"holds but for {', '.join(law.but_for)}"
-    return case
-
-
-def _case(name: str, group: str, problems: list[str]) -> TestCase:
-    case = TestCase(name, classname=group, time=0)
-    case.result = [Failure(each, "changed") for each in problems]
     return case
 
 
@@ -137,15 +119,14 @@ def annotations(searched: Searched, unsearched: Unsearched) -> Iterator[str]:
     for broken in broken_laws(searched):
         law = broken.law
         place = next(iter(keeping(law.clause)), None) or place_of_law(law.name)
-        where = "" if place is None else f"file={property_of(place.file)},line={place.line},"
-        title = property_of(f"{law.clause}: {law.name}")
+        where = {} if place is None else {"file": place.file, "line": place.line}
         steps = "; ".join(
             f"{number}. {move.label}" for number, move in enumerate(broken.trace.moves, 1)
         )
         said = f"{_sentence(law)}\n{steps}\n{broken.scope.command}"
-        yield f"::error {where}title={title}::{data_of(said)}"
+        yield annotation("error", said, **where, title=f"{law.clause}: {law.name}")
     for line in (*left_open(searched), *not_searched(unsearched)):
-        yield f"::warning title=Without a verdict::{data_of(line)}"
+        yield annotation("warning", line, title="Without a verdict")
 
 
 def _sentence(law: LawReport) -> str:

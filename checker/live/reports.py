@@ -7,9 +7,10 @@ from pathlib import Path
 from textwrap import wrap
 from typing import get_args
 
-from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
+from junitparser import Skipped
 
-from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, data_of, escaped
+from malachi_model.checker.ci_formats import annotation, case_of, failed, junit_xml
+from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, escaped
 from malachi_model.checker.conform.reports.summary import plain
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge import report
@@ -164,30 +165,21 @@ def content(result: Result) -> dict[str, object]:
 
 def junit(result: Result) -> str:
     """Return JUnit XML with a test for each kind of anomaly, and one for the run itself."""
-    suite = TestSuite("malachi-model conform live")
-    suite.add_property("setting", plain(result.setting))
-    suite.add_property("topic", result.ran.topic)
     doubts = plain("; ".join([*result.caveats, *report.reasons(result.verdict)]))
-    whole = TestCase("the run is carried out", classname="live", time=round(result.ran.seconds, 3))
-    whole.result = [Error(plain(each), "error/run") for each in result.ran.problems]
-    suite.add_testcase(whole)
+    errors = (failed(plain(each), "error/run") for each in result.ran.problems)
+    cases = [case_of("the run is carried out", "live", *errors, seconds=result.ran.seconds)]
     for kind in get_args(Kind):
-        case = TestCase(PROMISES[kind], classname="live", time=0)
+        cases.append(case := case_of(PROMISES[kind], "live"))
         found = [each for each in result.verdict.anomalies if each.kind == kind]
         if found:
-            failure = Failure(f"{len(found):,} {kind}", kind)
             shown = (f"{each.first.spot}: {each.text}" for each in found[: report.SHOWN])
-            failure.text = "\n".join(map(plain, shown))
-            case.result = [failure]
+            case.result = [failed(f"{len(found):,} {kind}", kind, "\n".join(map(plain, shown)))]
         elif doubts or result.ran.problems:
             case.result = [Skipped(doubts or "the run was not carried out as asked")]
         elif kind == "position" and not result.verdict.calls.get("committed"):
             case.result = [Skipped("no request of this protocol asks for a position")]
-        suite.add_testcase(case)
-    xml = JUnitXml()
-    xml.add_testsuite(suite)
-    xml.update_statistics()  # type: ignore[no-untyped-call] # junitparser has some types
-    return str(xml.tostring().decode())  # type: ignore[no-untyped-call] # see above
+    properties = ("setting", plain(result.setting)), ("topic", result.ran.topic)
+    return junit_xml({"malachi-model conform live": cases}, *properties)
 
 
 def markdown(result: Result) -> str:
@@ -199,6 +191,6 @@ def markdown(result: Result) -> str:
 def annotations(result: Result) -> Iterator[str]:
     """Yield a GitHub Actions annotation for the cause, and for each anomaly up to a limit."""
     if result.cause:
-        yield f"::error title=likeliest cause::{data_of(plain(result.diagnosis.cause))}"
+        yield annotation("error", plain(result.diagnosis.cause), title="likeliest cause")
     for each in result.diagnosis.incidents[: ANNOTATIONS - 1]:
-        yield f"::error title={each.title}::{data_of(plain(result.told(each)))}"
+        yield annotation("error", plain(result.told(each)), title=each.title)

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from itertools import accumulate
 
+from malachi_model.checker.ci_formats import annotation
 from malachi_model.checker.conform.reports.summary import (
     Group,
     Rerun,
@@ -72,23 +73,12 @@ def annotations(summary: Summary) -> Iterator[str]:
         more = len(causes) - ANNOTATIONS if number == ANNOTATIONS else 0
         follow = [f"{more:,} more causes follow"] if more > 0 else []
         said = "\n".join([*group.lines(summary.rerun), *follow])
-        title = f"{group.title} ({group.counted})"
-        yield f"::error title={property_of(title)}::{data_of(said)}"
+        yield annotation("error", said, title=f"{group.title} ({group.counted})")
     for line in filter(None, (summary.interruption, *untested_lines(summary))):
-        yield f"::warning title=Not tested::{data_of(line)}"
+        yield annotation("warning", line, title="Not tested")
 
 
 def escaped(text: str) -> str:
     """Escape a string so that Markdown shows it literally, on one line."""
     line = printable(" ".join(text.split()))
     return SPECIAL.sub(r"\\\1", line if len(line) <= WIDTH else f"{line[: WIDTH - 3]}...")
-
-
-def data_of(text: str) -> str:
-    """Escape a string for the message of a GitHub workflow command."""
-    return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
-
-
-def property_of(text: str) -> str:
-    """Escape a string for a property of a GitHub workflow command."""
-    return data_of(text).replace(":", "%3A").replace(",", "%2C")

@@ -1,0 +1,48 @@
+"""Writes the two formats that CI systems read: JUnit XML and GitHub annotations."""
+
+from collections.abc import Mapping
+from io import BytesIO
+
+from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
+
+Result = Error | Failure | Skipped
+IN_MESSAGE = {ord(each): f"%{ord(each):02X}" for each in "%\r\n"}
+IN_PROPERTY = IN_MESSAGE | {ord(":"): "%3A", ord(","): "%2C"}
+
+
+def failed(message: str, kind: str, text: str = "") -> Result:
+    """Return the result of a test that failed; an error if its kind begins with `error/`."""
+    result = (Error if kind.startswith("error/") else Failure)(message, kind)
+    result.text = text
+    return result
+
+
+def case_of(name: str, group: str, *results: Result, seconds: float | None = 0) -> TestCase:
+    """Return a test, which has passed unless it has results."""
+    case = TestCase(name, classname=group, time=seconds and round(seconds, 3))
+    case.result = list(results)
+    return case
+
+
+def junit_xml(
+    suites: Mapping[str, list[TestCase]], *properties: tuple[str, str], is_strict: bool = False
+) -> str:
+    """Return a JUnit file. A strict one is indented, and lacks the totals that Jenkins refuses."""
+    xml, written = JUnitXml(), BytesIO()
+    for name, cases in suites.items():
+        suite = TestSuite(name)
+        for each in properties:
+            suite.add_property(*each)
+        suite.add_testcases(cases)
+        xml.add_testsuite(suite)
+    if is_strict:
+        xml.write(written, pretty=True)
+        return written.getvalue().decode()
+    xml.update_statistics()  # type: ignore[no-untyped-call] # junitparser has some types
+    return str(xml.tostring().decode())  # type: ignore[no-untyped-call] # see above
+
+
+def annotation(level: str, message: str, **properties: object) -> str:
+    """Return the line with which GitHub Actions shows an `error` or a `warning`."""
+    said = (f"{name}={str(each).translate(IN_PROPERTY)}" for name, each in properties.items())
+    return f"::{level} {','.join(said)}::{message.translate(IN_MESSAGE)}"
