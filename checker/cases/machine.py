@@ -13,7 +13,7 @@ from typing import Any, Literal, get_type_hints
 from malachi_model.checker.cases.faults import Faults, as_recorded, script_of
 from malachi_model.checker.cases.traces import FORMAT, Header, footer, written_plane
 from malachi_model.checker.protocol.calls import CALLS as FUNCTIONS
-from malachi_model.checker.protocol.calls import Call, Effects, Passing, opened_with
+from malachi_model.checker.protocol.calls import Answered, Call, Effects, Passing, opened_with
 from malachi_model.checker.protocol.environment import (
     KINDS,
     Environment,
@@ -360,6 +360,7 @@ def of_frontend(call: Call) -> Entry:
     """Return the table entry with which recordings and cases call a frontend's function."""
 
     def run(turn: Turn, args: Mapping[str, Any]) -> object:
+        made: Callable[..., Answered]
         made = call.run if turn.other is None else partial(call.run_with, turn.other)
         effects = turn.effects or turn.environment
         if repairs := turn.machine.repairs:
