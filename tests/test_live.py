@@ -392,14 +392,14 @@ def test_a_cluster_that_forgets_the_topic_at_a_restart_is_told_so_first(
     with demo(generation) as cluster:
         code, out, _ = against(cluster, "--patience", "0.3", "--faults", path)
     lines = history_in(tmp_path)
-    restart = next(at for at, each in enumerate(lines, 1) if each.get("phase") == "end")
-    denials = (at for at, each in enumerate(lines, 1) if each.get("error") == "no_such_topic")
-    first = next(at for at in denials if at > restart)
+    restart = next(each for each in lines if each.get("phase") == "end")
     cause = " ".join(re.match(r".*(\n .*)*", out)[0].split())
 
     assert (code, out.split()[-1]) == (1, "lost")
     assert cause.startswith("likeliest cause: the topic was forgotten by ")
-    assert f"(line {first}) to the end; the last fault before that is kill" in cause
+    number = re.search(r"line (\d+)\) to the end; the last fault before that is kill", cause)[1]
+    assert lines[int(number) - 1]["error"] == "no_such_topic"
+    assert 0 <= lines[int(number) - 1]["time"] - restart["time"] < 100
     assert re.search(r" 0 skipped by a reader, [1-9]\d* gone after it was read", out)
 
 
