@@ -12,9 +12,9 @@ from multiprocessing import get_context
 from typing import NamedTuple
 
 from bench.race import machine
-from malachi_model.checker.commands.checking import scopes_named
-from malachi_model.checker.distribution.parts import Part, parts_of
+from malachi_model.checker.commands.core.check_run import scopes_named
 from malachi_model.checker.search.explore import search
+from malachi_model.checker.tools.distribution.search_parts import Part, parts_of
 
 HEADING = """\
 | scope | acts | parts | states | CPU seconds | states of the largest | its CPU seconds | peak MB |

@@ -11,11 +11,11 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
-from malachi_model.checker.world.defects import DEFECTS
-from malachi_model.checker.world.scopes import SCOPES
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,7 @@ SCOPES = (
 FILES = (
     "reference/*.py",
     "spec/vocabulary.py",
-    "checker/world/behaviours/[pr][au]*.py",
+    "checker/model/mechanisms/[pr][au]*.py",
     "checker/world/clients/*.py",
 )
 
@@ -76,7 +76,7 @@ def changes_for_clients(root: Path, scopes: Collection[str]) -> Iterator[tuple[s
     scripts = rf"\[(?:{'|'.join(map(re.escape, scopes))})\.world\.script\].*?\n\n"
     for kind, name, within, old, new in (
         ("harm", "spec/laws/harm.py", ".+", "    return ", "    return not "),
-        ("script", "checker/world/scopes.toml", scripts, "f1", "f2"),
+        ("script", "checker/model/scopes/scopes.toml", scripts, "f1", "f2"),
     ):
         text = (root / name).read_text("utf-8")
         for part in re.finditer(within, text, re.DOTALL):

@@ -13,12 +13,17 @@ from pathlib import Path
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.diagnosis import diagnosed
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, PLAYED_AS, FaultyBroker
-from malachi_model.checker.conform.known import known_failures_of, listed, read_known, weigh
+from malachi_model.checker.conform.known_failures import (
+    known_failures_of,
+    listed,
+    read_known,
+    weigh,
+)
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.reports.summary import grouped
-from malachi_model.checker.conform.running import Bench, Result, run_one
 from malachi_model.checker.conform.scenarios import shipped
-from malachi_model.checker.world.defects import FAULTS
+from malachi_model.checker.conform.suite_run import Bench, Result, run_one
+from malachi_model.checker.model.defects.defects import FAULTS
 
 TODAY = date(2027, 1, 1)
 BROKERS = tuple(each for each in FAULTY_BROKERS if not each.hole)

@@ -1,7 +1,7 @@
 """The figures of `cluster` and `judge`: `python -m bench.cluster --help` lists the measurements.
 
 `harm` and `detection` take `--brokers FILE.py`: a module whose `FAULTY_BROKERS` are used in place
-of those that ship. tests/more_brokers.py is an example.
+of those that ship. tests/support/more_brokers.py is an example.
 """
 
 import os
@@ -22,20 +22,20 @@ from typing import Any
 import click
 import psutil
 
-from malachi_model.checker.cluster.campaign import Campaign, Damage
-from malachi_model.checker.cluster.members import Local
-from malachi_model.checker.cluster.recording import log_of
-from malachi_model.checker.cluster.schedule import Shape
-from malachi_model.checker.cluster.trace import Run
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.parallel import rarely_collecting
-from malachi_model.checker.judge.logs.events import KINDS, RECOMMENDED
-from malachi_model.checker.judge.logs.judging import Judge, judge_events
-from malachi_model.checker.judge.logs.lines import events_of
-from malachi_model.checker.judge.logs.report import Report
-from malachi_model.checker.processes import side_by_side
-from malachi_model.checker.protocol.terms import write_line
-from tests.cluster_logs import (
+from malachi_model.checker.model.calls.terms import write_line
+from malachi_model.checker.observe.logs.lines import events_of
+from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
+from malachi_model.checker.observe.logs.log_judge import Judge, judge_events
+from malachi_model.checker.observe.logs.log_report import Report
+from malachi_model.checker.observe.simulation.campaign import Campaign, Damage
+from malachi_model.checker.observe.simulation.event_log import log_of
+from malachi_model.checker.observe.simulation.implementations import Local
+from malachi_model.checker.observe.simulation.run_types import Run
+from malachi_model.checker.observe.simulation.schedule import Shape
+from malachi_model.checker.support.processes import side_by_side
+from tests.support.cluster_logs import (
     anomalies_in,
     endless_log,
     first_alarming_cut,

@@ -23,11 +23,11 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from bench.checkouts import Checkout, reported_faults
-from malachi_model.checker.checkouts import FOLDERS
-from malachi_model.checker.compare.comparison import Selection, compare
-from malachi_model.checker.compare.versions import opened
-from malachi_model.checker.world.defects import DEFECTS
-from malachi_model.checker.world.findings import FINDINGS
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.support.checkouts import FOLDERS
+from malachi_model.checker.tools.compare.comparison import Selection, compare
+from malachi_model.checker.tools.compare.versions import opened
 
 ROOT = Path(__file__).resolve().parent.parent
 REFACTORINGS = (

@@ -23,12 +23,12 @@ import malachi_model.checker.conform.adapters
 from malachi_model.checker.conform.channel import AnswerFun, Channel, Due, DueFun, InProcess
 from malachi_model.checker.conform.messages import LEVELS, Level, Limits, Message, Welcome
 from malachi_model.checker.conform.parallel import rarely_collecting
-from malachi_model.checker.conform.processes import listen, start
-from malachi_model.checker.conform.running import Bench, Connect, is_out_of_reach, lacking
+from malachi_model.checker.conform.pipes_and_sockets import listen, start
 from malachi_model.checker.conform.scenarios import Scenario, shipped
 from malachi_model.checker.conform.serving import reference_adapter
+from malachi_model.checker.conform.suite_run import Bench, Connect, is_out_of_reach, lacking
 from malachi_model.checker.conform.walks import walks
-from malachi_model.checker.protocol.calls import PROFILES
+from malachi_model.checker.model.calls.calls import PROFILES
 
 SAMPLE = Path(malachi_model.checker.conform.adapters.__file__).parent / "sample.py"
 SERVE = [sys.executable, "-m", "malachi_model.checker.conform"]

@@ -10,14 +10,14 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
-from malachi_model.checker.protocol.repairs import REPAIRS
-from malachi_model.checker.protocol.rules import Rules
-from malachi_model.checker.prove.durability.holes import NEEDED
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.prove.durability.needed_repairs import NEEDED
 from malachi_model.checker.prove.durability.proof import STEPS, prove_step, rules_with
 from malachi_model.checker.prove.solving import script
-from tests.large_defects import DEFECTS, seeded
-from tests.reached import judge_search
-from tests.test_prove_refuted import second
+from tests.prove.test_prove_refuted import second
+from tests.support.large_defects import DEFECTS, seeded
+from tests.support.reached_states import judge_search
 
 SCOPES = ("open-replicated-repaired", "open-lagging-repaired", "open-healing-repaired")
 """The open searches with three replicas."""

@@ -18,10 +18,10 @@ from typing import Any
 from bench.scene_cases import Case, called
 from bench.scenes import SCENES
 from malachi_model.checker.conform.exhaustive import Transition, read, term_of, transition_of
-from malachi_model.checker.protocol.calls import CALLS
-from malachi_model.checker.protocol.events import Event, Functions
-from malachi_model.checker.protocol.operations import OPERATIONS
-from malachi_model.checker.protocol.terms import MalformedError, text_of
+from malachi_model.checker.model.calls.calls import CALLS
+from malachi_model.checker.model.calls.events import Event, Functions
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.terms import MalformedError, text_of
 from malachi_model.reference.frontend import Frontend
 
 BOUNDARIES = Path(__file__).resolve().parent.parent / "tests" / "data" / "boundaries.json"

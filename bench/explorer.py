@@ -19,7 +19,7 @@ from tempfile import TemporaryDirectory
 
 from playwright.sync_api import Page, sync_playwright
 
-from malachi_model.checker.pages.explorer.bundle import pyodide, write_explorer
+from malachi_model.checker.tools.explorer.bundle import pyodide, write_explorer
 
 SUBJECTS = ("lesson-1", "roll", "failover", "split", "read", "journal")
 STEPS = 20

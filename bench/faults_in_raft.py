@@ -8,14 +8,14 @@ finding hides one. Run it as `python -m bench.faults_in_raft`.
 import sys
 from collections import Counter
 
+from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.defects.seeding import Defect, judged_by, names_of
+from malachi_model.checker.model.mechanisms.goals import kind_of
+from malachi_model.checker.model.mechanisms.settings import World
+from malachi_model.checker.model.scopes.naming import listed_as, parsed, world_named
+from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.world.behaviours.settings import World
-from malachi_model.checker.world.behaviours.worlds import listed_as, parsed, world_named
-from malachi_model.checker.world.defects import FAULTS
-from malachi_model.checker.world.goals import kind_of
-from malachi_model.checker.world.kinds import Level, Scope
-from malachi_model.checker.world.scopes import SCOPES
-from malachi_model.checker.world.seeding import Defect, judged_by, names_of
 
 
 def defaults_for(fault: Defect) -> list[Scope]:

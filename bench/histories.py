@@ -39,10 +39,10 @@ from typing import Any
 
 from bench.checkouts import ROOT
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.judge.history import events
-from malachi_model.checker.judge.verdict import judge
-from tests.generated_histories import SHAPES, compared
-from tests.written_histories import many_keys, written
+from malachi_model.checker.observe.histories.history_judge import judge
+from malachi_model.checker.observe.histories.native import events
+from tests.support.generated_histories import SHAPES, compared
+from tests.support.written_histories import many_keys, written
 
 LOGS = 20_000
 EVENTS = 1_000_000

@@ -20,13 +20,13 @@ from multiprocessing import get_context
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from malachi_model.checker.judge.history import events
-from malachi_model.checker.judge.verdict import judge
-from malachi_model.checker.live import codec, running
-from malachi_model.checker.live.codec import Fields, Key, Push, Start
-from malachi_model.checker.live.connections import Access, Address
-from malachi_model.checker.live.demo import servers
-from malachi_model.checker.live.positions import position_in, token_of
+from malachi_model.checker.observe.histories.history_judge import judge
+from malachi_model.checker.observe.histories.native import events
+from malachi_model.checker.observe.live import frames, live_run
+from malachi_model.checker.observe.live.connections import Access, Address
+from malachi_model.checker.observe.live.demo import servers
+from malachi_model.checker.observe.live.frames import Fields, Key, Push, Start
+from malachi_model.checker.observe.live.positions import position_in, token_of
 
 WANTED = 2_000
 ACCESS = Access("bench", "bench", logins=10**6)
@@ -57,20 +57,20 @@ class ListServer:
         with suppress(asyncio.IncompleteReadError, OSError):
             while True:
                 body = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
-                writer.write(self._frame(*codec.split(codec.REQUEST, body)))
+                writer.write(self._frame(*frames.split(frames.REQUEST, body)))
 
     def _frame(self, key: int, correlation: int, payload: bytes) -> bytes:
         if key == self._unknown:
-            return codec.error(correlation, "unknown_api_key")
-        asked = codec.decoded(codec.LAYOUTS[key][0], payload)
+            return frames.error(correlation, "unknown_api_key")
+        asked = frames.decoded(frames.LAYOUTS[key][0], payload)
         if key == Key.OPEN_STREAM:
             self._opened = correlation
         if key != Key.APPEND:
             answer = FIXED | asked | self._answer(key, asked)
-            return codec.success(codec.LAYOUTS[key][1], correlation, answer)
+            return frames.success(frames.LAYOUTS[key][1], correlation, answer)
         self._records += (each["record"] for each in asked["batch"])
         ack = {"kind": Push.APPEND_ACK, "n": asked["sequence"] + 1, "errors": []}
-        return codec.success(codec.PUSH, self._opened, FIXED | ack)
+        return frames.success(frames.PUSH, self._opened, FIXED | ack)
 
     def _answer(self, key: int, asked: Fields) -> Fields:
         answer: Fields = {}
@@ -130,8 +130,8 @@ def speed(generation: str, seconds: float, history: Path) -> bool:
         server = get_context("fork").Process(target=serve, args=(listener, generation), daemon=True)
         server.start()
         addresses, began = [Address(*listener.getsockname())], time.process_time()
-        settings = running.Settings(seconds=seconds, rate=0)
-        ran = asyncio.run(running.run(addresses, ACCESS, settings, file, running.Watcher()))
+        settings = live_run.Settings(seconds=seconds, rate=0)
+        ran = asyncio.run(live_run.run(addresses, ACCESS, settings, file, live_run.Watcher()))
         used = time.process_time() - began
         server.terminate()
         listener.close()
@@ -157,9 +157,9 @@ async def endurance(generation: str, seconds: float, history: Path) -> None:
 
     async with servers.started(servers.Wanted(generation)) as demo:
         watching = asyncio.create_task(watch())
-        settings = running.Settings(seconds=seconds, rate=300, plan=demo.plan(seconds))
+        settings = live_run.Settings(seconds=seconds, rate=300, plan=demo.plan(seconds))
         with history.open("wb") as file:
-            await running.run(demo.addresses, ACCESS, settings, file, running.Watcher())
+            await live_run.run(demo.addresses, ACCESS, settings, file, live_run.Watcher())
         watching.cancel()
     verdict = judge(events(history))
     print(f"{verdict.acknowledged:,} records acknowledged; the judge exits with {verdict.exit()}")

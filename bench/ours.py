@@ -3,8 +3,8 @@
 import argparse
 import json
 
+from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.explore import FIRST_STATES, Options, search
-from malachi_model.checker.world.fencecore import fencecore
 
 
 def main() -> None:

@@ -11,11 +11,11 @@ from threading import Thread
 
 from playwright.sync_api import sync_playwright
 
-from malachi_model.checker.pages.explorer.links import Link, checksum
-from malachi_model.checker.pages.explorer.screens import Request, Screen, screen_for
-from malachi_model.checker.pages.explorer.server import Server
-from malachi_model.checker.pages.explorer.subjects import subject_of
-from malachi_model.checker.pages.explorer.terminal import drawn
+from malachi_model.checker.tools.explorer.links import Link, checksum
+from malachi_model.checker.tools.explorer.screens import Request, Screen, screen_for
+from malachi_model.checker.tools.explorer.server import Server
+from malachi_model.checker.tools.explorer.subjects import subject_of
+from malachi_model.checker.tools.explorer.terminal import drawn
 
 FILE = Path(__file__).parent.parent / "diagrams" / "explorer.png"
 LESSON, DEFECT = "lesson-2", "D03"

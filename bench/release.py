@@ -13,8 +13,8 @@ from tempfile import TemporaryDirectory
 from bench.checkouts import COMMAND, ROOT, Checkout
 from bench.peers.measuring import Run, run
 from bench.race import machine
-from malachi_model.checker.checkouts import is_version
-from malachi_model.checker.exits import Exit
+from malachi_model.checker.support.checkouts import is_version
+from malachi_model.checker.support.exits import Exit
 
 LIMIT = 3_600
 ROWS = ("busy", "cold", "unchanged", "fencecore", "memory", "tests")

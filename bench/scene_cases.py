@@ -10,14 +10,7 @@ from dataclasses import dataclass
 
 from bench.scenes import Scene
 from malachi_model.checker.prove.integers import Atom, value_of
-from malachi_model.checker.prove.paths import (
-    ExcludedError,
-    Explorer,
-    Given,
-    Path,
-    Random,
-    drawing,
-)
+from malachi_model.checker.prove.paths import ExcludedError, Explorer, Given, Path, Random, drawing
 from malachi_model.checker.prove.solving import Clause, Solver, Values
 from malachi_model.checker.prove.stand_ins import concrete, measuring
 

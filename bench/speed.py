@@ -10,11 +10,11 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from malachi_model.checker.cases.replaying import replay_paths
+from malachi_model.checker.model.cases.replaying import replay_paths
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search import explore
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.world.kinds import Scope
-from malachi_model.checker.world.scopes import scope_named
 
 RECORDINGS = Path(__file__).resolve().parent.parent / "tests" / "data" / "traces"
 RUNS = 3

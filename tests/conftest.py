@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests import sharing
-from tests.ordering import rank_by_changes
-from tests.sampling import mark_slow_cases
+from tests.support import sharing
+from tests.support.ordering import rank_by_changes
+from tests.support.sampling import mark_slow_cases
 
-pytest_plugins = ["pytester", "tests.golden_files"]
+pytest_plugins = ["pytester", "tests.support.golden_files"]
 
 settings.register_profile(
     "steady",

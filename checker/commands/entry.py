@@ -17,7 +17,7 @@ def main() -> None:
     gc.set_threshold(50_000)  # imports make many objects, and no garbage
     try:
         # What takes long is imported here, where an interrupt is told in one line.
-        from malachi_model.checker.processes import listen  # noqa: PLC0415
+        from malachi_model.checker.support.processes import listen  # noqa: PLC0415
 
         listen()
         from malachi_model.checker.commands.main import run  # noqa: PLC0415

@@ -8,10 +8,10 @@ from types import MappingProxyType
 
 import click
 
-from malachi_model.checker.checkouts import INSTALLED, unused_edit
 from malachi_model.checker.commands.options import ALL_COMMANDS, OnDemand
-from malachi_model.checker.exits import PROGRAM, CommandError, Exit, explained, worst
-from malachi_model.checker.output import complain, settle
+from malachi_model.checker.support.checkouts import INSTALLED, unused_edit
+from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, explained, worst
+from malachi_model.checker.support.output import complain, settle
 
 STRIPS_DOCSTRINGS = 2
 """The optimisation level at which Python removes docstrings. The invariants need theirs."""
@@ -41,15 +41,15 @@ def say_all_commands(context: click.Context, _option: click.Parameter, is_asked:
 
 PLACES = MappingProxyType(
     {
-        "simulate": "malachi_model.checker.commands.states:simulate_command",
-        "graph": "malachi_model.checker.commands.states:graph_command",
-        "assumptions": "malachi_model.checker.commands.findings:assumptions",
-        "replay": "malachi_model.checker.commands.runs:replay",
-        "schema": "malachi_model.checker.commands.spec:schema",
-        "draw": "malachi_model.checker.commands.site:draw",
-        "run": "malachi_model.checker.commands.runs:run_command",
+        "simulate": "malachi_model.checker.commands.core.simulate_and_graph:simulate_command",
+        "graph": "malachi_model.checker.commands.core.simulate_and_graph:graph_command",
+        "assumptions": "malachi_model.checker.commands.core.findings:assumptions",
+        "replay": "malachi_model.checker.commands.core.run_and_replay:replay",
+        "schema": "malachi_model.checker.commands.core.spec:schema",
+        "draw": "malachi_model.checker.commands.tools.site:draw",
+        "run": "malachi_model.checker.commands.core.run_and_replay:run_command",
         "conform": "malachi_model.checker.commands.conform.group:conform",
-        "spec": "malachi_model.checker.commands.spec:spec_command",
+        "spec": "malachi_model.checker.commands.core.spec:spec_command",
     }
 )
 """The import path of each command whose module or function is not named after it."""

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import click
 
 from malachi_model.checker.commands.main import GROUPS, cli
-from malachi_model.checker.exits import PROGRAM
+from malachi_model.checker.support.exits import PROGRAM
 
 WORDS = re.compile(r"`[^`]*`|[^`]+")
 LIMITS = re.compile(r"\s*\[([^\]]*)\]$")

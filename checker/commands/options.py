@@ -13,9 +13,9 @@ from typing import Any, Literal
 
 import click
 
-from malachi_model.checker.distribution.shards import Shard
-from malachi_model.checker.exits import Exit
-from malachi_model.checker.output import complain
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.shards import Shard
 
 Format = Literal["text", "json"]
 FILE = click.Path(dir_okay=False, path_type=Path)
@@ -195,7 +195,7 @@ def repairs_named(names: str | None, *, is_repaired: bool) -> tuple[str, ...]:
     """Return the repairs that `--repaired` or `--repairs` ask for."""
     if names is None and not is_repaired:
         return ()
-    from malachi_model.checker.protocol.repairs import REPAIRS, with_needs  # noqa: PLC0415 - help does not wait for it
+    from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs  # noqa: PLC0415 - help does not wait for it
 
     if names is None:
         return tuple(REPAIRS)

@@ -5,12 +5,12 @@ A run goes through these modules in turn.
 1. `selection` reads the settings and chooses handwritten `scenarios` and random `walks`. Both
 consist of `steps`.
 
-2. `running` plays each scenario against an adapter, which `processes` starts. A failure is
-confirmed by a second run, and `shrinking` removes the steps that it does not need.
+2. `suite_run` plays each scenario against an adapter, which `pipes_and_sockets` starts. A failure
+is confirmed by a second run, and `shrinking` removes the steps that it does not need.
 
 3. `session` makes the calls of one run, as `messages` of protocol 1. `turns` checks one call,
 message by message, against all `ways` in which the reference allows it to go.
 
-4. `outcomes` describes the first message that is not allowed, and its clause. `known` compares
-failures with the expected ones, and `reports` presents them.
+4. `mismatches` describes the first message that is not allowed, and its clause. `known_failures`
+compares failures with the expected ones, and `reports` presents them.
 """

@@ -7,8 +7,8 @@ import argparse
 import sys
 
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
-from malachi_model.checker.protocol.repairs import REPAIRS, with_needs
-from malachi_model.checker.wording import MistakeError
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
+from malachi_model.checker.support.wording import MistakeError
 
 
 def main() -> None:

@@ -3,12 +3,9 @@
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from malachi_model.checker.conform.drawing import GROUPS, POLICY_NAMES, TOPICS, Walker
-from malachi_model.checker.conform.steps import (
-    ViewOf,
-    by_others,
-)
-from malachi_model.checker.protocol.operations import OPERATIONS
+from malachi_model.checker.conform.random_values import GROUPS, POLICY_NAMES, TOPICS, Walker
+from malachi_model.checker.conform.steps import ViewOf, by_others
+from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.spec.commands import Command
 from malachi_model.spec.vocabulary import (
     DONE,

@@ -1,17 +1,17 @@
 """Chooses the clause that a failed call breaks, using the state before the call.
 
-`outcomes.py` suggests a clause from the field that differs. But most calls have several cases, each
-with its own clause, and the state before the call shows which case applies.
+`mismatches.py` suggests a clause from the field that differs. But most calls have several cases,
+each with its own clause, and the state before the call shows which case applies.
 """
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform.outcomes import Finding, place_of
-from malachi_model.checker.differences import ABSENT
-from malachi_model.checker.protocol.calls import Arguments
-from malachi_model.checker.protocol.environment import CommandEffect
+from malachi_model.checker.conform.mismatches import Finding, place_of
+from malachi_model.checker.model.calls.calls import Arguments
+from malachi_model.checker.model.calls.environment import CommandEffect
+from malachi_model.checker.support.differences import ABSENT
 from malachi_model.reference import rolling, vnodes
 from malachi_model.reference.controlplane import Metadata, active_segment, segments_of
 from malachi_model.reference.frontend import Frontend

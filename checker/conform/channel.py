@@ -9,7 +9,7 @@ from functools import partial
 from typing import Literal, Protocol
 
 from malachi_model.checker.conform.messages import Message
-from malachi_model.checker.protocol.terms import write_line
+from malachi_model.checker.model.calls.terms import write_line
 
 AnswerFun = Callable[[Message], Message]
 """A function that returns the harness's answer when the adapter requests an effect.

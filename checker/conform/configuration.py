@@ -13,12 +13,12 @@ import click
 
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.messages import LEVELS, Limits
-from malachi_model.checker.conform.processes import connect, listen, start
-from malachi_model.checker.conform.running import Bench, Connect
+from malachi_model.checker.conform.pipes_and_sockets import connect, listen, start
 from malachi_model.checker.conform.serving import reference_adapter
-from malachi_model.checker.exits import CommandError
-from malachi_model.checker.inputs import UnreadableError, read_toml
-from malachi_model.checker.wording import unknown
+from malachi_model.checker.conform.suite_run import Bench, Connect
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.inputs import UnreadableError, read_toml
+from malachi_model.checker.support.wording import unknown
 
 PORT = re.compile("[0-9]{1,5}")
 

@@ -12,11 +12,11 @@ from typing import Any
 
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.messages import Limits, Message
-from malachi_model.checker.conform.running import Bench
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.serving import reference_adapter
-from malachi_model.checker.protocol.operations import OPERATIONS
-from malachi_model.checker.protocol.values import BOOK
+from malachi_model.checker.conform.suite_run import Bench
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.wire_values import BOOK
 from malachi_model.spec.clauses import clauses
 
 WIDTH = 95

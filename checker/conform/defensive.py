@@ -9,8 +9,8 @@ from typing import Any
 
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.steps import Call, Step
-from malachi_model.checker.protocol.environment import Fault
-from malachi_model.checker.protocol.recorder import OuterEvent
+from malachi_model.checker.model.calls.environment import Fault
+from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.spec.commands import BeginMigration, EndMigration
 from malachi_model.spec.replies import Created, Ok, Unexpected
 

@@ -11,13 +11,13 @@ from dataclasses import dataclass, replace
 
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
-from malachi_model.checker.conform.known import Mistake, Mistakes, key_of
+from malachi_model.checker.conform.known_failures import Mistake, Mistakes, key_of
 from malachi_model.checker.conform.messages import LEVELS, Level, Limits
-from malachi_model.checker.conform.outcomes import CauseKey
-from malachi_model.checker.conform.running import Bench, Played, Result, made_small
+from malachi_model.checker.conform.mismatches import CauseKey
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.steps import Call, Step
+from malachi_model.checker.conform.suite_run import Bench, Played, Result, made_small
 
 MOST = 40
 """The maximum number of failure causes for which a common defect is searched.

@@ -22,13 +22,12 @@ from typing import Any
 
 from malachi_model.checker.conform.logged_views import log_of
 from malachi_model.checker.conform.messages import Capabilities, Welcome, load
+from malachi_model.checker.conform.reported_state import BLANK
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.serving import frontend_told
-from malachi_model.checker.conform.state import BLANK
 from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf
-from malachi_model.checker.differences import shown
-from malachi_model.checker.protocol.calls import Profile, opened_with
-from malachi_model.checker.protocol.environment import (
+from malachi_model.checker.model.calls.calls import Profile, opened_with
+from malachi_model.checker.model.calls.environment import (
     ANSWERS,
     Coming,
     CommandAnswer,
@@ -38,21 +37,19 @@ from malachi_model.checker.protocol.environment import (
     world_at,
     world_of,
 )
-from malachi_model.checker.protocol.events import Event, observed
-from malachi_model.checker.protocol.operations import OPERATIONS
-from malachi_model.checker.protocol.rules import NOW
+from malachi_model.checker.model.calls.events import Event, observed
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.rules import NOW
+from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.world.behaviours import worlds
+from malachi_model.checker.support.differences import shown
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, ReadReply
-from malachi_model.spec.vocabulary import (
-    PolicyName,
-    TopicPolicy,
-)
+from malachi_model.spec.vocabulary import PolicyName, TopicPolicy
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +149,7 @@ def learnt(scope: str) -> Learnt:
             if kind == "policy" and answer is not None:
                 policies[asked[0]] = answer
 
-    search(worlds.model_named(scope, observed(worlds.rules_of(scope), note)))
+    search(naming.model_named(scope, observed(naming.rules_of(scope), note)))
     lines = "\n".join(sorted(map(str, found)))
     return Learnt(scope, tuple(found), digest(lines), Map(policies))
 

@@ -11,7 +11,7 @@ from functools import partial
 from inspect import signature
 
 from malachi_model.checker.conform.serving import CrashError, ReferenceAdapter, reference_adapter
-from malachi_model.checker.protocol.calls import (
+from malachi_model.checker.model.calls.calls import (
     CALLS,
     Answered,
     Arguments,
@@ -20,10 +20,10 @@ from malachi_model.checker.protocol.calls import (
     Profile,
     Run,
 )
-from malachi_model.checker.protocol.operations import OPERATIONS, Operation, operation_with
-from malachi_model.checker.protocol.rules import Function
-from malachi_model.checker.world.defects import FAULTS
-from malachi_model.checker.world.faults import reading
+from malachi_model.checker.model.calls.operations import OPERATIONS, Operation, operation_with
+from malachi_model.checker.model.calls.rules import Function
+from malachi_model.checker.model.defects import reading
+from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.reference import producing, rolling
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend

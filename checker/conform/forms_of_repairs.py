@@ -7,10 +7,10 @@ a repair, each takes the function that it wraps as its first argument.
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from malachi_model.checker.protocol.calls import CALLS
-from malachi_model.checker.protocol.environment import World
-from malachi_model.checker.protocol.repairs import decided
-from malachi_model.checker.protocol.rules import Function
+from malachi_model.checker.model.calls.calls import CALLS
+from malachi_model.checker.model.calls.environment import World
+from malachi_model.checker.model.calls.repairs import decided
+from malachi_model.checker.model.calls.rules import Function
 from malachi_model.reference import producing, repairs, rolling, vnodes
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import Frontend, keep_view

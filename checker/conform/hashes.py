@@ -8,13 +8,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from malachi_model.checker.conform import probes
-from malachi_model.checker.conform.known import Mistake
+from malachi_model.checker.conform.known_failures import Mistake
 from malachi_model.checker.conform.messages import Level
-from malachi_model.checker.conform.outcomes import Finding
-from malachi_model.checker.conform.running import Bench, Result
+from malachi_model.checker.conform.mismatches import Finding
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.steps import Call, Step, by_others
-from malachi_model.checker.protocol.environment import world_of
+from malachi_model.checker.conform.suite_run import Bench, Result
+from malachi_model.checker.model.calls.environment import world_of
 from malachi_model.spec.commands import CreateTopic, SplitRange
 from malachi_model.spec.vocabulary import RangeId, Record, TopicName
 

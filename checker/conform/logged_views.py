@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from functools import lru_cache
 
-from malachi_model.checker.protocol.values import LoggedView, as_view
+from malachi_model.checker.model.calls.wire_values import LoggedView, as_view
 from malachi_model.reference.controlplane import Metadata, ranges_of, segments_of
 from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec import commands

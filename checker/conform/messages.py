@@ -5,21 +5,13 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any, Literal, get_args
 
-from malachi_model.checker.conform.state import PARTS, options, state_of
-from malachi_model.checker.conform.state import state as state_codec
-from malachi_model.checker.protocol.calls import Kind
-from malachi_model.checker.protocol.codecs import (
-    Codec,
-    Schema,
-    boolean,
-    option,
-    record_schema,
-    string,
-)
-from malachi_model.checker.protocol.environment import EFFECTS, Effect, World
-from malachi_model.checker.protocol.operations import OPERATIONS
-from malachi_model.checker.protocol.repairs import REPAIRS
-from malachi_model.checker.protocol.terms import (
+from malachi_model.checker.conform.reported_state import PARTS, options, state_of
+from malachi_model.checker.conform.reported_state import state as state_codec
+from malachi_model.checker.model.calls.calls import Kind
+from malachi_model.checker.model.calls.environment import EFFECTS, Effect, World
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.calls.terms import (
     MalformedError,
     Term,
     count,
@@ -28,7 +20,15 @@ from malachi_model.checker.protocol.terms import (
     text,
     wrong,
 )
-from malachi_model.checker.protocol.values import BOOK, LoggedView, ring, view
+from malachi_model.checker.model.calls.wire_codecs import (
+    Codec,
+    Schema,
+    boolean,
+    option,
+    record_schema,
+    string,
+)
+from malachi_model.checker.model.calls.wire_values import BOOK, LoggedView, ring, view
 from malachi_model.reference.frontend import Frontend
 
 PROTOCOL = 1

@@ -8,11 +8,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.conform import state
+from malachi_model.checker.conform import reported_state
 from malachi_model.checker.conform.messages import Capabilities
 from malachi_model.checker.conform.ways import Asked, Foresee, Way, foreseen, way_of
-from malachi_model.checker.protocol.codecs import Memoized
-from malachi_model.checker.protocol.environment import World
+from malachi_model.checker.model.calls.environment import World
+from malachi_model.checker.model.calls.wire_codecs import Memoized
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import single
 from malachi_model.spec.vocabulary import Broker, Position, SegmentId
@@ -109,7 +109,7 @@ class Oracles:
         return True
 
 
-BLANK = state.BLANK
+BLANK = reported_state.BLANK
 
 
 def blank_frontend(capabilities: Capabilities, oracles: Oracles) -> Frontend:

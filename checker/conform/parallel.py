@@ -15,9 +15,9 @@ from types import FrameType
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.conform.messages import Level
-from malachi_model.checker.conform.processes import StartError
-from malachi_model.checker.conform.running import Bench, Result, run_one
+from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.scenarios import Scenario
+from malachi_model.checker.conform.suite_run import Bench, Result, run_one
 
 ALLOCATIONS = 500_000
 """The number of allocations between garbage collections of the youngest generation."""

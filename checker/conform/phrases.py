@@ -9,18 +9,18 @@ from enum import Enum
 from typing import Any
 
 from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf
-from malachi_model.checker.differences import content_of, single
-from malachi_model.checker.protocol.codecs import key_text
-from malachi_model.checker.protocol.environment import (
+from malachi_model.checker.model.calls.environment import (
     CommandEffect,
     Fault,
     ReadEffect,
     ReplicateEffect,
 )
-from malachi_model.checker.protocol.forms import form_of
-from malachi_model.checker.protocol.recorded import answer
-from malachi_model.checker.protocol.recorder import OuterEvent
-from malachi_model.checker.wording import counted, in_brief
+from malachi_model.checker.model.calls.event_recorder import OuterEvent
+from malachi_model.checker.model.calls.recorded_calls import answer
+from malachi_model.checker.model.calls.recording_codecs import form_of
+from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.support.differences import content_of, single
+from malachi_model.checker.support.wording import counted, in_brief
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply, Eof, Ok, Planned, Produced, Records, Refusal

@@ -9,13 +9,13 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Literal
 
-from malachi_model.checker.conform.outcomes import Finding
+from malachi_model.checker.conform.mismatches import Finding
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.steps import Call, Step, ViewOf, by_others
 from malachi_model.checker.conform.variants import FETCH, OF_FRONTENDS, Repairs
-from malachi_model.checker.protocol.calls import opened_with
-from malachi_model.checker.protocol.environment import Fault, Mode, world_of
-from malachi_model.checker.protocol.repairs import OF_PLANE, REPAIRS
+from malachi_model.checker.model.calls.calls import opened_with
+from malachi_model.checker.model.calls.environment import Fault, Mode, world_of
+from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Options
 from malachi_model.spec import commands

@@ -1,7 +1,7 @@
 """Converts written scenarios to the steps that are played against a broker, and back.
 
-A scenario is written as a case file that lists calls (`checker/cases`). The reference plays it
-first, to resolve the arguments that depend on earlier replies. Each call is then made to the
+A scenario is written as a case file that lists calls (`checker/model/cases`). The reference plays
+it first, to resolve the arguments that depend on earlier replies. Each call is then made to the
 broker.
 """
 
@@ -11,27 +11,20 @@ from functools import cache
 from importlib.resources import files
 from pathlib import Path
 
-from malachi_model.checker.cases.calls import begun as case_begun
-from malachi_model.checker.cases.files import located, parse, read
-from malachi_model.checker.cases.kinds import CallCase, CallStep, Heading, Plane
-from malachi_model.checker.cases.machine import Called, options_of, written_args
-from malachi_model.checker.cases.traces import case_of_recording
-from malachi_model.checker.conform.steps import (
-    Call,
-    Fork,
-    Load,
-    Look,
-    Step,
-    ViewOf,
-)
-from malachi_model.checker.protocol.calls import PROFILES, Profile, opened_with
-from malachi_model.checker.protocol.environment import Fault, World
-from malachi_model.checker.protocol.forms import form_of
-from malachi_model.checker.protocol.operations import OPERATIONS
-from malachi_model.checker.protocol.recorded import ARGUMENTS, write_args
-from malachi_model.checker.protocol.recorded import answer as written_reply
-from malachi_model.checker.protocol.recorder import OuterEvent
-from malachi_model.checker.protocol.terms import MalformedError, Term
+from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf
+from malachi_model.checker.model.calls.calls import PROFILES, Profile, opened_with
+from malachi_model.checker.model.calls.environment import Fault, World
+from malachi_model.checker.model.calls.event_recorder import OuterEvent
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, write_args
+from malachi_model.checker.model.calls.recorded_calls import answer as written_reply
+from malachi_model.checker.model.calls.recording_codecs import form_of
+from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.cases.call_cases import begun as case_begun
+from malachi_model.checker.model.cases.case_files import located, parse, read
+from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
+from malachi_model.checker.model.cases.machine import Called, options_of, written_args
+from malachi_model.checker.model.cases.recordings import case_of_recording
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 

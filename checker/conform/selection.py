@@ -8,16 +8,16 @@ from pathlib import Path
 
 from malachi_model.checker.conform.configuration import Adapter
 from malachi_model.checker.conform.defensive import DEFENSIVE, tamed
-from malachi_model.checker.conform.known import Known, KnownError, read_known
+from malachi_model.checker.conform.known_failures import Known, KnownError, read_known
 from malachi_model.checker.conform.messages import Level, Limits
 from malachi_model.checker.conform.probes import probes
 from malachi_model.checker.conform.reports.summary import Rerun
 from malachi_model.checker.conform.scenarios import Scenario, of_paths, shipped_named, shipped_names
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.conform.walks import WalkKind, walk, walks
-from malachi_model.checker.exits import CommandError, unknown_name
-from malachi_model.checker.protocol.calls import PROFILES, Profile
-from malachi_model.checker.protocol.terms import MalformedError
+from malachi_model.checker.model.calls.calls import PROFILES, Profile
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.support.exits import CommandError, unknown_name
 
 WALK = re.compile(r"walk-([a-z]+)-([0-9]{1,9})")
 FOUNDATION: frozenset[Profile] = frozenset({"core", "plan"})

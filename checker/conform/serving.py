@@ -13,11 +13,18 @@ from typing import Any, BinaryIO, cast
 from malachi_model.checker.conform import messages
 from malachi_model.checker.conform.channel import AnswerFun
 from malachi_model.checker.conform.messages import Message
-from malachi_model.checker.conform.processes import HOST, PORT, TOKEN
-from malachi_model.checker.conform.state import BLANK, PARTS, State, options, state, written
+from malachi_model.checker.conform.pipes_and_sockets import HOST, PORT, TOKEN
+from malachi_model.checker.conform.reported_state import (
+    BLANK,
+    PARTS,
+    State,
+    options,
+    state,
+    written,
+)
 from malachi_model.checker.conform.variants import FETCH, with_repairs
-from malachi_model.checker.protocol.calls import Kind
-from malachi_model.checker.protocol.environment import (
+from malachi_model.checker.model.calls.calls import Kind
+from malachi_model.checker.model.calls.environment import (
     ANSWERS,
     EFFECTS,
     CommandAnswer,
@@ -29,10 +36,10 @@ from malachi_model.checker.protocol.environment import (
     Settled,
     world_of,
 )
-from malachi_model.checker.protocol.operations import OPERATIONS, Operation
-from malachi_model.checker.protocol.recorded import owned
-from malachi_model.checker.protocol.repairs import decided
-from malachi_model.checker.protocol.terms import (
+from malachi_model.checker.model.calls.operations import OPERATIONS, Operation
+from malachi_model.checker.model.calls.recorded_calls import owned
+from malachi_model.checker.model.calls.repairs import decided
+from malachi_model.checker.model.calls.terms import (
     MalformedError,
     Term,
     count,
@@ -40,18 +47,14 @@ from malachi_model.checker.protocol.terms import (
     text,
     write_line,
 )
-from malachi_model.checker.protocol.values import as_view, ring
-from malachi_model.checker.wording import counted
+from malachi_model.checker.model.calls.wire_values import as_view, ring
+from malachi_model.checker.support.wording import counted
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.repairs import with_topic
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
-from malachi_model.spec.vocabulary import (
-    Millis,
-    PolicyName,
-    TopicPolicy,
-)
+from malachi_model.spec.vocabulary import Millis, PolicyName, TopicPolicy
 
 IMPLEMENTATION = "malachi-model reference"
 BROKERS = 64

@@ -8,31 +8,23 @@ from functools import partial
 from malachi_model.checker.conform import messages
 from malachi_model.checker.conform.breaches import with_clause
 from malachi_model.checker.conform.channel import Channel, ChannelError, Due
-from malachi_model.checker.conform.comparison import StateComparison
 from malachi_model.checker.conform.logged_views import log_of
 from malachi_model.checker.conform.messages import Level, Limits, Message, Welcome
+from malachi_model.checker.conform.mismatches import Finding, clause_of_state, nearest
 from malachi_model.checker.conform.oracles import OracleAnswers, Question, UnaskedError
-from malachi_model.checker.conform.outcomes import Finding, clause_of_state, nearest
-from malachi_model.checker.conform.state import written, written_text
-from malachi_model.checker.conform.steps import (
-    Call,
-    Fork,
-    Load,
-    Look,
-    Step,
-    ViewOf,
-    WorldOfRun,
-)
+from malachi_model.checker.conform.reported_state import written, written_text
+from malachi_model.checker.conform.state_comparison import StateComparison
+from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf, WorldOfRun
 from malachi_model.checker.conform.turns import Turn, orders, same_id
 from malachi_model.checker.conform.variants import NONE, Repairs
 from malachi_model.checker.conform.ways import UNLEARNED, Asked, Branch, Way, planned_after, ways
-from malachi_model.checker.protocol.calls import Arguments
-from malachi_model.checker.protocol.codecs import Codec, Memoized
-from malachi_model.checker.protocol.environment import World
-from malachi_model.checker.protocol.operations import OPERATIONS, Operation
-from malachi_model.checker.protocol.recorder import OuterEvent
-from malachi_model.checker.protocol.terms import MalformedError, Term
-from malachi_model.checker.protocol.values import codec_of
+from malachi_model.checker.model.calls.calls import Arguments
+from malachi_model.checker.model.calls.environment import World
+from malachi_model.checker.model.calls.event_recorder import OuterEvent
+from malachi_model.checker.model.calls.operations import OPERATIONS, Operation
+from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.calls.wire_codecs import Codec, Memoized
+from malachi_model.checker.model.calls.wire_values import codec_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Broker, Position, RangeId, SegmentId
 

@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Any, Generic, TypeVar
 
 from malachi_model.checker.conform.steps import Call, Step
-from malachi_model.checker.protocol.codecs import Memoized
-from malachi_model.checker.protocol.recorder import OuterEvent
+from malachi_model.checker.model.calls.event_recorder import OuterEvent
+from malachi_model.checker.model.calls.wire_codecs import Memoized
 from malachi_model.spec.vocabulary import Record
 
 Item = TypeVar("Item")

@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from malachi_model.checker.conform.logged_views import log_of
-from malachi_model.checker.protocol import environment as world
-from malachi_model.checker.protocol.codecs import Memoized
-from malachi_model.checker.protocol.environment import Fault, World
-from malachi_model.checker.protocol.recorder import OuterEvent
-from malachi_model.checker.protocol.values import LoggedView, blanked
+from malachi_model.checker.model.calls import environment as world
+from malachi_model.checker.model.calls.environment import Fault, World
+from malachi_model.checker.model.calls.event_recorder import OuterEvent
+from malachi_model.checker.model.calls.wire_codecs import Memoized
+from malachi_model.checker.model.calls.wire_values import LoggedView, blanked
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.vocabulary import Millis, VnodeId

@@ -17,7 +17,7 @@ from malachi_model.checker.conform.messages import (
     reply,
     type_of,
 )
-from malachi_model.checker.conform.outcomes import (
+from malachi_model.checker.conform.mismatches import (
     Finding,
     Outcome,
     clause_of_call,
@@ -37,8 +37,8 @@ from malachi_model.checker.conform.ways import (
     is_readable,
     other_ways,
 )
-from malachi_model.checker.protocol.calls import Kind
-from malachi_model.checker.protocol.environment import (
+from malachi_model.checker.model.calls.calls import Kind
+from malachi_model.checker.model.calls.environment import (
     ANSWERS,
     KINDS,
     Answer,
@@ -52,8 +52,8 @@ from malachi_model.checker.protocol.environment import (
     World,
     settle,
 )
-from malachi_model.checker.protocol.terms import MalformedError, Term, shown, text
-from malachi_model.checker.protocol.values import INVALID_ARGUMENT, on_the_wire
+from malachi_model.checker.model.calls.terms import MalformedError, Term, shown, text
+from malachi_model.checker.model.calls.wire_values import INVALID_ARGUMENT, on_the_wire
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.freedoms import READS, is_documented
 from malachi_model.spec.replies import Failed, ReadReply, Refusal

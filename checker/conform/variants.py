@@ -11,18 +11,12 @@ from itertools import combinations, islice, product
 from typing import NamedTuple, cast
 
 from malachi_model.checker.conform import forms_of_repairs as forms
-from malachi_model.checker.protocol.calls import CALLS, Arguments
-from malachi_model.checker.protocol.environment import ReadEffect, World
-from malachi_model.checker.protocol.operations import ALIKE, Operation, wrapped
-from malachi_model.checker.protocol.repairs import (
-    OF_PLANE,
-    PRODUCES,
-    READS,
-    REPAIRS,
-    Repair,
-)
-from malachi_model.checker.protocol.rules import Function
-from malachi_model.checker.protocol.values import as_view
+from malachi_model.checker.model.calls.calls import CALLS, Arguments
+from malachi_model.checker.model.calls.environment import ReadEffect, World
+from malachi_model.checker.model.calls.operations import ALIKE, Operation, wrapped
+from malachi_model.checker.model.calls.repairs import OF_PLANE, PRODUCES, READS, REPAIRS, Repair
+from malachi_model.checker.model.calls.rules import Function
+from malachi_model.checker.model.calls.wire_values import as_view
 from malachi_model.reference import repairs as reference
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend

@@ -10,18 +10,14 @@ from functools import lru_cache
 from random import Random
 from typing import TYPE_CHECKING, Literal
 
-from malachi_model.checker.conform import arguments, drawing
+from malachi_model.checker.conform import arguments, random_values
 from malachi_model.checker.conform.arguments import drawn
-from malachi_model.checker.conform.drawing import Walker
+from malachi_model.checker.conform.random_values import Walker
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.steps import (
-    Call,
-    Step,
-    by_others,
-)
-from malachi_model.checker.protocol.calls import PROFILES, Kind, Profile
-from malachi_model.checker.protocol.environment import MODES, Fault, world_of
-from malachi_model.checker.protocol.operations import OPERATIONS
+from malachi_model.checker.conform.steps import Call, Step, by_others
+from malachi_model.checker.model.calls.calls import PROFILES, Kind, Profile
+from malachi_model.checker.model.calls.environment import MODES, Fault, world_of
+from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.spec import commands, replies
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (
@@ -299,7 +295,7 @@ if not TYPE_CHECKING:  # the type checker should still report a misspelt name
 
     def __getattr__(name: str) -> object:
         """Find a name of `drawing` or `arguments`: releases offer them in this module too."""
-        for module in (drawing, arguments):
+        for module in (random_values, arguments):
             if name in vars(module) and not name.startswith("_"):
                 return vars(module)[name]
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

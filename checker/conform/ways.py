@@ -11,11 +11,10 @@ from functools import cache
 from itertools import permutations
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform.outcomes import unobserved_clauses
+from malachi_model.checker.conform.mismatches import unobserved_clauses
 from malachi_model.checker.conform.variants import NONE, Repairs, Variant, variants
-from malachi_model.checker.protocol.calls import Answered, Arguments, Effects, Passing, Run
-from malachi_model.checker.protocol.codecs import Memoized
-from malachi_model.checker.protocol.environment import (
+from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Passing, Run
+from malachi_model.checker.model.calls.environment import (
     CommandAnswer,
     CommandEffect,
     Environment,
@@ -25,7 +24,7 @@ from malachi_model.checker.protocol.environment import (
     World,
     settle,
 )
-from malachi_model.checker.protocol.operations import (
+from malachi_model.checker.model.calls.operations import (
     ALIKE,
     GROUPED,
     OPERATIONS,
@@ -34,9 +33,10 @@ from malachi_model.checker.protocol.operations import (
     operation_with,
     wrapped,
 )
-from malachi_model.checker.protocol.values import on_the_wire
-from malachi_model.checker.world.faults.readings import choices, together
-from malachi_model.checker.world.findings import FINDINGS, Finding
+from malachi_model.checker.model.calls.wire_codecs import Memoized
+from malachi_model.checker.model.calls.wire_values import on_the_wire
+from malachi_model.checker.model.findings.findings import FINDINGS, Finding
+from malachi_model.checker.model.findings.freedoms import choices, together
 from malachi_model.reference import refreshing
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of

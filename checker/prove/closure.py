@@ -9,9 +9,7 @@ from collections.abc import Iterable
 from dataclasses import fields
 from typing import Any
 
-from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges, LazyTuple, measured
-from malachi_model.checker.prove.states import FIRST_VIEW, placed, sealed_sets
-from malachi_model.checker.world.behaviours.parts import (
+from malachi_model.checker.model.mechanisms.variables import (
     RANGE,
     TOPIC,
     Answered,
@@ -19,6 +17,8 @@ from malachi_model.checker.world.behaviours.parts import (
     Reading,
     Sent,
 )
+from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges, LazyTuple, measured
+from malachi_model.checker.prove.start_states import FIRST_VIEW, placed, sealed_sets
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.replies import Appended, Sealed

@@ -21,9 +21,16 @@ from dataclasses import replace
 from functools import cache
 from typing import TYPE_CHECKING, cast
 
-from malachi_model.checker.protocol.recorder import Recorder
-from malachi_model.checker.protocol.rules import REFERENCE, Rules
-from malachi_model.checker.prove import pages, replicas
+from malachi_model.checker.model.calls.event_recorder import Recorder
+from malachi_model.checker.model.calls.rules import REFERENCE, Rules
+from malachi_model.checker.model.mechanisms.variables import (
+    RANGE,
+    Reading,
+    listing_of,
+    segment_of,
+    stored_in,
+)
+from malachi_model.checker.prove import exact_pages, replicas
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.proving import (
     FRONT_LAWS,
@@ -43,7 +50,7 @@ from malachi_model.checker.prove.proving import (
     shape_claim,
     steps_of,
 )
-from malachi_model.checker.prove.states import (
+from malachi_model.checker.prove.start_states import (
     FORMS,
     Entries,
     StateDrawer,
@@ -51,13 +58,6 @@ from malachi_model.checker.prove.states import (
     listing,
     placed,
     sealed_sets,
-)
-from malachi_model.checker.world.behaviours.parts import (
-    RANGE,
-    Reading,
-    listing_of,
-    segment_of,
-    stored_in,
 )
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
@@ -103,8 +103,10 @@ def obligations(
         "three copies take a batch": replicas.quorum(rules),
         "three copies fail over": replicas.failover(rules),
         "f1 refreshes with a journal": replaying(rules, cast),
-        **pages.paging(rules, segments),
-        "read_consume goes on": pages.turning(min(segments, pages.MOST), is_child=segments > 1),
+        **exact_pages.paging(rules, segments),
+        "read_consume goes on": exact_pages.turning(
+            min(segments, exact_pages.MOST), is_child=segments > 1
+        ),
     }
     weights = {step.name: _WEIGHTS.get(step.rule_name, 1) for step in steps_of(model)}
     weights |= {"read_consume": 6, "read_consume goes on": 6, "read": 3}
@@ -327,7 +329,7 @@ LAWS: tuple[Judgement, ...] = (
     *LISTING_LAWS,
     *FRONT_LAWS,
     *laws_in(supporting),
-    *pages.LAWS,
+    *exact_pages.LAWS,
     producing.acknowledged_records_lie_below_the_edge,
     rolling.a_fence_is_awaited_only_inside_its_window,
     rolling.a_sealed_length_is_what_closing_answered,

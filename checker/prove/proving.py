@@ -33,25 +33,13 @@ from itertools import combinations
 from types import ModuleType
 from typing import cast
 
-from malachi_model.checker.invariants.bindings import bindings_of
-from malachi_model.checker.invariants.projection import seen_by
-from malachi_model.checker.invariants.states import State
-from malachi_model.checker.protocol.recorder import Recorder
-from malachi_model.checker.protocol.rules import Rules
-from malachi_model.checker.prove.closure import SHAPE, SHAPE_CLAUSE, can_be_drawn
-from malachi_model.checker.prove.paths import Draw, Explorer, Given, drawing
-from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
-from malachi_model.checker.prove.stand_ins import measuring
-from malachi_model.checker.prove.states import (
-    STATES_BEFORE,
-    NotTakenError,
-    StateDrawer,
-    StepState,
-    with_any_batch,
-)
-from malachi_model.checker.search.model import After, Model, Outcome, Parts, Step, StepLaw
-from malachi_model.checker.world.behaviours.model import model_of
-from malachi_model.checker.world.behaviours.parts import (
+from malachi_model.checker.model.calls.event_recorder import Recorder
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.invariants.bindings import bindings_of
+from malachi_model.checker.model.invariants.projection import seen_by
+from malachi_model.checker.model.invariants.queries import State
+from malachi_model.checker.model.mechanisms.settings import World
+from malachi_model.checker.model.mechanisms.variables import (
     RANGE,
     Answered,
     Copies,
@@ -62,7 +50,19 @@ from malachi_model.checker.world.behaviours.parts import (
     segment_of,
     stored_in,
 )
-from malachi_model.checker.world.behaviours.settings import World
+from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.prove.closure import SHAPE, SHAPE_CLAUSE, can_be_drawn
+from malachi_model.checker.prove.paths import Draw, Explorer, Given, drawing
+from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
+from malachi_model.checker.prove.stand_ins import measuring
+from malachi_model.checker.prove.start_states import (
+    STATES_BEFORE,
+    NotTakenError,
+    StateDrawer,
+    StepState,
+    with_any_batch,
+)
+from malachi_model.checker.search.model import After, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import View

@@ -12,11 +12,11 @@ is at or above the end of the listed segments.
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from malachi_model.checker.protocol.rules import NOW
+from malachi_model.checker.model.calls.rules import NOW
+from malachi_model.checker.model.mechanisms.variables import BROKERS, RANGE, TOPIC
+from malachi_model.checker.model.scopes.building import first_view
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.stand_ins import Run
-from malachi_model.checker.world.behaviours.model import first_view
-from malachi_model.checker.world.behaviours.parts import BROKERS, RANGE, TOPIC
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend

@@ -15,10 +15,15 @@ from functools import partial
 from importlib.resources import files
 from typing import NamedTuple
 
-from malachi_model.checker.protocol.rules import REFERENCE, Rules, exchanged
+from malachi_model.checker.model.calls.rules import REFERENCE, Rules, exchanged
+from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.mechanisms.settings import World
+from malachi_model.checker.model.mechanisms.variables import Sent
+from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.naming import world_named, worlds
+from malachi_model.checker.prove.exact_pages import PAGES
 from malachi_model.checker.prove.integers import NotSymbolicError
 from malachi_model.checker.prove.obligations import clause_of_law, obligations
-from malachi_model.checker.prove.pages import PAGES
 from malachi_model.checker.prove.proving import (
     bounds_for,
     is_kept,
@@ -30,11 +35,6 @@ from malachi_model.checker.prove.symbolic_search import search_all_integers
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Limits, Trace
-from malachi_model.checker.world.behaviours.model import model_of
-from malachi_model.checker.world.behaviours.parts import Sent
-from malachi_model.checker.world.behaviours.settings import World
-from malachi_model.checker.world.behaviours.worlds import world_named, worlds
-from malachi_model.checker.world.defects import FAULTS
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.premises import in_words

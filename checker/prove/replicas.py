@@ -9,13 +9,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, cast
 
-from malachi_model.checker.protocol.rules import Rules
-from malachi_model.checker.prove.durability.values import Stored, unknown_records, written
-from malachi_model.checker.prove.paths import Draw
-from malachi_model.checker.prove.proving import Obligation, Taken, claim
-from malachi_model.checker.prove.stand_ins import measured, run_of
-from malachi_model.checker.prove.states import listing
-from malachi_model.checker.world.behaviours.parts import (
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.mechanisms.variables import (
     BROKERS,
     RANGE,
     TOPIC,
@@ -24,6 +19,11 @@ from malachi_model.checker.world.behaviours.parts import (
     segment_of,
     stored_in,
 )
+from malachi_model.checker.prove.durability.symbols import Stored, unknown_records, written
+from malachi_model.checker.prove.paths import Draw
+from malachi_model.checker.prove.proving import Obligation, Taken, claim
+from malachi_model.checker.prove.stand_ins import measured, run_of
+from malachi_model.checker.prove.start_states import listing
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.producing import RECORD_OVERHEAD
 from malachi_model.reference.store import Latch, Log

@@ -14,24 +14,17 @@ from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
 from functools import _lru_cache_wrapper, lru_cache
 from types import MethodType
-from typing import (
-    Any,
-    ClassVar,
-    Generic,
-    Self,
-    TypeVar,
-    cast,
-)
+from typing import Any, ClassVar, Generic, Self, TypeVar, cast
 
-from malachi_model.checker.invariants.projection import (
+from malachi_model.checker.model.invariants.projection import (
     Remembering,
     listing_in,
     seen_by,
     segments_in,
 )
+from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.integers import is_unknown, value_of
 from malachi_model.checker.prove.paths import Draw, current
-from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
 from malachi_model.reference import store
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
@@ -273,8 +266,8 @@ class LazySeen:
 MEASURED = (
     "malachi_model.reference.",
     "malachi_model.spec.",
-    "malachi_model.checker.invariants.",
-    "malachi_model.checker.world.",
+    "malachi_model.checker.model.invariants.",
+    "malachi_model.checker.model.scopes.",
     "malachi_model.checker.prove.",
 )
 """The name prefixes of the modules in which symbolic execution replaces `len`.
@@ -299,8 +292,8 @@ UNMEASURED = frozenset(
 They handle no records, and their cached results are valid on every execution path.
 """
 KEEPING = (
-    "malachi_model.checker.invariants.",
-    "malachi_model.checker.world.",
+    "malachi_model.checker.model.invariants.",
+    "malachi_model.checker.model.scopes.",
     "malachi_model.checker.prove.",
 )
 """The name prefixes of the modules whose caches symbolic execution must bypass.

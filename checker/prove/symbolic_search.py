@@ -19,17 +19,9 @@ from typing import Any, NamedTuple
 from malachi_model.checker.prove.integers import Spelling, deciding
 from malachi_model.checker.prove.regions import EVERYWHERE, NOWHERE, Raised, Regions, Ways
 from malachi_model.checker.prove.unknown_batches import World, on_unknowns, world_of
-from malachi_model.checker.search import breadth_first, judging, tables
+from malachi_model.checker.search import breadth_first, evaluation, tables
 from malachi_model.checker.search.model import Law, Model, Outcome, StepLaw
-from malachi_model.checker.search.report import (
-    InternalError,
-    LawReport,
-    Limits,
-    ModelError,
-    Report,
-    Trace,
-    collector_paused,
-)
+from malachi_model.checker.search.report import LawReport, Limits, Report, Trace, collector_paused
 from malachi_model.checker.search.tables import (
     Choice,
     Key,
@@ -41,6 +33,7 @@ from malachi_model.checker.search.tables import (
     step_law_holds,
 )
 from malachi_model.checker.search.traces import replay, trace_by
+from malachi_model.checker.support.errors import InternalError, ModelError
 
 SPELLING = Spelling()
 
@@ -195,7 +188,7 @@ Regioned = tuple[int, ...]
 ALL: Regioned = (EVERYWHERE,)
 
 
-class Judges(judging.Judges):
+class Judges(evaluation.Judges):
     """Tracks which coverage goals a symbolic search has reached, and which bounds it has hit."""
 
     counts_states = False
@@ -318,10 +311,10 @@ class Search(breadth_first.Search):
         elif self.found is not None and self.found.breach is not None:
             step, number = self.found.breach.step, self.found.breach.number
             self.tables.breaches.append(tables.Breach(step, (), number, self.found.law))
-        report = judging.report_of(
+        report = evaluation.report_of(
             self.tables,
             self.judges,
-            judging.Tally(len(self.rows), self.transitions, self.depth),
+            evaluation.Tally(len(self.rows), self.transitions, self.depth),
             engine=self.engine,
             seconds=self.limits.seconds(),
             stopped_by=self.stopped_by,

@@ -11,14 +11,14 @@ from dataclasses import dataclass, fields, is_dataclass, replace
 from functools import partial
 from typing import Any, SupportsIndex, TypeVar, cast
 
-from malachi_model.checker.invariants import projection
-from malachi_model.checker.invariants.projection import Remembering
+from malachi_model.checker.model.invariants import projection
+from malachi_model.checker.model.invariants.projection import Remembering
+from malachi_model.checker.model.mechanisms.stepping import owner_of, with_owner
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.prove.integers import Atom, NotSymbolicError, atom_of, unknown
 from malachi_model.checker.prove.solving import Clause
 from malachi_model.checker.prove.stand_ins import Blob, Run, measured, measuring
 from malachi_model.checker.search.model import Limit, Model, Parts, Step
-from malachi_model.checker.world.behaviours.stepping import owner_of, with_owner
-from malachi_model.checker.world.kinds import Scope
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import RECORD_OVERHEAD

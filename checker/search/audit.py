@@ -17,7 +17,6 @@ from typing import Literal, NamedTuple, cast
 
 from malachi_model.checker.search.contract import call, faults_of, fresh, kinds, labels, why_mutable
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw
-from malachi_model.checker.search.report import ModelError
 from malachi_model.checker.search.tables import (
     judges_step,
     run_rule,
@@ -25,6 +24,7 @@ from malachi_model.checker.search.tables import (
     step_law_holds,
     truth,
 )
+from malachi_model.checker.support.errors import ModelError
 
 Kind = Literal[
     "names",

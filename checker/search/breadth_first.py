@@ -9,7 +9,7 @@ reads: see `tables`.
 from array import array
 from dataclasses import replace
 
-from malachi_model.checker.search.judging import Judges, Tally, report_of
+from malachi_model.checker.search.evaluation import Judges, Tally, report_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import (
     STATES_BETWEEN_LOOKS,

@@ -21,10 +21,10 @@ from pathlib import Path
 from types import CodeType
 from typing import Any
 
-from malachi_model.checker.differences import content_of, shown
 from malachi_model.checker.search.compiled.layout import Layout
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.search.report import CheckpointError
+from malachi_model.checker.support.differences import content_of, shown
+from malachi_model.checker.support.errors import CheckpointError
 
 DEEPEST = 6
 """When a model is hashed, values captured by closures are followed at most this deep."""

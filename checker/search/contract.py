@@ -20,7 +20,7 @@ from types import FunctionType, NoneType
 from typing import Any, NamedTuple, cast, get_args, get_type_hints
 
 from malachi_model.checker.search.model import Model, Outcome, ProgressGoal, Step
-from malachi_model.checker.search.report import ModelError
+from malachi_model.checker.support.errors import ModelError
 
 KINDS = get_args(get_type_hints(ProgressGoal)["kind"])
 """The valid values of `ProgressGoal.kind`."""

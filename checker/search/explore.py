@@ -18,19 +18,17 @@ from malachi_model.checker.search.checkpoints import (
     read_rows,
     read_state,
 )
-from malachi_model.checker.search.judging import Tally, report_of
+from malachi_model.checker.search.evaluation import Tally, report_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import (
-    CheckpointError,
     Limits,
-    ModelError,
-    NoMachineCodeError,
     ProgressFun,
     Report,
     collector_paused,
     unloadable,
 )
 from malachi_model.checker.search.symmetry import Symmetric
+from malachi_model.checker.support.errors import CheckpointError, ModelError, NoMachineCodeError
 
 if TYPE_CHECKING:
     from malachi_model.checker.search.compiled.search import Compiled

@@ -6,11 +6,12 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from malachi_model.checker.differences import shown
 from malachi_model.checker.search.model import Model, Parts
-from malachi_model.checker.search.report import ModelError, Trace
+from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.state_graph import Recorded, components, record
 from malachi_model.checker.search.tables import run_rule
+from malachi_model.checker.support.differences import shown
+from malachi_model.checker.support.errors import ModelError
 
 
 class Arrow(NamedTuple):

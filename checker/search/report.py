@@ -5,10 +5,12 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Literal, Self
+from typing import Literal
 
 from malachi_model.checker.search.compiled.memory import resident
 from malachi_model.checker.search.model import Accepting, Model, Parts, ProgressGoal
+from malachi_model.checker.support.errors import NoMachineCodeError
+from malachi_model.checker.support.processes import REQUEST
 
 Verdict = Literal["holds", "broken", "unfinished"]
 
@@ -180,28 +182,6 @@ class Progress:
 ProgressFun = Callable[[Progress], None]
 
 
-class ModelError(Exception):
-    """The model is written incorrectly: it breaks a requirement of `checker.search.model`.
-
-    The message names the step or invariant.
-    """
-
-    places: tuple[tuple[str, int], ...] = ()
-    """The traceback of a model function that raised: (file, line) pairs, the innermost last."""
-
-
-class CheckpointError(Exception):
-    """The search cannot resume from a checkpoint. The message says why and what to do."""
-
-
-class InternalError(Exception):
-    """The search contradicts itself, so its result cannot be trusted."""
-
-
-class NoMachineCodeError(Exception):
-    """The search cannot be compiled on this machine. The message says why and what to do."""
-
-
 class TooLittleToCompileError(NoMachineCodeError, MemoryError):
     """There is too little memory for the compiler, which would abort the process."""
 
@@ -218,27 +198,6 @@ def unloadable(error: Exception) -> NoMachineCodeError:
 STATES_BETWEEN_LOOKS = 256
 """The number of states expanded between two checks of the time and other limits."""
 SECONDS_BETWEEN_REPORTS = 0.2
-
-
-@dataclass(slots=True)
-class Request:
-    """A flag that asks running searches to stop, with a count of the searches that poll it."""
-
-    is_made: bool = False
-    listeners: int = 0
-
-    def __enter__(self) -> Self:
-        """Register the caller as watching for a stop request."""
-        self.listeners += 1
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        """Unregister the caller. A stop request that was made stays in force."""
-        self.listeners -= 1
-
-
-REQUEST = Request()
-"""The stop request of this process: a signal handler sets it, and searches poll it."""
 
 
 @contextmanager

@@ -8,14 +8,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import collector_paused
-from malachi_model.checker.search.tables import (
-    Entries,
-    Entry,
-    Question,
-    Row,
-    Successors,
-    Tables,
-)
+from malachi_model.checker.search.tables import Entries, Entry, Question, Row, Successors, Tables
 
 
 class Edge(NamedTuple):

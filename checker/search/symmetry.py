@@ -13,11 +13,12 @@ from typing import NamedTuple
 
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.contract import call
-from malachi_model.checker.search.judging import Judges, Question
+from malachi_model.checker.search.evaluation import Judges, Question
 from malachi_model.checker.search.model import Guard, Model, Outcome, Symmetry
-from malachi_model.checker.search.report import Limits, ModelError, Trace
+from malachi_model.checker.search.report import Limits, Trace
 from malachi_model.checker.search.tables import Change, Entries, Row, Tables, changed
 from malachi_model.checker.search.traces import Marks, first_trace
+from malachi_model.checker.support.errors import ModelError
 
 MOST_EXCHANGES = 5040
 """The maximum number of permutations in a symmetry group: 7!, for seven participants.

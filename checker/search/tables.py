@@ -24,7 +24,8 @@ from malachi_model.checker.search.model import (
     StepLaw,
     Verdicts,
 )
-from malachi_model.checker.search.report import ModelError, progress_goals
+from malachi_model.checker.search.report import progress_goals
+from malachi_model.checker.support.errors import ModelError
 
 Answer = TypeVar("Answer")
 UNKNOWN: Any = object()

@@ -14,7 +14,7 @@ from malachi_model.checker.search.model import (
     Step,
     StepLaw,
 )
-from malachi_model.checker.search.report import InternalError, LawReport, Move, Trace
+from malachi_model.checker.search.report import LawReport, Move, Trace
 from malachi_model.checker.search.state_graph import Recorded, record
 from malachi_model.checker.search.tables import (
     Breach,
@@ -24,6 +24,7 @@ from malachi_model.checker.search.tables import (
     run_rule,
     step_law_holds,
 )
+from malachi_model.checker.support.errors import InternalError
 
 
 def trace_along(

@@ -1,11 +1,6 @@
 """The laws of refreshing: what a frontend keeps and drops when it installs a newer view."""
 
-from malachi_model.spec.commands import (
-    Command,
-    CommitOffset,
-    RegisterSegment,
-    SealSegment,
-)
+from malachi_model.spec.commands import Command, CommitOffset, RegisterSegment, SealSegment
 from malachi_model.spec.premises import after, everywhere, tempting, where
 from malachi_model.spec.replies import CommandReply, NoSuchTopic, Ok, Refusal
 from malachi_model.spec.truth import (

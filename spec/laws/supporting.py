@@ -9,15 +9,7 @@ from malachi_model.spec.laws.ranges import (
     a_range_has_at_most_one_head,
     the_segments_of_a_range_tile_its_offsets,
 )
-from malachi_model.spec.truth import (
-    Acknowledged,
-    Closing,
-    Copy,
-    Listing,
-    Seen,
-    Stored,
-    entry_of,
-)
+from malachi_model.spec.truth import Acknowledged, Closing, Copy, Listing, Seen, Stored, entry_of
 from malachi_model.spec.vocabulary import ByteSize, Dispatch, Offset, Segment, SegmentId, State
 
 

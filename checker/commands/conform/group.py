@@ -6,39 +6,38 @@ from pathlib import Path
 
 import click
 
-from malachi_model.checker.commands.conform.history import history
-from malachi_model.checker.commands.conform.live import demo_server, live
 from malachi_model.checker.commands.conform.run import limit, misspoken, run, today, unstarted
-from malachi_model.checker.commands.conform.trace import trace
+from malachi_model.checker.commands.core.run_and_replay import replay
+from malachi_model.checker.commands.observe.history import history
+from malachi_model.checker.commands.observe.live import demo_server, live
+from malachi_model.checker.commands.observe.trace import trace
 from malachi_model.checker.commands.options import Once, repair_options
-from malachi_model.checker.commands.runs import replay
 from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.configuration import Adapter
 from malachi_model.checker.conform.coverage import coverage
 from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.diagnosis import caught as where_caught
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
-from malachi_model.checker.conform.known import KnownError, loose_lines, read_known
+from malachi_model.checker.conform.known_failures import KnownError, loose_lines, read_known
 from malachi_model.checker.conform.messages import PROTOCOL, Limits
-from malachi_model.checker.conform.processes import StartError
-from malachi_model.checker.conform.reports.events import (
+from malachi_model.checker.conform.pipes_and_sockets import StartError
+from malachi_model.checker.conform.reports.event_stream import (
     EventsError,
     differing,
     judged_in_both,
     read,
 )
 from malachi_model.checker.conform.reports.summary import claim_in_words, pasted
-from malachi_model.checker.conform.running import Bench, Played
 from malachi_model.checker.conform.scenarios import shipped, shipped_named
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
 from malachi_model.checker.conform.skeletons import ALIASES, CONFIG, SKELETONS, configuration
 from malachi_model.checker.conform.steps import Call
-from malachi_model.checker.exits import CommandError, Exit, unknown_name
-from malachi_model.checker.output import say
-from malachi_model.checker.protocol.calls import PROFILES
-from malachi_model.checker.protocol.operations import OPERATIONS
-from malachi_model.checker.protocol.terms import printable
-from malachi_model.checker.wording import counted
+from malachi_model.checker.conform.suite_run import Bench, Played
+from malachi_model.checker.model.calls.calls import PROFILES
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
+from malachi_model.checker.support.output import say
+from malachi_model.checker.support.wording import counted, printable
 
 FIRST = frozenset({"open", "create_topic"})
 """The calls that `conform smoke` makes to see whether an adapter speaks the protocol."""

@@ -11,7 +11,6 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from malachi_model.checker.cases.files import written
 from malachi_model.checker.commands.options import repair_options
 from malachi_model.checker.conform.channel import ChannelError, transcript
 from malachi_model.checker.conform.configuration import (
@@ -24,7 +23,7 @@ from malachi_model.checker.conform.configuration import (
 from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.exhaustive import SOURCES, exhaustive
 from malachi_model.checker.conform.hashes import foreign_hashes
-from malachi_model.checker.conform.known import (
+from malachi_model.checker.conform.known_failures import (
     Known,
     KnownFailures,
     Mistake,
@@ -41,11 +40,17 @@ from malachi_model.checker.conform.parallel import (
     rarely_collecting,
     run_shared,
 )
-from malachi_model.checker.conform.processes import NO_MESSAGE, StartError
-from malachi_model.checker.conform.reports import events, junit, markdown, page, sarif, terminal
+from malachi_model.checker.conform.pipes_and_sockets import NO_MESSAGE, StartError
+from malachi_model.checker.conform.reports import (
+    event_stream,
+    junit,
+    markdown,
+    page,
+    sarif,
+    terminal,
+)
 from malachi_model.checker.conform.reports.summary import Rerun, Summary
 from malachi_model.checker.conform.reports.terminal import last_lines
-from malachi_model.checker.conform.running import Bench, is_out_of_reach, run_one
 from malachi_model.checker.conform.scenarios import Scenario, UnwritableError, case_of
 from malachi_model.checker.conform.selection import (
     Settings,
@@ -54,11 +59,13 @@ from malachi_model.checker.conform.selection import (
     profiles_named,
     refuse_unmatched,
 )
-from malachi_model.checker.differences import shown
-from malachi_model.checker.exits import CommandError, Exit, unknown_name, worst
-from malachi_model.checker.output import complain, deliver, progress_line, say
-from malachi_model.checker.protocol.repairs import REPAIRS
-from malachi_model.checker.protocol.terms import printable
+from malachi_model.checker.conform.suite_run import Bench, is_out_of_reach, run_one
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cases.case_files import written
+from malachi_model.checker.support.differences import shown
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
+from malachi_model.checker.support.output import complain, deliver, progress_line, say
+from malachi_model.checker.support.wording import printable
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +121,12 @@ class Earlier:
 
 
 def report(
-    reports: Reports, summary: Summary, stream: events.Writer, earlier: Earlier, *, is_verbose: bool
+    reports: Reports,
+    summary: Summary,
+    stream: event_stream.Writer,
+    earlier: Earlier,
+    *,
+    is_verbose: bool,
 ) -> None:
     """Print the terminal report, then write each requested report file.
 
@@ -126,7 +138,7 @@ def report(
 
 
 def write_files(
-    reports: Reports, summary: Summary, stream: events.Writer, earlier: Earlier
+    reports: Reports, summary: Summary, stream: event_stream.Writer, earlier: Earlier
 ) -> None:
     """Write each requested report file; raise CommandError at the end if any failed."""
     unwritten = []
@@ -148,7 +160,7 @@ def told(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
 
 
 def writers(
-    reports: Reports, summary: Summary, stream: events.Writer, earlier: Earlier
+    reports: Reports, summary: Summary, stream: event_stream.Writer, earlier: Earlier
 ) -> Iterator[tuple[Path, Callable[[Path], object]]]:
     """Yield the path of each requested report, with the function that writes it."""
     ways: tuple[tuple[Path | None, Callable[[Path], object]], ...] = (
@@ -428,7 +440,7 @@ class Judged:
     """The results of all scenarios, or of those played before the run was cut off."""
 
     summary: Summary
-    stream: events.Writer
+    stream: event_stream.Writer
     trouble: KeyboardInterrupt | WorkerError | StartError | None
     """The exception that ended the run early, if any."""
 
@@ -448,7 +460,7 @@ def judged(
     left_out = [one.id for one in scenarios if is_out_of_reach(welcome, one)]
     scenarios = [one for one in scenarios if one.id not in left_out]
     found: dict[int, Weighed] = {}
-    stream = events.Writer(asked.reports.events_path, welcome.implementation, level)
+    stream = event_stream.Writer(asked.reports.events_path, welcome.implementation, level)
     trouble: KeyboardInterrupt | WorkerError | StartError | None = None
     probed, hashes = None, list[Mistake]()
     try:
@@ -500,7 +512,9 @@ def demanding(
     return [replace(each, demanded=each.demanded | asked.demanded - lacking) for each in scenarios]
 
 
-def nothing_judged(asked: Asked, error: StartError, count: int) -> tuple[Summary, events.Writer]:
+def nothing_judged(
+    asked: Asked, error: StartError, count: int
+) -> tuple[Summary, event_stream.Writer]:
     """Return an empty summary and event stream for an adapter that did not start.
 
     Reports are still written, because otherwise CI would think that the run was lost.
@@ -516,7 +530,7 @@ def nothing_judged(asked: Asked, error: StartError, count: int) -> tuple[Summary
         files=files_of(asked),
         unstarted=str(error),
     )
-    return summary, events.Writer(asked.reports.events_path, name, level)
+    return summary, event_stream.Writer(asked.reports.events_path, name, level)
 
 
 def files_of(asked: Asked) -> tuple[Path, ...]:

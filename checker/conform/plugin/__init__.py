@@ -8,7 +8,7 @@ scenarios is loaded only if the run names an adapter or an adapter's configurati
 
 import pytest
 
-JUDGING = "malachi_model.checker.conform.plugin.judging"
+JUDGING = "malachi_model.checker.conform.plugin.items"
 CONFIG = "malachi-conform.toml"
 """The name of the configuration file. Pytest runs its scenarios if it is an argument."""
 GROUP = "conformance of a broker (malachi-model)"

@@ -4,8 +4,7 @@ from pathlib import Path
 
 from junitparser import Skipped, TestCase
 
-from malachi_model.checker.ci_formats import case_of, failed, junit_xml
-from malachi_model.checker.conform.known import Weighed
+from malachi_model.checker.conform.known_failures import Weighed
 from malachi_model.checker.conform.reports.summary import (
     UNDETERMINED,
     Rerun,
@@ -14,6 +13,7 @@ from malachi_model.checker.conform.reports.summary import (
     titled,
 )
 from malachi_model.checker.conform.reports.terminal import told_whole
+from malachi_model.checker.support.ci_formats import case_of, failed, junit_xml
 
 
 def write(summary: Summary, path: Path) -> None:

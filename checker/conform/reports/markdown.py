@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterator
 from itertools import accumulate
 
-from malachi_model.checker.ci_formats import annotation
 from malachi_model.checker.conform.reports.summary import (
     Group,
     Rerun,
@@ -13,7 +12,8 @@ from malachi_model.checker.conform.reports.summary import (
     counted_line,
 )
 from malachi_model.checker.conform.reports.terminal import untested_lines
-from malachi_model.checker.protocol.terms import printable
+from malachi_model.checker.support.ci_formats import annotation
+from malachi_model.checker.support.wording import printable
 
 ANNOTATIONS = 10
 """The most annotations of one kind that GitHub shows."""

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from importlib.resources import files
 
 from malachi_model.checker.conform.channel import Line
-from malachi_model.checker.conform.outcomes import brief
+from malachi_model.checker.conform.mismatches import brief
 from malachi_model.checker.conform.reports.summary import Summary, causes_line, counted_line, plain
 from malachi_model.checker.conform.reports.terminal import last_lines, story_of, untested_lines
-from malachi_model.checker.protocol.calls import PROFILES
+from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.spec.clauses import sentence_of
 
 LAST = 40

@@ -13,7 +13,7 @@ from pathlib import Path
 from types import MappingProxyType
 from urllib.parse import quote
 
-from malachi_model.checker.conform.known import PASSES
+from malachi_model.checker.conform.known_failures import PASSES
 from malachi_model.checker.conform.reports.summary import Group, Summary, plain
 from malachi_model.checker.conform.reports.terminal import untested_lines
 from malachi_model.spec.clauses import clause_of

@@ -14,9 +14,9 @@ from pathlib import Path
 from malachi_model.checker.conform.diagnosis import diagnosed
 from malachi_model.checker.conform.exhaustive import Exhaustive
 from malachi_model.checker.conform.hashes import explains
-from malachi_model.checker.conform.known import Known, Mistake, Mistakes, Weighed, key_of
+from malachi_model.checker.conform.known_failures import Known, Mistake, Mistakes, Weighed, key_of
 from malachi_model.checker.conform.messages import LEVELS
-from malachi_model.checker.conform.outcomes import (
+from malachi_model.checker.conform.mismatches import (
     OUTCOMES,
     Finding,
     Outcome,
@@ -25,16 +25,11 @@ from malachi_model.checker.conform.outcomes import (
     suffering_of,
 )
 from malachi_model.checker.conform.probes import Probed
-from malachi_model.checker.conform.running import WALK, Failure
-from malachi_model.checker.conform.scenarios import (
-    profiles_of,
-    shipped_named,
-    shipped_names,
-)
-from malachi_model.checker.exits import Exit, worst
-from malachi_model.checker.protocol.calls import PROFILES
-from malachi_model.checker.protocol.terms import printable
-from malachi_model.checker.wording import counted
+from malachi_model.checker.conform.scenarios import profiles_of, shipped_named, shipped_names
+from malachi_model.checker.conform.suite_run import WALK, Failure
+from malachi_model.checker.model.calls.calls import PROFILES
+from malachi_model.checker.support.exits import Exit, worst
+from malachi_model.checker.support.wording import counted, printable
 from malachi_model.spec.clauses import sentence_of
 
 

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator, Sequence
 
-from malachi_model.checker.conform.known import Weighed, loose_lines
-from malachi_model.checker.conform.outcomes import Finding
+from malachi_model.checker.conform.known_failures import Weighed, loose_lines
+from malachi_model.checker.conform.mismatches import Finding
 from malachi_model.checker.conform.phrases import story
-from malachi_model.checker.conform.reports.holes import demand_lines, hole_lines
+from malachi_model.checker.conform.reports.open_holes import demand_lines, hole_lines
 from malachi_model.checker.conform.reports.summary import (
     Rerun,
     Summary,
@@ -13,10 +13,10 @@ from malachi_model.checker.conform.reports.summary import (
     counted_line,
     profile_lines,
 )
-from malachi_model.checker.conform.running import Result
 from malachi_model.checker.conform.steps import Step
-from malachi_model.checker.protocol.calls import PROFILES
-from malachi_model.checker.wording import counted
+from malachi_model.checker.conform.suite_run import Result
+from malachi_model.checker.model.calls.calls import PROFILES
+from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import sentence_of
 
 COMPLAINTS = 2_000

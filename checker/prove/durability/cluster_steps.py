@@ -10,13 +10,9 @@ from functools import partial
 from itertools import permutations
 from typing import Any, cast
 
+from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.durability import invariant
-from malachi_model.checker.prove.durability.formulas import (
-    any_of,
-    equal,
-    implies,
-    negation,
-)
+from malachi_model.checker.prove.durability.formulas import any_of, equal, implies, negation
 from malachi_model.checker.prove.durability.invariant import NO_COPY, History
 from malachi_model.checker.prove.durability.scenes import (
     FIRST_VIEW,
@@ -29,9 +25,8 @@ from malachi_model.checker.prove.durability.scenes import (
     listing,
     premise_of,
 )
-from malachi_model.checker.prove.durability.values import entry_of, number_of, numbers_of
+from malachi_model.checker.prove.durability.symbols import entry_of, number_of, numbers_of
 from malachi_model.checker.prove.paths import ExcludedError
-from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
 from malachi_model.reference import calling, coordinating
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer

@@ -13,6 +13,7 @@ from dataclasses import fields
 from functools import partial
 from typing import Any, cast
 
+from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.durability import invariant
 from malachi_model.checker.prove.durability.cluster_steps import (
     PLANS,
@@ -37,10 +38,9 @@ from malachi_model.checker.prove.durability.scenes import (
     any_integer,
     listing,
 )
-from malachi_model.checker.prove.durability.values import number_of, numbers_of
+from malachi_model.checker.prove.durability.symbols import number_of, numbers_of
 from malachi_model.checker.prove.paths import ExcludedError
 from malachi_model.checker.prove.stand_ins import LazyMap, late, measured, owed
-from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
 from malachi_model.reference import calling, coordinating, vnodes
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import Metadata

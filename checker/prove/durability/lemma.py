@@ -16,10 +16,10 @@ from functools import partial
 from typing import Any, NamedTuple, cast
 
 from malachi_model import reference
+from malachi_model.checker.model.mechanisms.variables import RANGE
 from malachi_model.checker.prove.durability.scenes import Scene, any_integer
 from malachi_model.checker.prove.paths import Draw, ExcludedError, current
 from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges
-from malachi_model.checker.world.behaviours.parts import RANGE
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Fencing, RangeId, SegmentId

@@ -13,8 +13,8 @@ from types import FunctionType
 from typing import Any
 
 from malachi_model import reference
-from malachi_model.checker.protocol.repairs import repaired
-from malachi_model.checker.protocol.rules import RAFT, Changes, Rules, exchanged
+from malachi_model.checker.model.calls.repairs import repaired
+from malachi_model.checker.model.calls.rules import RAFT, Changes, Rules, exchanged
 from malachi_model.checker.prove.durability import cluster_steps, frontend_steps, lemma
 from malachi_model.checker.prove.durability.formulas import (
     Formula,
@@ -24,15 +24,15 @@ from malachi_model.checker.prove.durability.formulas import (
     text_of,
     written,
 )
+from malachi_model.checker.prove.durability.implication import Judge, Valuation, unknowns_in
 from malachi_model.checker.prove.durability.invariant import Part, of_segment
-from malachi_model.checker.prove.durability.judging import Judge, Valuation, unknowns_in
 from malachi_model.checker.prove.durability.scenes import Scene, Step, any_integer, history_of
-from malachi_model.checker.prove.durability.values import unknown_ids, unknown_records
+from malachi_model.checker.prove.durability.symbols import unknown_ids, unknown_records
 from malachi_model.checker.prove.integers import NotSymbolicError
 from malachi_model.checker.prove.paths import Explorer, Path
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.stand_ins import measuring
-from malachi_model.checker.search.verdicts import watch
+from malachi_model.checker.search.verdict_cache import watch
 from malachi_model.reference import commanding
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command

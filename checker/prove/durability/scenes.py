@@ -10,7 +10,9 @@ from dataclasses import fields
 from functools import lru_cache
 from typing import Any, TypeVar, cast
 
-from malachi_model.checker.protocol.rules import Rules
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
+from malachi_model.checker.model.scopes.building import first_view
 from malachi_model.checker.prove.durability import invariant
 from malachi_model.checker.prove.durability.formulas import (
     Formula,
@@ -34,7 +36,7 @@ from malachi_model.checker.prove.durability.invariant import (
     History,
     Part,
 )
-from malachi_model.checker.prove.durability.values import (
+from malachi_model.checker.prove.durability.symbols import (
     AnyBroker,
     AnyMetadata,
     Stored,
@@ -48,8 +50,6 @@ from malachi_model.checker.prove.durability.values import (
 from malachi_model.checker.prove.integers import Number, unknown
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.stand_ins import LazyMap, measured
-from malachi_model.checker.world.behaviours.model import first_view
-from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment
 from malachi_model.reference.store import Latch, Log

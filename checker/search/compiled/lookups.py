@@ -17,9 +17,9 @@ from malachi_model.checker.search.compiled.layout import Layout, ids_in
 from malachi_model.checker.search.compiled.machinecode import Machine, slot_words
 from malachi_model.checker.search.compiled.memory import WORD, Block
 from malachi_model.checker.search.compiled.partitions import Move, fields_between
-from malachi_model.checker.search.judging import Judges
-from malachi_model.checker.search.report import ModelError
+from malachi_model.checker.search.evaluation import Judges
 from malachi_model.checker.search.tables import Change, Row, Tables, ids_of, key_of
+from malachi_model.checker.support.errors import ModelError
 
 Words = Sequence[int]
 """A packed state or a cache key, as a sequence of 64-bit integers."""

@@ -11,7 +11,6 @@ from pathlib import Path
 from tempfile import TemporaryFile, gettempdir
 from typing import NamedTuple
 
-from malachi_model.checker.cgroups import memory_limits
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.layout import BITS, Layout
 from malachi_model.checker.search.compiled.machinecode import Machine
@@ -23,6 +22,7 @@ from malachi_model.checker.search.compiled.memory import (
     address_space_left,
     resident,
 )
+from malachi_model.checker.support.cgroups import memory_limits
 
 FIELD = 5
 """The number of integers that describe how to copy one bit field to a new layout.

@@ -40,9 +40,10 @@ from malachi_model.checker.search.compiled.partitions import (
     fields_from_ids,
     no_room,
 )
-from malachi_model.checker.search.report import ModelError, Progress, Trace
+from malachi_model.checker.search.report import Progress, Trace
 from malachi_model.checker.search.tables import Row
 from malachi_model.checker.search.traces import Marks, first_trace
+from malachi_model.checker.support.errors import ModelError
 
 CHUNK = 1 << 16
 """The number of states that each of the two threads expands before they synchronise."""

@@ -1,0 +1,1 @@
+"""The commands that need only the core; some options load another part."""

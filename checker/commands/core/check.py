@@ -1,0 +1,195 @@
+"""`malachi-model check`: searches scopes, and checks every invariant in every state."""
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from malachi_model.checker.commands.options import (
+    FILE,
+    Format,
+    format_option,
+    number,
+    out_option,
+    repair_options,
+    search_options,
+    seconds,
+    sharing_options,
+)
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.support.exits import Exit, worst
+from malachi_model.checker.support.processes import cores
+from malachi_model.checker.support.shards import Shard
+
+
+@click.command()
+@click.argument("names", nargs=-1, metavar="[SCOPE...]")
+@click.option(
+    "--deep",
+    "level",
+    flag_value=Level.DEEP,
+    type=Level,
+    help="Also search the larger scopes, and those in the mode authoritative. It takes some"
+    " minutes.",
+)
+@click.option(
+    "--exhaustive",
+    "level",
+    flag_value=Level.EXHAUSTIVE,
+    type=Level,
+    help="Search every scope. It takes hours.",
+)
+@repair_options
+@number("--max-states", said="Stop a scope after about this many states.")
+@click.option("--max-seconds", type=seconds, help="Stop a scope after this many seconds.")
+@click.option(
+    "--data",
+    type=click.Choice(["explicit", "symbolic"]),
+    default="explicit",
+    show_default=True,
+    help="`symbolic` covers all record counts and byte sizes at once, not only those of the"
+    " scope. For the scopes that `malachi-model scopes` marks with d.",
+)
+@click.option(
+    "--audit",
+    "is_audited",
+    is_flag=True,
+    help="First check that the rules and invariants are deterministic.",
+)
+@number(
+    "--all-shortest",
+    "most_traces",
+    metavar="N",
+    said="Show up to N counterexamples of the same, shortest length.",
+)
+@click.option(
+    "-v",
+    "--verbose",
+    "is_verbose",
+    is_flag=True,
+    help="Print a row for each scope; for a SCOPE that is named, every invariant, goal and bound.",
+)
+@click.option(
+    "--record",
+    "is_recording",
+    is_flag=True,
+    help="Update the recorded numbers of states and of invariant checks. Needs a checkout.",
+)
+@click.option(
+    "--without",
+    multiple=True,
+    metavar="INVARIANT",
+    help="Skip this invariant, to see what else breaks. May be repeated.",
+)
+@click.option(
+    "--no-cache",
+    "is_fresh",
+    is_flag=True,
+    help="Search everything again, and store no verdict.",
+)
+@search_options
+@sharing_options(
+    "Split each scope `open-*` without a recorded size into N parts. By default, one"
+    " with 4 acts or more gets a part for each shard, or else for each thread of the"
+    " scheduler's workers."
+)
+@out_option
+@click.option("--junit", type=FILE, metavar="FILE", help="Write the results as a JUnit file.")
+@click.option(
+    "--markdown", type=FILE, metavar="FILE", help="Write a page for the summary of a CI job."
+)
+@format_option
+def check(
+    names: tuple[str, ...],
+    level: Level | None,
+    repairs: tuple[str, ...],
+    max_states: int | None,
+    max_seconds: float | None,
+    data: str,
+    is_audited: bool,
+    most_traces: int | None,
+    is_verbose: bool,
+    is_recording: bool,
+    without: tuple[str, ...],
+    is_fresh: bool,
+    address: str | None,
+    shard: Shard | None,
+    parts: int | None,
+    folder: Path | None,
+    junit: Path | None,
+    markdown: Path | None,
+    form: Format,
+    **given: Any,  # noqa: ANN401 - the options of a search
+) -> int:
+    """Check every invariant in every reachable state of each SCOPE.
+
+    Without SCOPE, it searches the scopes that `malachi-model scopes` marks with *, and checks that
+    every defect and finding still gives its recorded result.
+
+    If an invariant breaks, you see the shortest counterexample. The command also fails if the
+    number of states, or of checks of an invariant, differs from the recorded one. Results are
+    cached until the code changes.
+    """
+    from malachi_model.checker.commands.core import check_run  # noqa: PLC0415 - help does not wait for it
+
+    given["workers"] = given["workers"] or cores()
+    chosen = check_run.scopes_named(names, level or Level.QUICK)
+    if level is not None and names:
+        raise click.UsageError(f"--{level} chooses the scopes itself: leave out {names[0]}")
+    if without and folder is not None:
+        raise click.UsageError(
+            "saved cases are checked against all invariants: leave out --without"
+        )
+    chosen = check_run.with_repairs(repairs, chosen, are_named=bool(names)) if repairs else chosen
+    chosen = check_run.leaving_out(without, chosen) if without else chosen
+    run = check_run.Run(form, given, max_states, max_seconds, folder)
+    if address is not None or shard or parts:
+        from malachi_model.checker.commands.tools.shared_check import SharedRun  # noqa: PLC0415 - rarely needed
+
+        run = SharedRun(form, given, max_states, max_seconds, folder)
+        run.address, run.shard, run.parts = address, shard, parts
+    if data == "symbolic":
+        files = {
+            "--scheduler": address is not None,
+            "--shard": shard,
+            "--parts": parts,
+            "--record": is_recording,
+            "--out": folder,
+            "--junit": junit,
+            "--markdown": markdown,
+        }
+        refuse_for_symbolic({"--audit": is_audited, "--all-shortest": most_traces, **files}, given)
+        run = check_run.SymbolicRun(form, given, max_states, max_seconds)
+        chosen = run.offered(chosen, are_named=bool(names))
+    elif given["symmetry"]:
+        for scope in chosen:
+            check_run.options_for(scope.build(), None, given)
+    run.is_audited, run.most_traces = is_audited, most_traces or 1
+    run.is_verbose, run.is_named = is_verbose, bool(names)
+    run.is_recording, run.is_cached = is_recording, not is_fresh
+    run.has_records = data == "explicit" and not (names or is_recording or without or repairs)
+    run.is_brief = form == "text" and not (is_verbose or junit)
+    chosen = run.share_of(chosen)
+    try:
+        run.go_through(chosen)
+    except BaseException:
+        run.exits.append(Exit.UNFINISHED)  # the files must not show a pass, or an earlier run
+        raise
+    else:
+        run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])
+    finally:
+        if junit is not None or markdown is not None:
+            from malachi_model.checker.commands.core.check_ci import publish  # noqa: PLC0415 - slow to import
+
+            word = f"{run.word} in {shard}, a part of the check" if shard else run.word
+            results = run.reports, run.expected, run.unsearched(chosen)
+            publish(*results, word, junit_file=junit, markdown_file=markdown)
+    return worst(run.exits)
+
+
+def refuse_for_symbolic(asked: dict[str, object], given: dict[str, Any]) -> None:
+    """Raise a usage error for options that cannot be combined with `--data symbolic`."""
+    names = ("spill", "checkpoint", "symmetry", "reduction", "resume")
+    for option, value in {**asked, **{f"--{name}": given[name] for name in names}}.items():
+        if value:
+            raise click.UsageError(f"{option} and --data symbolic do not go together")

@@ -1,0 +1,580 @@
+"""A run of `malachi-model check`: its searches, and the order in which they are reported."""
+
+import math
+import os
+from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
+from contextlib import closing, nullcontext
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any
+
+from malachi_model.checker.commands.core.check_report import (
+    Seen,
+    applied,
+    as_json,
+    details,
+    differences,
+    failure,
+    problem_of,
+    size_problem,
+    symbolic_lines,
+    table,
+    weighed,
+    why_undetermined,
+)
+from malachi_model.checker.commands.core.check_summary import (
+    but_for,
+    left_open,
+    not_searched,
+    passed,
+)
+from malachi_model.checker.commands.options import Format
+from malachi_model.checker.model.mechanisms.settings import World
+from malachi_model.checker.model.scopes.counts import record_counts
+from malachi_model.checker.model.scopes.naming import (
+    is_scripted,
+    is_written,
+    parsed,
+    rules_of,
+    world_named,
+)
+from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
+from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
+from malachi_model.checker.model.scopes.scopes import (
+    SCOPES,
+    no_such_scope,
+    repaired_scope,
+    scope_named,
+)
+from malachi_model.checker.model.scopes.sizes import record_sizes
+from malachi_model.checker.model.scopes.symbolic_scopes import refusal
+from malachi_model.checker.report.counterexamples import Kept, keep
+from malachi_model.checker.report.modes import mode_in_words
+from malachi_model.checker.search.audit import audit
+from malachi_model.checker.search.compiled.memory import resident
+from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Limits, Progress, ProgressFun, Report, Trace
+from malachi_model.checker.search.traces import all_shortest
+from malachi_model.checker.support.exits import CommandError, Exit, explained, unknown_name, worst
+from malachi_model.checker.support.output import (
+    Show,
+    complain,
+    deliver,
+    progress_line,
+    say,
+    watched,
+    writable,
+    write_json,
+)
+from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.wording import MistakeError, counted
+
+if TYPE_CHECKING:
+    from malachi_model.checker.report.expectations import Expected, Record
+
+VERDICTS = {
+    Exit.OK: "holds",
+    Exit.UNDETERMINED: "undetermined",
+    Exit.UNFINISHED: "unfinished",
+    Exit.NOTHING: "undetermined",
+}
+
+
+def options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
+    """Build the search options for one model from the command-line options."""
+    if given["symmetry"] and not model.symmetries:
+        raise CommandError(f"{model.name} declares no symmetries: search it without --symmetry")
+    if given["resume"] and given["checkpoint"] is None:
+        raise CommandError("--resume needs a checkpoint: give its folder with --checkpoint")
+    if given["symmetry"] and given["reduction"]:
+        raise CommandError("--symmetry and --reduction do not go together: take one of them")
+    if given["checkpoint"] is not None:
+        writable(given["checkpoint"])
+    return Options(expected_states=expected_states, warn=complain, **given)
+
+
+def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scope, ...]:
+    """Return the named scopes without duplicates, or all scopes of a level if none is named."""
+    if not names:
+        return tuple(scope for scope in SCOPES if scope.is_searched_at(level))
+    chosen: dict[str, Scope] = {}
+    for name in names:
+        scope = scope_named(name)
+        if scope is None:
+            raise CommandError(no_such_scope(name))
+        chosen[scope.name] = scope
+    return tuple(chosen.values())
+
+
+def with_repairs(
+    repairs: Collection[str], scopes: Sequence[Scope], *, are_named: bool
+) -> tuple[Scope, ...]:
+    """Return the scopes with the given repairs applied.
+
+    If the user named no scopes, keep only the scopes that run a script of acts.
+    """
+    names = []
+    for scope in scopes:
+        if are_named or (is_scripted(scope.name) and _is_for(repairs, scope)):
+            name, refusing = repaired_scope(scope, repairs)
+            names.append(name)
+            if refusing:
+                complain(f"{scope.name} asks for what {refusing} refuses: searched without it")
+    return scopes_named(names)
+
+
+def _is_for(repairs: Collection[str], scope: Scope) -> bool:
+    """Return whether all repairs that a scope already has are among the requested repairs."""
+    return parsed(scope.name).repairs <= {*repairs}
+
+
+def leaving_out(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
+    """Return the scopes with the named invariants removed from their checks."""
+    from malachi_model.checker.model.defects.seeding import built_without, names_of  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
+
+    known = set(all_invariants())
+    if not known.issuperset(laws):
+        known.update(*(names_of(scope.build()) for scope in scopes))
+    for law in laws:
+        if law not in known:
+            raise unknown_name("invariant", law, sorted(known), "malachi-model check SCOPE -v")
+    return tuple(
+        replace(scope, build=partial(built_without, scope.build, laws), without=laws)
+        for scope in scopes
+    )
+
+
+def states_in(scope: Scope) -> float:
+    """Return the recorded number of states of a scope; infinity if there is none."""
+    return scope.size.states if scope.size else math.inf
+
+
+def job_of(scope: Scope) -> Job:
+    """Return the job that searches a scope on one core."""
+    return Job(scope.build, scope.name, states_in(scope) <= PLAIN_STATES)
+
+
+def kinds_of(scopes: Sequence[Scope], records: "Sequence[Record]") -> list[str]:
+    """Return what each search is of, in the words of the summary: a scope, defect or finding."""
+    return ["scope"] * len(scopes) + [record.kind for record in records]
+
+
+@dataclass(slots=True)
+class Run:
+    """One run of `check`: its settings, its searches and their results so far."""
+
+    form: Format
+    given: dict[str, Any]
+    """The search options from the command line."""
+    max_states: int | None
+    max_seconds: float | None
+    folder: Path | None = None
+    """The folder to which counterexamples are written, if any."""
+    is_audited: bool = False
+    most_traces: int = 1
+    """The maximum number of shortest counterexamples to show."""
+    is_verbose: bool = False
+    """Whether to print a row for each scope.
+
+    For a scope that the user named, each invariant, goal and bound is printed too.
+    """
+    is_recording: bool = False
+    is_cached: bool = True
+    has_records: bool = False
+    """Whether defects and findings are searched too."""
+    is_brief: bool = False
+    """Whether to skip the searches of defects and findings once an invariant is broken."""
+    searches: Searches = field(default_factory=Searches)
+    is_named: bool = False
+    """Whether the user named the scopes. Each result is then printed as soon as it is ready."""
+    seen: dict[str, Seen] = field(default_factory=dict)
+    expected: "Expected | None" = None
+    ahead: dict[str, Report] = field(default_factory=dict)
+    """The reports of the scopes that were already searched in parallel, by scope name."""
+    reports: list[tuple[Scope, Report]] = field(default_factory=list)
+    exits: list[Exit] = field(default_factory=list)
+
+    @property
+    def verdict(self) -> str:
+        """The verdict of all searches together."""
+        return VERDICTS.get(worst(self.exits), "broken")
+
+    @property
+    def invariants(self) -> int:
+        """The number of invariants whose precondition held in at least one scope."""
+        return len({name for _, report in self.reports for name in applied(report)})
+
+    @property
+    def word(self) -> str:
+        """The verdict for display: `changed` if no invariant broke, but recorded results differ."""
+        is_broken = any(report.trace for _, report in self.reports) or any(
+            each.complaints for each in self.seen.values()
+        )
+        return "changed" if worst(self.exits) is Exit.BROKEN and not is_broken else self.verdict
+
+    @property
+    def is_ordinary(self) -> bool:
+        """Whether cached reports can be used, because no option changes how scopes are searched."""
+        asked = [value for name, value in self.given.items() if name != "workers"]
+        return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
+
+    def unsearched(self, scopes: Sequence[Scope]) -> dict[str, list[str]]:
+        """Return the names of the scopes, defects and findings that this run has no result for."""
+        done = {scope.name for scope, _ in self.reports}
+        found = {"scopes": [each.name for each in scopes if each.name not in done]}
+        for kind in ("defect", "finding"):
+            caught = getattr(self.expected, f"{kind}s").caught if self.expected else ()
+            names = (each.name for each in self.records() if each.kind == kind)
+            done = {each.record.name for each in caught}
+            found[f"{kind}s"] = [each for each in names if each not in done]
+        return {kind: names for kind, names in found.items() if names}
+
+    def share_of(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
+        """Return the scopes that this run searches: all of them. `SharedRun` overrides this."""
+        return tuple(scopes)
+
+    def side_by_side(self, scopes: Sequence[Scope]) -> list[Scope]:
+        """Return the scopes that are small enough to be searched in parallel, one per core."""
+        moderate = [each for each in scopes if each.is_moderate and self.is_ordinary]
+        return moderate if len(moderate) > 1 else []
+
+    def records(self) -> "list[Record]":
+        """Return the defects and findings that this run searches."""
+        if not self.has_records:
+            return []
+        from malachi_model.checker.report.expectations import expected_records  # noqa: PLC0415 - slow to import
+
+        return expected_records()
+
+    def reports_of(
+        self, scopes: Sequence[Scope], records: "Sequence[Record]"
+    ) -> Generator[tuple[int, Report], None, None]:
+        """Search scopes, defects and findings, and yield each report as its search ends.
+
+        Each comes with its index in `scopes` followed by `records`.
+        """
+        jobs = [*map(job_of, scopes), *(record.job for record in records)]
+        with closing(self.searches.all(jobs, self.given["workers"])) as answers:
+            yield from watched(answers, kinds_of(scopes, records))
+
+    def go_through(self, scopes: Sequence[Scope]) -> None:
+        """Search the scopes, the defects and the findings, until done or interrupted."""
+        with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
+            expected = self.look_ahead(self.side_by_side(scopes))
+            if REQUEST.is_made:  # what has finished is reported
+                scopes = sorted(scopes, key=lambda each: each.name not in self.ahead)
+            if all(self.go(scope) for scope in scopes) and expected is not None:
+                self.expected = expected
+                self.exits.extend(expected.exits)
+            self.ask_for_evidence(scopes)
+            moved = [each for each in self.reports if size_problem(*each)]
+            if moved and self.word == "changed" and not (self.is_named or REQUEST.is_made):
+                self.locate(*min(moved, key=lambda each: each[1].states))
+
+    def ask_for_evidence(self, scopes: Sequence[Scope]) -> None:
+        """Prevent exit code 0 if no scope is selected, or if nothing was checked in some scope."""
+        if not scopes:
+            complain("no scope is selected: `malachi-model scopes` lists them")
+            self.exits.append(Exit.NOTHING)
+        for scope, report in self.reports:
+            if (reason := why_undetermined(report)) is not None:
+                complain(f"{scope.name} shows nothing: {reason}")
+                self.exits.append(Exit.UNDETERMINED)
+
+    def locate(self, scope: Scope, report: Report) -> None:
+        """Find the first new and the first missing state of a scope whose size changed."""
+        from malachi_model.checker.tools.compare.changed_sizes import first_states  # noqa: PLC0415 - slow to import
+
+        found = first_states(scope, report)
+        self.seen[scope.name] = replace(self.seen[scope.name], difference=found)
+
+    def look_ahead(self, scopes: Sequence[Scope]) -> "Expected | None":
+        """Search scopes in parallel, the largest first, and then defects and findings."""
+        if not scopes and not self.has_records:
+            return None
+        from malachi_model.checker.report.expectations import expected_of  # noqa: PLC0415 - slow to import
+
+        scopes, records = sorted(scopes, key=states_in, reverse=True), self.records()
+        ends: dict[int, Report] = {}
+        with closing(self.reports_of(scopes, records)) as answers:
+            for at, report in answers:
+                if at >= len(scopes):
+                    ends[at - len(scopes)] = report
+                    continue
+                self.ahead[scopes[at].name] = report
+                is_last = len(self.ahead) == len(scopes)
+                if is_last and self.is_brief and any(each.trace for each in self.ahead.values()):
+                    return None
+        is_reached = self.has_records and (len(self.ahead) == len(scopes) or not REQUEST.is_made)
+        return expected_of(records, ends) if is_reached else None
+
+    def go(self, scope: Scope) -> bool:
+        """Search one scope, and return whether the run should continue."""
+        if REQUEST.is_made and scope.name not in self.ahead:
+            complain(f"interrupted before {scope.name}")
+            self.exits.append(Exit.UNFINISHED)
+            return False
+        is_done = scope.name in self.ahead and not self.is_audited
+        try:
+            with nullcontext() if is_done else progress_line() as show:
+                report = self.searched(scope, show)
+        except (Exception, KeyboardInterrupt) as error:
+            if not self.reports or isinstance(error, MistakeError):
+                raise
+            # What the scopes before it came to is not lost with this one.
+            line, code = explained(error)
+            complain(f"{scope.name}: {line}")
+            self.exits.append(code)
+            return False
+        # Where the size has changed, it may be a rule that keeps a fault from happening.
+        is_asked = (
+            self.is_recording
+            or not scope.size
+            or (self.is_named and not size_problem(scope, report))
+        )
+        if is_asked and report.verdict == "holds" and is_written(scope.name):
+            from malachi_model.checker.model.scopes.building import refuse_unmet_faults  # noqa: PLC0415 - slow to import
+
+            refuse_unmet_faults(
+                scope.name, world_named(scope.name) or World(), rules_of(scope.name)
+            )
+        if self.is_recording and record_sizes({scope.name: report}):
+            scope = replace(scope, size=Size(report.states, report.transitions, report.depth))
+            record_counts(scope, report)
+        self.reports.append((scope, report))
+        self.keep(scope, report)
+        if self.is_named and size_problem(scope, report):
+            self.locate(scope, report)
+        self.exits.append(self.exit_of(scope, report))
+        if self.form == "text" and self.is_told(scope):
+            for line in self.details(scope, report):
+                say(line)
+            deliver()
+        if report.stopped_by == "interrupt":
+            complain(f"interrupted in {scope.name}")
+            return False
+        return True
+
+    def is_told(self, _scope: Scope) -> bool:
+        """Return whether a scope's result is printed as soon as its search ends."""
+        return self.is_named
+
+    def exit_of(self, scope: Scope, report: Report) -> Exit:
+        """Return the exit code for the search of one scope."""
+        if report.verdict == "broken" or problem_of(scope, report) is not None:
+            return Exit.BROKEN
+        return Exit.UNFINISHED if report.verdict == "unfinished" else Exit.OK
+
+    def keep(self, scope: Scope, report: Report) -> None:
+        """Write the counterexamples of one scope to the output folder, if there is one."""
+        if self.folder is None or report.trace is None:
+            return
+        from malachi_model.checker.model.cases.case_types import World  # noqa: PLC0415 - slow to import
+
+        traces = self.seen[scope.name].traces or (report.trace,)
+        for place, trace in enumerate(traces, 1):
+            name = scope.name if len(traces) == 1 else f"{scope.name}-{place}"
+            named = (name, scope.sentence, World(scope.name))
+            keep(self.folder, Kept(*named, scope.build(), scope, trace))
+
+    def report_of(self, scope: Scope, show: Show | None) -> Report:
+        """Return the report of one scope. If it was not searched yet, search it now."""
+
+        def how(model: Model) -> Report:
+            return search(
+                model,
+                max_states=self.max_states,
+                max_seconds=self.max_seconds,
+                progress=progress_to(show, scope.name),
+                options=options_for(model, scope.size.states if scope.size else None, self.given),
+            )
+
+        if scope.name in self.ahead:
+            return self.ahead[scope.name]
+        if not self.is_ordinary:
+            return how(scope.build())
+        job = Job(scope.build)
+        return self.searches.cached(job) or self.searches.searched(job, how)
+
+    def searched(self, scope: Scope, show: Show | None) -> Report:
+        """Search one scope and return its report.
+
+        Audit its model and find further counterexamples, if the user asked for that.
+        """
+        complaints = audit(scope.build()) if self.is_audited else None
+        report = self.report_of(scope, show)
+        self.exits.append(Exit.BROKEN if complaints else Exit.OK)
+        traces: tuple[Trace, ...] = ()
+        if report.trace is not None and self.most_traces > 1:
+            traces = all_shortest(scope.build(), report.trace, self.most_traces)
+        self.seen[scope.name] = Seen(complaints, traces)
+        return weighed(scope, report)
+
+    def details(self, scope: Scope, report: Report) -> Iterator[str]:
+        """Yield the text report of one scope."""
+        return details(scope, report, self.seen[scope.name], is_verbose=self.is_verbose)
+
+    def finish(self, skipped: Sequence[Scope]) -> None:
+        """Print the final report after the last search."""
+        if self.form == "json":
+            content = {
+                "scopes": [
+                    as_json(scope, report) | self.seen[scope.name].as_json(scope)
+                    for scope, report in self.reports
+                ],
+                "unsearched": [name for each in self.unsearched(skipped).values() for name in each],
+                "verdict": self.verdict,
+                "invariants_applied": self.invariants,
+            }
+            write_json("check", content | self.added())
+        else:
+            for line in self.lines(skipped):
+                say(line)
+
+    def added(self) -> dict[str, object]:
+        """Return the additional fields of the JSON report."""
+        return {} if self.expected is None else self.expected.as_json()
+
+    def notices(self) -> Iterator[str]:
+        """Yield the warnings to print after the verdict. Only a run with `--shard` has any."""
+        yield from ()
+
+    def scope_lines(self) -> Iterator[str]:
+        """Yield the report lines about individual scopes, for a run that has not printed them yet.
+
+        They include the differences from recorded results, and the searches without a verdict.
+        """
+        if self.is_verbose:
+            yield from table(self.reports)
+        for scope, report in self.reports:
+            seen = self.seen[scope.name]
+            if seen.complaints or seen.traces or seen.parts:
+                yield from details(scope, report, seen, is_verbose=False)
+        yield from differences(self.reports, self.expected, is_whole=self.is_verbose)
+        for seen in self.seen.values():
+            yield from ("", *seen.difference, "") if seen.difference else ()
+        yield from left_open(self.reports)
+
+    def totals(self) -> str:
+        """Return the line with the verdict, and the numbers of scopes, states and invariants."""
+        totals = [counted(len(self.reports), "scope")]
+        totals += [counted(sum(report.states for _, report in self.reports), "state")]
+        totals += [counted(self.invariants, "invariant")]
+        word = self.word + (but_for(self.reports, self.expected) if self.word == "holds" else "")
+        return f"{word}: {'searched ' * (self.verdict == 'broken')}{', '.join(totals)}"
+
+    def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
+        """Yield the text report. It ends with the verdict, or with the invariant that broke."""
+        unsearched = self.unsearched(skipped)
+        is_cut_short = self.is_brief and self.expected is None and self.word == "broken"
+        if os.environ.get("GITHUB_ACTIONS") == "true":
+            # Imported for a CI alone: what it needs takes a quarter of a second.
+            from malachi_model.checker.commands.core.check_ci import annotations  # noqa: PLC0415 - see above
+
+            yield from annotations(self.reports, {} if is_cut_short and not skipped else unsearched)
+        if not self.is_named:
+            yield from self.scope_lines()
+        has_rows = self.is_named or self.is_verbose
+        if has_rows and any(scope.mode == "authoritative" for scope, _ in self.reports):
+            yield f"mode {mode_in_words('authoritative')}"
+        if self.verdict == "holds":
+            yield from passed(self.reports, self.expected)
+            yield from (
+                () if has_rows else ("A row for each scope:         malachi-model check -v", "")
+            )
+        elif self.word == "changed" and any(size_problem(*each) for each in self.reports):
+            names = [scope.name for scope, _ in self.reports if self.is_named]
+            command = " ".join(["malachi-model check", *names, "--record"])
+            yield f"If that is meant, record the sizes: {command}"
+        yield from (f"{scope.name}: not searched" for scope in skipped if has_rows)
+        told = {"scopes"} if has_rows else set()
+        told |= {"defects", "findings"} if is_cut_short else set()
+        yield from not_searched({kind: unsearched[kind] for kind in unsearched if kind not in told})
+        if self.has_records and is_cut_short:
+            yield "defects and findings: not searched while an invariant is broken; -v does it"
+        for scope, _ in self.reports[:1]:
+            yield from (f"not judged: {law}" for law in scope.without)
+        yield self.totals()
+        yield from self.notices()
+        is_alone = self.is_named and len(self.reports) == 1
+        yield from failure(self.reports, is_whole=is_alone and not self.is_verbose)
+
+
+class SymbolicRun(Run):
+    """A run of `check --data symbolic`, in which batch sizes and byte counts are unknowns."""
+
+    refused: Mapping[str, str] = MappingProxyType({})
+    """For each scope that cannot be searched symbolically, the reason."""
+
+    def offered(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
+        """Return the scopes that can be searched symbolically, adapted for display.
+
+        Raises CommandError if the user named one that cannot.
+        """
+        from malachi_model.checker.prove.unknown_batches import shown  # noqa: PLC0415 - slow to import
+
+        self.refused = {each.name: why for each in scopes if (why := refusal(each)) is not None}
+        for name, why in self.refused.items() if are_named else ():
+            raise CommandError(f"{name} is not searched with --data symbolic: {why}")
+        return tuple(shown(each) for each in scopes if each.name not in self.refused)
+
+    @property
+    def is_ordinary(self) -> bool:
+        """Always False: a symbolic search never uses a cached report."""
+        return False
+
+    def searched(self, scope: Scope, show: Show | None) -> Report:
+        """Search one scope symbolically and return its report."""
+        from malachi_model.checker.prove.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
+
+        limits = Limits(self.max_states, self.max_seconds, progress_to(show, scope.name))
+        found = search_all_integers(scope.build(), limits, self.given["memory"])
+        self.seen[scope.name] = Seen(symbolic=found)
+        return weighed(scope, found.report)
+
+    def is_told(self, _scope: Scope) -> bool:
+        """Return True: each result is printed as soon as its search ends."""
+        return True
+
+    def exit_of(self, _scope: Scope, report: Report) -> Exit:
+        """Return the exit code for one search; there is no recorded size to compare."""
+        return {"holds": Exit.OK, "unfinished": Exit.UNFINISHED}.get(report.verdict, Exit.BROKEN)
+
+    def details(self, scope: Scope, report: Report) -> Iterator[str]:
+        """Yield the text report of one scope, with each invariant if details were requested."""
+        is_whole = self.is_verbose or self.is_named
+        return symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)
+
+    def added(self) -> dict[str, object]:
+        """Return the additional fields of the JSON report."""
+        refused = [{"name": name, "reason": why} for name, why in self.refused.items()]
+        return {"data": "symbolic", "refused": refused}
+
+    def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
+        """Yield lines on the scopes that were not searched, and the totals."""
+        yield from (f"{scope.name}: not searched" for scope in skipped)
+        for why in dict.fromkeys(self.refused.values()):
+            names = ", ".join(name for name, each in self.refused.items() if each == why)
+            yield f"not offered: {names}: {why}"
+        states = counted(sum(report.states for _, report in self.reports), "symbolic state")
+        totals = counted(len(self.reports), "scope"), states, counted(self.invariants, "invariant")
+        yield f"{self.verdict}: {', '.join(totals)}"
+
+
+def progress_to(show: Show | None, name: str) -> ProgressFun | None:
+    """Return a callback that shows the progress of the named search; None if `show` is None."""
+    return None if show is None else lambda far: show(progress_text(name, far))
+
+
+def progress_text(name: str, progress: Progress) -> str:
+    """Return the progress line for a running search."""
+    speed = progress.states / progress.seconds if progress.seconds > 0 else 0
+    return (
+        f"{name}: layer {progress.layer}, {progress.states:,} states, {speed:,.0f} states/s, "
+        f"frontier {progress.frontier:,}, {progress.rule_calls:,} calls of rules, "
+        f"{progress.hit_share:.2%} table hits, {resident() >> 20:,} MB"
+    )

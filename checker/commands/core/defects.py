@@ -1,0 +1,156 @@
+"""`malachi-model defects`: seeded bugs in the model, each of which an invariant must catch."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import click
+
+from malachi_model.checker.commands.options import Format, format_option, out_option
+from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
+from malachi_model.checker.model.defects.harms import harm_of, why_harmless
+from malachi_model.checker.report.expectations import (
+    Caught,
+    Searched,
+    keep_all,
+    named,
+    record_of,
+    search_recorded,
+    write_text,
+)
+from malachi_model.checker.support.exits import Exit, worst
+from malachi_model.checker.support.output import complain, say, write_json
+from malachi_model.checker.support.processes import cores, side_by_side
+from malachi_model.checker.support.wording import counted
+
+
+@click.command()
+@click.argument("names", nargs=-1, metavar="[DEFECT...]")
+@click.option(
+    "--strength",
+    "is_compared",
+    is_flag=True,
+    help="Show whether the search, the prover or both catch each defect. About 2 minutes for all.",
+)
+@click.option(
+    "--only",
+    "is_only",
+    is_flag=True,
+    help="For each invariant, show a defect that only it catches. Arguments name invariants.",
+)
+@click.option(
+    "--look",
+    "is_looking",
+    is_flag=True,
+    help="Search for the defects that --only shows, and rewrite their list. Needs a checkout.",
+)
+@click.option(
+    "--negated",
+    "is_negated",
+    is_flag=True,
+    help="Check that each invariant can fail, by searching for its opposite. Arguments name"
+    " invariants.",
+)
+@click.option(
+    "--harm",
+    "is_harm",
+    is_flag=True,
+    help="Show how each defect harms clients, judged only by stored records and replies.",
+)
+@out_option
+@format_option
+def defects(  # noqa: C901 - one case for each option
+    names: tuple[str, ...],
+    is_compared: bool,
+    is_only: bool,
+    is_looking: bool,
+    is_negated: bool,
+    is_harm: bool,
+    folder: Path | None,
+    form: Format,
+) -> int:
+    """Put each defect (a bug seeded on purpose) into the model, and show which invariant fails.
+
+    DEFECT is an id such as D02; you then also see its shortest counterexample. The command fails if
+    a defect is not caught as recorded.
+    """
+    if is_harm:
+        if is_compared or is_only or is_looking or is_negated:
+            raise click.UsageError(
+                "--harm cannot be combined with --strength, --only, --look or --negated"
+            )
+        return show_harm(names, folder, form)
+    if looks := is_only + is_looking + is_negated:
+        if looks > 1:
+            raise click.UsageError(
+                "--only, --look and --negated cannot be combined: give one of them"
+            )
+        if is_compared or folder is not None:
+            said = "--only, --look and --negated cannot be combined with --strength or --out"
+            raise click.UsageError(said)
+        if is_looking and names:
+            raise click.UsageError(f"--look looks at every invariant: leave out {names[0]}")
+        from malachi_model.checker.tools.traceability import necessity_report  # noqa: PLC0415 - not of the core
+
+        if is_looking:
+            return necessity_report.look()
+        return (
+            necessity_report.show_only(names, form)
+            if is_only
+            else necessity_report.show_negated(names, form)
+        )
+    searched = search_recorded(
+        [record_of(each) for each in named("defect", names, DEFECTS, defect_named)]
+    )
+    keep_all(searched.caught, folder)
+    if is_compared:
+        from malachi_model.checker.commands.proofs import strength  # noqa: PLC0415 - not of the core
+    compared = strength.compare(searched) if is_compared else []
+    if form == "json":
+        content: dict[str, object] = {
+            "defects": searched.rows(),
+            "survivors": searched.missed,
+            "unsearched": searched.unsearched,
+        }
+        if is_compared:
+            content["strength"] = [each.as_json() for each in compared]
+        write_json("defects", content)
+    elif is_compared:
+        strength.write_compared(compared)
+    else:
+        write_text(searched.caught, is_told=bool(names))
+        total = counted(len(searched.caught), "defect")
+        say(f"{total}, {counted(len(searched.missed), 'survivor')}")
+    return worst([searched.exit, *(Exit.BROKEN for each in compared if each.is_weaker)])
+
+
+def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
+    """Search for a run in which each defect breaks a guarantee to clients; print the results."""
+    chosen = named("defect", names, DEFECTS, defect_named)
+    found = dict(side_by_side(harm_of, chosen, cores()))
+    caught: list[Caught] = []
+    harmless: dict[str, str] = {}
+    for place, defect in enumerate(chosen):
+        if (harm := found[place]) is None:
+            harmless[defect.name] = why_harmless(defect)
+            continue
+        scope, trace = harm
+        shown = replace(defect, scope=scope, caught_by=trace.law.name, steps=len(trace.moves))
+        caught.append(Caught(replace(record_of(shown), options=" --harm"), trace, 0))
+    keep_all(caught, folder)
+    survivors = [name for name, reason in harmless.items() if not reason]
+    stale = [each.name for each in chosen if why_harmless(each) and each.name not in harmless]
+    for name in stale:
+        complain(f"{name} harms clients, but harms.toml lists it as harmless: remove it there")
+    if form == "json":
+        rows = Searched(tuple(caught), ()).rows()
+        write_json(
+            "defects",
+            {"defects": rows, "harmless": harmless, "survivors": survivors, "unsearched": []},
+        )
+    else:
+        write_text(caught, is_told=bool(names))
+        for name, reason in harmless.items():
+            say(f"{name} shows no harm: {reason or 'AND NO REASON IS LISTED in harms.toml'}")
+        say(f"{counted(len(chosen), 'defect')}, harm shown for {len(caught)}")
+    return Exit.BROKEN if survivors or stale else Exit.OK

@@ -1,0 +1,283 @@
+"""`malachi-model simulate` and `graph`: random walks in a scope, and export of its state graph."""
+
+import json
+from pathlib import Path
+from typing import Literal
+
+import click
+
+from malachi_model.checker.commands.core.check_run import scopes_named
+from malachi_model.checker.commands.options import (
+    FILE,
+    FOLDER,
+    Format,
+    format_option,
+    formats,
+    number,
+    seconds,
+)
+from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.model.cases.scope_cases import NO_LAW
+from malachi_model.checker.model.scopes.naming import findings_in
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.counterexamples import Kept, keep, shown_by, told, trace_json
+from malachi_model.checker.search.breadth_first import search
+from malachi_model.checker.search.graph import (
+    Graph,
+    around,
+    as_dot,
+    as_graphml,
+    as_json,
+    projected,
+    reachable,
+    where,
+)
+from malachi_model.checker.search.simulation import WalkReport, simulate
+from malachi_model.checker.search.traces import trace_by
+from malachi_model.checker.support.differences import shown
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.output import (
+    complain,
+    progress_line,
+    say,
+    write_file,
+    write_json,
+)
+from malachi_model.checker.support.wording import counted, unknown
+
+
+@click.command("simulate")
+@click.argument("name", metavar="SCOPE")
+@number("--walks", default=100, said="How many walks to take.")
+@number("--steps", default=1_000, said="The maximum length of a walk.")
+@number("--seed", default=0, least=0, said="The same seed gives the same walks on any machine.")
+@click.option("--max-seconds", type=seconds, help="Stop after this many seconds.")
+@click.option(
+    "--out",
+    "folder",
+    type=FOLDER,
+    help="Save the failing walk, or else the longest, in this folder: as a case (.toml), as"
+    " a recording (.jsonl), and as states in the Informal Trace Format (.itf.json).",
+)
+@format_option
+def simulate_command(
+    name: str,
+    walks: int,
+    steps: int,
+    seed: int,
+    max_seconds: float | None,
+    folder: Path | None,
+    form: Format,
+) -> int:
+    """Take random walks through SCOPE, and check every invariant after each step.
+
+    A walk that breaks an invariant is shrunk until no step can be left out. Passing walks prove
+    nothing: `check` searches every state. To test your own frontend at random, use `cluster`.
+    """
+    (scope,) = scopes_named([name])
+    with progress_line() as show:
+
+        def shown(begun: int, taken: int) -> None:
+            if show is not None:
+                show(f"{scope.name}: walk {begun:,} of {walks:,}, {counted(taken, 'step')}")
+
+        report = simulate(
+            scope.build(),
+            walks=walks,
+            steps=steps,
+            seed=seed,
+            max_seconds=max_seconds,
+            progress=shown,
+        )
+    if folder is not None:
+        keep_walk(folder, scope, report)
+    again = f"malachi-model simulate {scope.name} --walks {walks} --steps {steps} --seed {seed}"
+    if form == "json":
+        write_json("simulate", walk_json(scope, report))
+    else:
+        write_walk(scope, report, again)
+    if report.verdict == "broken":
+        return Exit.BROKEN
+    if report.stopped_by is not None:
+        return Exit.UNFINISHED
+    return Exit.OK if report.steps else Exit.UNDETERMINED
+
+
+def keep_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
+    """Save the walk that breaks an invariant, or else the longest walk."""
+    model = scope.build()
+    trace = report.trace or trace_by(model, report.longest, NO_LAW)
+    if not trace.moves and report.trace is None:
+        complain(f"{scope.name}: no walk took a step, so there is none to write")
+        return
+    keep(folder, Kept(scope.name, scope.sentence, World(scope.name), model, scope, trace))
+
+
+def write_walk(scope: Scope, report: WalkReport, again: str) -> None:
+    """Print the text report of the random walks."""
+    say(
+        f"{scope.name}: {report.verdict}, {counted(report.walks, 'walk')}, "
+        f"{counted(report.steps, 'step')}, seed {report.seed}, {report.seconds:.1f} s"
+    )
+    for goal in report.goals:
+        say(f"  {'reached' if goal.reached else 'not reached':<11} {goal.name}")
+    for name in report.unfired_rules:
+        say(f"  not fired   {name}")
+    if report.stopped_by is not None:
+        say(f"  stopped by {report.stopped_by}")
+    if report.trace is None and not report.steps:
+        say("No walk took a step, so no step was judged.")
+        return
+    if report.trace is None:
+        known = ", ".join(findings_in(scope.name))
+        let_pass = known and f", but for any of {known}"
+        say(f"No walk broke an invariant{let_pass}. This proves nothing: see `check {scope.name}`.")
+        return
+    kept = counted(len(report.trace.moves), "step")
+    say(f"  a walk of {counted(report.walked or 0, 'step')} broke an invariant; {kept} are enough:")
+    say(told(scope, report.trace, again))
+
+
+def walk_json(scope: Scope, report: WalkReport) -> dict[str, object]:
+    """Return the result of the random walks as one JSON object."""
+    content: dict[str, object] = {
+        "scope": scope.name,
+        "verdict": report.verdict,
+        "seed": report.seed,
+        "walks": report.walks,
+        "steps": report.steps,
+        "rests": report.rests,
+        "seconds": round(report.seconds, 3),
+        "goals": [{"name": goal.name, "reached": goal.reached} for goal in report.goals],
+        "unfired_rules": list(report.unfired_rules),
+        "stopped_by": report.stopped_by,
+    }
+    if report.trace is not None:
+        content["walked"] = report.walked
+        content["trace"] = trace_json(shown_by(scope, report.trace))
+    return content
+
+
+GraphFormat = Literal["dot", "graphml", "json"]
+
+
+@click.command("graph")
+@click.argument("name", metavar="SCOPE")
+@formats("dot", "graphml", "json", said="DOT for Graphviz, GraphML for yEd and Gephi, or JSON.")
+@number("--depth", least=0, said="Only states at most this many steps from the initial state.")
+@click.option(
+    "--where",
+    "wheres",
+    multiple=True,
+    metavar="PART=VALUE",
+    help="Only states in which this part has this value. May be given several times.",
+)
+@number(
+    "--around",
+    "radius",
+    least=0,
+    metavar="N",
+    said="Only states at most N steps from the counterexample, if the scope has one.",
+)
+@click.option(
+    "--project",
+    "parts",
+    multiple=True,
+    metavar="PART",
+    help="Merge states in which this part is equal. If repeated, all named parts must be equal.",
+)
+@click.option(
+    "--minimise",
+    "is_minimised",
+    is_flag=True,
+    help="With --project: merge two states only if their futures look the same too.",
+)
+@number("--max-states", default=20_000, said="Fail if the graph has more states.")
+@click.option("-o", "--output", type=FILE, help="Write to this file instead of standard output.")
+def graph_command(
+    name: str,
+    form: GraphFormat,
+    depth: int | None,
+    wheres: tuple[str, ...],
+    radius: int | None,
+    parts: tuple[str, ...],
+    is_minimised: bool,
+    max_states: int,
+    output: Path | None,
+) -> int:
+    """Write the states and steps of SCOPE as a graph, for other tools.
+
+    PART is a component of the state, by the name that the graph's nodes show. --depth, --where and
+    --around select states; --project then merges the selected ones.
+    """
+    (scope,) = scopes_named([name])
+    if is_minimised and not parts:
+        raise CommandError("--minimise needs --project: name the parts of the state to keep")
+    graph = whole_graph(scope, depth, max_states)
+    for condition in wheres:
+        graph = where_shown(graph, condition)
+    if radius is not None:
+        graph = near_counterexample(scope, graph, radius)
+    if not graph.nodes:
+        raise CommandError(
+            "no state matches all of --depth, --where and --around: leave one out", Exit.NOTHING
+        )
+    if parts:
+        for part in parts:
+            check_part(graph, part)
+        graph = projected(graph, parts, is_minimised=is_minimised)
+    text = written(graph, form)
+    if output is None:
+        say(text, nl=False)
+    else:
+        write_file(output, text)
+    return Exit.OK
+
+
+def whole_graph(scope: Scope, depth: int | None, max_states: int) -> Graph:
+    """Return a scope's state graph up to `depth`; raise an error if it is too large."""
+    graph = reachable(scope.build(), max_states=max_states, max_depth=depth, show=scope.show)
+    if len(graph.nodes) > max_states:
+        raise CommandError(
+            f"{scope.name} has more than {max_states:,} states:"
+            " give a smaller --depth or a larger --max-states",
+            Exit.UNFINISHED,
+        )
+    return graph
+
+
+def where_shown(graph: Graph, condition: str) -> Graph:
+    """Return the subgraph of the states that satisfy a condition `PART=VALUE`."""
+    part, sign, value = condition.partition("=")
+    if not sign:
+        raise CommandError(f"--where {condition!r} is not of the form PART=VALUE")
+    check_part(graph, part)
+    return where(graph, lambda parts: shown(parts[part]) == value)
+
+
+def near_counterexample(scope: Scope, graph: Graph, radius: int) -> Graph:
+    """Return the subgraph within `radius` steps of the shortest counterexample."""
+    trace = search(scope.build()).trace
+    if trace is None:
+        raise CommandError(f"{scope.name} has no counterexample to look around", Exit.NOTHING)
+    return around(graph, shown_by(scope, trace), radius)
+
+
+def check_part(graph: Graph, part: str) -> None:
+    """Raise CommandError if the states of a graph have no state variable with this name."""
+    known = [] if not graph.nodes else list(graph.nodes[0].parts)
+    if part not in known:
+        said, listed = unknown("part", part, known), ", ".join(known)
+        raise CommandError(said if listed in said else f"{said} (the states show {listed})")
+
+
+def written(graph: Graph, form: GraphFormat) -> str:
+    """Serialise a graph in the given format."""
+    match form:
+        case "dot":
+            return as_dot(graph)
+        case "graphml":
+            return as_graphml(graph)
+        case "json":
+            named = {"schema": "malachi-model/graph/1", **as_json(graph)}
+            return json.dumps(named, indent=2, ensure_ascii=True) + "\n"

@@ -1,0 +1,190 @@
+"""`malachi-model spec` and `schema`: print the specification, and the schemas of the formats."""
+
+import json
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from importlib import import_module
+from importlib.resources import files
+from typing import Literal
+
+import click
+
+from malachi_model.checker.commands.options import formats
+from malachi_model.checker.report.spec_lookup import PAGES, Found, find_all, names
+from malachi_model.checker.support.exits import CommandError, unknown_name
+from malachi_model.checker.support.output import is_watched, say, write_json
+from malachi_model.spec.clauses import Clause, clauses
+
+Form = Literal["text", "json", "markdown", "html"]
+
+WIDEST = 100
+"""The maximum line width, because longer lines are hard to read."""
+
+
+@click.command("spec")
+@click.argument("wanted", nargs=-1, metavar="[NAME...]")
+@click.option(
+    "--trace",
+    "is_trace",
+    is_flag=True,
+    help="Show the code, tests, invariants and defects of each clause.",
+)
+@click.option(
+    "--properties",
+    "is_kept",
+    is_flag=True,
+    help="Show which invariants, progress goals or tests check each property.",
+)
+@click.option(
+    "--break",
+    "is_break",
+    is_flag=True,
+    help="For each clause that no defect breaks, look for a mutant that does.",
+)
+@formats(
+    "text",
+    "json",
+    "markdown",
+    "html",
+    said="Text for people, or one JSON object. Markdown and HTML need --trace.",
+)
+def spec_command(
+    wanted: tuple[str, ...], form: Form, *, is_trace: bool, is_break: bool, is_kept: bool
+) -> int:
+    """Read or search the specification.
+
+    NAME is a chapter (rolling), a clause (ROL-7), a property (S5), a function of Malachi
+    (record_seal, awaiting_fence?), a command to the control plane, or a reply (already_sealed).
+    Other words (sealed segments) are searched for, best match first. Without NAME, it lists the
+    chapters and all names.
+
+    --trace needs a checkout. It fails if a clause has no code, no test, or no defect that breaks
+    it.
+    """
+    if is_kept:
+        from malachi_model.checker.tools.traceability.properties import keep_properties  # noqa: PLC0415 - as below
+
+        return keep_properties(wanted, form)
+    if is_trace or is_break:
+        # Only here: reading a chapter needs neither worlds nor mutants.
+        from malachi_model.checker.tools.traceability.clauses import break_clauses, trace_clauses  # noqa: PLC0415
+
+        return break_clauses(wanted) if is_break else trace_clauses(wanted, form)
+    if form in {"markdown", "html"}:
+        raise CommandError(f"--format {form} applies only to --trace: add that option")
+    found = find_all(wanted)
+    if form == "json":
+        content = {"found": [asdict(each) for each in found], "names": list(names())}
+        write_json("spec", content)
+        return 0
+    show("\n\n".join(text_of(each) for each in found) if found else contents())
+    return 0
+
+
+def contents() -> str:
+    """Return the table of contents: each page with its number of clauses, then all names."""
+    lines = ["# The specification", ""]
+    for name in PAGES:
+        count = sum(clause.chapter == name for clause in clauses())
+        lines.append(f"- `{name}`" + (f": {count} clauses" if count else ""))
+    for kind in ("functions", "commands", "replies"):
+        named = sorted({each for clause in clauses() for each in getattr(clause, kind)})
+        lines += ["", f"{kind.capitalize()}: {_listed(named)}."]
+    told = "`malachi-model spec NAME` shows a page, a clause, or what is said of a name or a word."
+    return "\n".join([*lines, "", told])
+
+
+def text_of(found: Found) -> str:
+    """Format the result of a lookup as Markdown."""
+    if found.kind == "page":
+        return found.text.strip()
+    return "\n\n".join(_sections(found))
+
+
+def _sections(found: Found) -> Iterator[str]:
+    if found.kind != "clause":
+        yield f"# {found.kind} `{found.name}`"
+        if found.text:
+            yield found.text
+    for clause in found.clauses:
+        yield from clause_sections(clause)
+
+
+def clause_sections(clause: Clause) -> Iterator[str]:
+    """Yield the Markdown paragraphs that present a clause."""
+    yield f"## {clause.id} {clause.title}"
+    yield clause.sentence
+    if clause.why:
+        yield clause.why
+    trailers = (
+        ("Functions", clause.functions),
+        ("Commands", clause.commands),
+        ("Replies", clause.replies),
+        ("Properties", clause.properties),
+    )
+    said = " ".join(f"{name}: {_listed(words)}." for name, words in trailers if words)
+    yield f"{said} Chapter: {clause.chapter}.".strip()
+
+
+def _listed(words: Sequence[str]) -> str:
+    return ", ".join(words)
+
+
+def show(text: str) -> None:
+    """Print Markdown: rendered on a terminal, and unchanged into a pipe."""
+    if not is_watched():
+        say(text)
+        return
+    # Only here: whatever needs no formatting starts without it.
+    from rich.console import Console  # noqa: PLC0415
+    from rich.markdown import Markdown  # noqa: PLC0415
+
+    console = Console(file=sys.stdout)
+    console.print(Markdown(text), width=min(console.width, WIDEST))
+
+
+SUFFIX = ".schema.json"
+MADE = {
+    "events": "malachi_model.checker.observe.logs.log_schema:events_schema",
+    "protocol": "malachi_model.checker.conform.messages:protocol_schema",
+    "recording": "malachi_model.checker.model.cases.recording_schema:recording_schema",
+}
+"""The schemas that are generated from the table of calls, each with its generating function."""
+SHARED = "shared.json"
+"""The file with the named definitions that several schemas refer to."""
+
+
+def schema_names() -> tuple[str, ...]:
+    """Return the names of all outputs and file formats that have a schema."""
+    found = (entry.name for entry in files("malachi_model.checker.commands.schemas").iterdir())
+    names = (name.removesuffix(SUFFIX) for name in found if name.endswith(SUFFIX))
+    return tuple(sorted([*names, *MADE]))
+
+
+def schema_text(name: str) -> str:
+    """Return the JSON Schema of a command's output or of an input file, as text."""
+    if name in MADE:
+        module, _, function = MADE[name].partition(":")
+        return json.dumps(getattr(import_module(module), function)(), indent=2) + "\n"
+    folder = files("malachi_model.checker.commands.schemas")
+    text = folder.joinpath(name + SUFFIX).read_text("utf-8")
+    shared = json.loads(folder.joinpath(SHARED).read_text("utf-8"))
+    used = {each: said for each, said in shared.items() if f'"#/$defs/{each}"' in text}
+    if not used:
+        return text
+    schema = json.loads(text)
+    return json.dumps(schema | {"$defs": schema.get("$defs", {}) | used}, indent=2) + "\n"
+
+
+@click.command()
+@click.argument("name", required=False)
+def schema(name: str | None) -> None:
+    """Print the JSON Schema of a command's output or of a file format. Without NAME, list them."""
+    if name is None:
+        for each in schema_names():
+            say(each)
+        return
+    if name not in schema_names():
+        raise unknown_name("schema", name, schema_names(), "malachi-model schema")
+    say(schema_text(name), nl=False)

@@ -1,0 +1,650 @@
+"""`malachi-model cluster`: simulates a whole cluster, deterministically for each seed."""
+
+import math
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import ExitStack, closing
+from dataclasses import dataclass, replace
+from itertools import islice, takewhile
+from pathlib import Path
+from typing import Any
+
+import click
+
+from malachi_model.checker.commands.conform.run import misspoken, repair_arguments, today, unstarted
+from malachi_model.checker.commands.options import (
+    FILE,
+    FOLDER,
+    Format,
+    format_option,
+    number,
+    repair_options,
+    sharing_options,
+)
+from malachi_model.checker.conform import configuration
+from malachi_model.checker.conform.channel import ChannelError
+from malachi_model.checker.conform.configuration import Adapter
+from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
+from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.parallel import rarely_collecting
+from malachi_model.checker.conform.pipes_and_sockets import StartError
+from malachi_model.checker.conform.reports.summary import pasted
+from malachi_model.checker.conform.selection import known_failures
+from malachi_model.checker.conform.variants import OF_FRONTENDS
+from malachi_model.checker.model.calls.environment import Mode
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_needs
+from malachi_model.checker.model.calls.terms import MalformedError, write_line
+from malachi_model.checker.model.cases import case_files
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.observe.logs.log_format import KINDS, MODES
+from malachi_model.checker.observe.simulation.campaign import (
+    Campaign,
+    Damage,
+    Failure,
+    Seeds,
+    ranges_of,
+    remedies_for,
+)
+from malachi_model.checker.observe.simulation.event_log import log_of
+from malachi_model.checker.observe.simulation.implementations import Local, Member, Remote
+from malachi_model.checker.observe.simulation.known_failures import departures_of
+from malachi_model.checker.observe.simulation.run_text import story_of
+from malachi_model.checker.observe.simulation.saving import case_of_departure, case_of_hole
+from malachi_model.checker.observe.simulation.schedule import FAULTS, SEED, Shape
+from malachi_model.checker.observe.simulation.seeded_run import history_of
+from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, unknown_name, worst
+from malachi_model.checker.support.output import (
+    Show,
+    complain,
+    progress_line,
+    say,
+    writable,
+    write_file,
+    write_json,
+)
+from malachi_model.checker.support.shards import Shard
+from malachi_model.checker.support.wording import counted, printable
+from malachi_model.spec.clauses import sentence_of
+
+RUNS = 100
+RANGE = 1_000
+"""The most seeds in one range of seeds. A longer run is split into several ranges."""
+FRONTENDS = 16
+SHRUNK = 3
+"""The maximum number of mismatches that are shrunk and shown step by step."""
+OWN = "adapter"
+NEEDED = {
+    "read_consume",
+    "apply_heal",
+    "apply_heal_reply",
+    "set_brokers",
+    "set_broker_attributes",
+} | {
+    name
+    for name, each in OPERATIONS.items()
+    if each.profile in {"core", "plan", "roll", "cache", "recover"}
+}
+"""The calls that an adapter must have so that a simulated cluster can recover from faults."""
+
+
+@dataclass(frozen=True, slots=True)
+class Asked:
+    """The command-line options of `cluster`."""
+
+    argv: tuple[str, ...]
+    frontends: str | None
+    config: Path | None
+    seed: str | None
+    runs: int | None
+    actions: int
+    mode: Mode
+    faults: str | None
+    keep_going: bool
+    strict: bool
+    verbose: bool
+    out: Path | None
+    events: Path | None
+    history: Path | None
+    kinds: str | None
+    skew_ms: int
+    form: Format
+    repairs: tuple[str, ...]
+    address: str | None = None
+    shard: Shard | None = None
+    parts: int | None = None
+    known: Path | None = None
+    defensive: bool = False
+
+    @property
+    def names(self) -> list[str]:
+        """The name of the implementation that runs each frontend."""
+        first = OWN if self.argv or self.config else "reference"
+        names = [
+            each.strip() for each in (self.frontends or f"{first},{first},reference").split(",")
+        ]
+        if len(names) > FRONTENDS:
+            raise CommandError(f"--frontends names {len(names)}: a cluster has up to {FRONTENDS}")
+        if (OWN in names) != (first == OWN):
+            raise CommandError(f"`{OWN}` in --frontends, and a program or --config, go together")
+        return names
+
+    @property
+    def count(self) -> int:
+        """The number of seeds to run."""
+        is_written = self.events is not None or self.history is not None
+        if is_written and self.runs not in {None, 1}:
+            raise CommandError("--events and --history hold one run: leave out --runs")
+        return self.runs or (1 if is_written or self.seed else RUNS)
+
+    @property
+    def ranges(self) -> list[Seeds]:
+        """The ranges of seeds to play. With `--shard`, only those that belong to this shard."""
+        least = self.shard.total if self.shard else 1
+        number = self.parts or max(least, math.ceil(self.count / RANGE))
+        found = ranges_of(self.seed or "1", self.count, number)
+        return self.shard.share(found) if self.shard else found
+
+    def check_sharing(self) -> None:
+        """Raise CommandError if the seeds cannot be shared among workers or shards as requested."""
+        if self.address is not None and (self.events or self.history):
+            raise CommandError("--events and --history hold one run: leave out --scheduler")
+        if self.address is not None and OWN in self.names:
+            raise CommandError("--scheduler cannot send an adapter to the workers: use --shard")
+        if not self.ranges:
+            said = f"{self.shard} has no seeds: give more --runs or --parts, or use fewer shards"
+            raise CommandError(said, Exit.NOTHING)
+
+    def check_files(self) -> None:
+        """Raise CommandError if the output options are inconsistent or cannot be written."""
+        if self.events is None and (self.kinds is not None or self.skew_ms):
+            raise CommandError(
+                "--kinds and --skew-ms apply only to the event log: add --events FILE"
+            )
+        if self.events and self.history and self.events.resolve() == self.history.resolve():
+            raise CommandError(f"--events and --history both name {self.events}: give two files")
+        if self.out is not None:
+            writable(self.out)
+
+    def again(self, seed: str) -> str:
+        """Return the command line that reruns one seed."""
+        words = [PROGRAM, "cluster", "--seed", seed]
+        defaults = {"actions": Shape().actions, "mode": Shape().mode}
+        for name in ("frontends", "config", "actions", "mode", "faults", "known"):
+            if getattr(self, name) != defaults.get(name):
+                words += [f"--{name}", str(getattr(self, name))]
+        words += ["--defensive"] if self.defensive else []
+        words += repair_arguments(self.repairs) if self.repairs else []
+        return pasted([*words, *(("--", *self.argv) if self.argv else ())])
+
+
+@click.command()
+@click.argument("argv", nargs=-1, type=click.UNPROCESSED, metavar="[-- PROGRAM...]")
+@click.option(
+    "--frontends",
+    metavar="A,B,...",
+    help="What each frontend is: `reference`, `adapter` (yours), or a defective broker such as"
+    " `D03`. By default three of the reference, or two of yours and one of the reference.",
+)
+@click.option("--config", type=FILE, help="Take the adapter from this file of `conform run`.")
+@click.option("--seed", metavar="SEED", help="Run this seed; with --runs, start from it.")
+@number("--runs", said=f"How many seeds to run. By default {RUNS}.")
+@number("--actions", default=Shape().actions, most=20_000, said="The number of actions in a run.")
+@click.option(
+    "--mode",
+    type=click.Choice(MODES),
+    default=Shape().mode,
+    help="The mode of the frontends. By default raft, which production runs.",
+)
+@click.option(
+    "--faults", metavar="A,B,...", help=f"Inject only these faults: {', '.join(FAULTS)}; or `none`."
+)
+@click.option(
+    "--defensive",
+    is_flag=True,
+    help="Also send inputs that no real caller or control plane produces, even to an adapter"
+    " that opts out.",
+)
+@click.option(
+    "--known",
+    type=FILE,
+    help="Accept the failures that this file lists, as `conform run --known` does.",
+)
+@click.option(
+    "--keep-going",
+    is_flag=True,
+    help="Continue with the next seeds after a mismatch has broken a promise to clients.",
+)
+@click.option(
+    "--strict", is_flag=True, help="Also fail if a known hole of the protocol harms a client."
+)
+@click.option(
+    "-v",
+    "--verbose",
+    is_flag=True,
+    help="Describe each hole in full, and list the branches of the reference that no run reached.",
+)
+@click.option(
+    "--out",
+    type=FOLDER,
+    help="Save failures as cases, in the subfolders `departures` (mismatches) and `holes`.",
+)
+@click.option("--events", type=FILE, help="Write the run's event log, for `judge`.")
+@click.option("--history", type=FILE, help="Write the run's client history.")
+@click.option("--kinds", metavar="A,B,...", help=f"Log only these events: {', '.join(KINDS)}.")
+@number(
+    "--skew-ms",
+    default=0,
+    least=0,
+    most=10**9,
+    said="The maximum error of the clocks in the event log.",
+)
+@repair_options
+@sharing_options(
+    "Split the seeds into N ranges, which run independently. By default a range has up to"
+    f" {RANGE:,} seeds, and each shard gets at least one."
+)
+@format_option
+def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
+    """Test frontends in a simulated cluster with random faults, and shrink each failure.
+
+    The frontends share a simulated control plane and stores, while clients write and read. Every
+    call is checked against the specification. PROGRAM starts an adapter, as for `conform run`. See
+    docs/guides/test-a-frontend.md.
+    """
+    asked = Asked(**given)
+    if asked.seed is not None and not SEED.fullmatch(asked.seed):
+        raise CommandError(f"--seed is {asked.seed[:60]!r}: give a number, or one like 7.12")
+    faults = chosen("fault", asked.faults, FAULTS)
+    kinds = chosen("kind of event", asked.kinds, KINDS)
+    if asked.repairs and asked.mode != "raft":
+        raise CommandError("the repairs are for the mode raft: leave out --mode")
+    asked.check_sharing()
+    asked.check_files()
+    adapter, limits = adapter_of(asked)
+    known = departures_of(known_failures(known_path_of(asked)), today())
+    with ExitStack() as stack, rarely_collecting():
+        remotes = remotes_of(asked, adapter, limits, stack)
+        repairs = repairs_of(asked, remotes)
+        shape = Shape(len(asked.names), asked.actions, asked.mode, faults, repairs=repairs)
+        are_defensive = (each.bench().welcome().capabilities.defensive for each in remotes)
+        shape = replace(shape, known=known, is_defensive=asked.defensive or all(are_defensive))
+        campaign = Campaign(list(members_of(asked.names, remotes, repairs)), shape)
+        try:
+            code = played(asked, campaign, kinds)
+            with progress_line() as show:
+                report = report_of(asked, campaign, show, is_hurried=code is Exit.UNFINISHED)
+        except (ChannelError, MalformedError) as error:
+            outcome = error.outcome if isinstance(error, ChannelError) else "error/protocol"
+            said = ChannelError(outcome, f"{error} (seed {campaign.seed})")
+            bench = max((each.bench() for each in remotes), key=lambda one: len(one.complaints()))
+            raise misspoken(said, adapter, bench) from None
+    if asked.form == "json":
+        write_json("cluster", report)
+    else:
+        for line in lines_of(report, is_verbose=asked.verbose):
+            say(printable(line))
+    is_broken = bool(campaign.departures or (campaign.holes and asked.strict))
+    return worst([code, Exit(is_broken), Exit.UNDETERMINED if report["unjudged"] else Exit.OK])
+
+
+def chosen(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ...]:
+    """Parse a comma-separated list of known names; return all names if `text` is None."""
+    names = known if text is None else [each.strip() for each in text.split(",") if each != "none"]
+    for name in names:
+        if name not in known:
+            raise unknown_name(noun, name, known, "malachi-model cluster --help")
+    return tuple(names)
+
+
+def adapter_of(asked: Asked) -> tuple[Adapter, Limits]:
+    """Return the user's adapter and its time limits."""
+    settings = {} if asked.config is None else configuration.read(asked.config)
+    limits = {
+        each: settings[each] for each in ("start_ms", "turn_ms", "effects") if each in settings
+    }
+    named = {
+        each: settings[each] for each in ("argv", "address", "tcp", "folder") if each in settings
+    }
+    return Adapter(asked.argv) if asked.argv else Adapter(**named), replace(Limits(), **limits)
+
+
+def known_path_of(asked: Asked) -> Path | None:
+    """Return the file of known failures that `--known` or else the configuration names."""
+    if asked.known is not None or asked.config is None:
+        return asked.known
+    return configuration.read(asked.config).get("known_path")
+
+
+def remotes_of(asked: Asked, adapter: Adapter, limits: Limits, stack: ExitStack) -> list[Remote]:
+    """Start the user's adapter, and return an adapter for each frontend that it is to run.
+
+    One adapter process serves as many frontends as it supports; then another is started.
+    """
+    remotes: list[Remote] = []
+    while (left := asked.names.count(OWN) - len(remotes)) > 0:
+        remote = started(adapter, limits, asked.repairs, stack)
+        remotes += [remote] * min(left, max(1, remote.bench().welcome().capabilities.brokers))
+    return remotes
+
+
+def repairs_of(asked: Asked, remotes: list[Remote]) -> tuple[str, ...]:
+    """Return the repairs with which the whole simulated cluster runs.
+
+    These are the requested ones, and those of the adapter's repairs that work only if all frontends
+    and the control plane have them.
+    """
+    if not remotes:
+        return asked.repairs
+    found = remotes[0].repairs.allowed
+    lacking = [each for each in asked.repairs if each in OF_PLANE - found]
+    if lacking and remotes[0].takes_logs:
+        said = f"the adapter makes its views with a control plane that lacks {', '.join(lacking)}"
+        raise CommandError(f"{said}: name other repairs with --repairs", Exit.UNDETERMINED)
+    if lacking := [each for each in asked.repairs if each in OF_FRONTENDS - found]:
+        complain(f"the adapter lacks {', '.join(lacking)}: `conform run` shows each on its own")
+    return with_needs({*asked.repairs, *found & {*OF_PLANE, "no-replay"}})
+
+
+def members_of(
+    names: list[str], remotes: Iterable[Remote], repairs: Collection[str]
+) -> Iterator[Member]:
+    """Yield each frontend's implementation: an adapter, the reference or a defective broker."""
+    left = iter(remotes)
+    for name in names:
+        if name == OWN:
+            yield from islice(left, 1)
+        elif name == "reference":
+            yield Local(repairs=repairs)
+        elif faulty := faulty_broker_named(name.capitalize()):
+            yield Local(faulty, repairs)
+        else:
+            known = ["reference", OWN, *(each.name for each in FAULTY_BROKERS)]
+            raise unknown_name("frontend", name, known, "malachi-model conform list --wrong")
+
+
+def started(adapter: Adapter, limits: Limits, repairs: Collection[str], stack: ExitStack) -> Remote:
+    """Start an adapter, and check that it has the calls that a cluster needs."""
+    bench = adapter.bench(limits)
+    stack.callback(bench.close)
+    try:
+        remote = Remote(bench, repairs)
+    except StartError as error:
+        raise unstarted(error) from None
+    except ChannelError as error:
+        raise misspoken(error, adapter, bench) from None
+    if missing := sorted(NEEDED - set(remote.ops)):
+        said = f"a cluster needs calls that the adapter does not have: {', '.join(missing)}"
+        raise CommandError(f"{said}; `conform run` tests those that it has", Exit.UNDETERMINED)
+    return remote
+
+
+def played(asked: Asked, campaign: Campaign, kinds: Collection[str]) -> Exit:
+    """Play the seeds, and return an exit code. An interrupt keeps the results so far."""
+    try:
+        with progress_line() as show:
+            if asked.address is None:
+                play_here(asked, campaign, kinds, show)
+            else:
+                play_on_workers(asked, asked.address, campaign, show)
+    except KeyboardInterrupt:
+        return Exit.UNFINISHED
+    return Exit.UNFINISHED if unplayed(asked, campaign) else Exit.OK
+
+
+def is_over(asked: Asked, campaign: Campaign) -> bool:
+    """Return whether to stop playing seeds, because a mismatch has already harmed clients.
+
+    Only a broken guarantee to clients counts.
+    """
+    return campaign.damage is Damage.PROMISE and not asked.keep_going
+
+
+def unplayed(asked: Asked, campaign: Campaign) -> int:
+    """Return how many requested seeds were not played; 0 if the run stopped at a failure."""
+    due = sum(each.runs for each in asked.ranges)
+    return 0 if is_over(asked, campaign) else due - campaign.runs
+
+
+def play_here(asked: Asked, campaign: Campaign, kinds: Collection[str], show: Show | None) -> None:
+    """Play one range of seeds after the other in this process."""
+    due = sum(each.runs for each in asked.ranges)
+    for seeds in asked.ranges:
+        own = Campaign(campaign.members, campaign.shape)
+        try:
+            for run in own.played(*seeds, needs_steps=asked.events is not None):
+                write_lines(asked.events, log_of(run, kinds, asked.skew_ms))
+                write_lines(asked.history, history_of(run))
+                if show is not None:
+                    show(f"{campaign.runs + own.runs} of {due} seeds played")
+                if is_over(asked, own):
+                    return
+        finally:
+            campaign.add(own)
+
+
+@dataclass(frozen=True, slots=True)
+class Range:
+    """A range of seeds that one worker plays, with the options of the run."""
+
+    asked: Asked
+    shape: Shape
+    seeds: Seeds
+
+    def __str__(self) -> str:
+        return str(self.seeds)
+
+    def played(self, show: Show) -> Campaign:
+        """Play the seeds and return the results. The frontend implementations are not included."""
+        first, runs = self.seeds
+        asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
+        with rarely_collecting():
+            members = list(members_of(asked.names, (), asked.repairs))
+            campaign = Campaign(members, self.shape)
+            play_here(asked, campaign, (), lambda said: show(f"from seed {first}: {said}"))
+        return replace(campaign, members=())
+
+
+def play_on_workers(asked: Asked, address: str, campaign: Campaign, show: Show | None) -> None:
+    """Play the ranges of seeds on a Dask scheduler's workers, and merge the results in order."""
+    from malachi_model.checker.tools.distribution.scheduler import connected  # noqa: PLC0415 - rarely needed
+
+    tasks = [Range(asked, campaign.shape, each) for each in asked.ranges]
+    due, arrived = sum(each.runs for each in asked.ranges), dict[int, Campaign]()
+
+    def tell(said: str) -> None:
+        if show is not None:
+            runs = sum(each.runs for each in arrived.values())
+            show(f"{runs} of {due} seeds played{said and '; '}{said}")
+
+    try:
+        with connected(address) as scheduler:
+            if len(tasks) < min(scheduler.threads, due) and not asked.parts:
+                said = f"{counted(len(tasks), 'range')} of seeds for {scheduler.threads} threads"
+                complain(f"{said}: --parts {scheduler.threads} would use them all")
+            with closing(scheduler.answers(Range.played, tasks, tell)) as answers:
+                for at, found in answers:
+                    arrived[at] = found
+                    in_order = takewhile(arrived.__contains__, range(len(tasks)))
+                    if any(is_over(asked, arrived[each]) for each in in_order):
+                        break
+    finally:
+        for at in sorted(arrived):
+            if not is_over(asked, campaign):
+                campaign.add(arrived[at])
+
+
+def write_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None:
+    """Write JSON lines to a file, if a path is given."""
+    if path is not None:
+        write_file(path, b"".join(map(write_line, lines)).decode())
+
+
+def report_of(
+    asked: Asked, campaign: Campaign, show: Show | None, *, is_hurried: bool
+) -> dict[str, Any]:
+    """Return the report on all seeds as a dict.
+
+    Failures that are shown in full are shrunk first.
+    """
+    coverage = campaign.coverage
+    wrong = sorted(campaign.departures.values(), key=lambda each: -each.damage)
+    is_brief = is_hurried or asked.actions > Shape().actions * 10
+    are_holes_told = asked.verbose or asked.strict or asked.count == 1 or bool(asked.out)
+    judged = {each: campaign.judged[each] for each in ("acknowledged", "delivered", "answers")}
+    lacking = " or ".join(each for each in ("acknowledged", "delivered") if not judged[each])
+    is_undecided = lacking and campaign.runs
+    undecided = [f"undecided: no record was {lacking} in any run"] if is_undecided else []
+    missing = unplayed(asked, campaign)
+    return {
+        **(asked.shard.as_json() if asked.shard else {}),
+        **({"unplayed": missing} if missing else {}),
+        "frontends": [each.name for each in campaign.members],
+        "mode": asked.mode,
+        "repairs": list(campaign.shape.repairs),
+        "runs": campaign.runs,
+        "runs_with_holes": campaign.runs_with_holes,
+        "calls": campaign.calls,
+        "judged": judged,
+        "departures": [
+            content_of(asked, campaign, each, show, is_told=at < SHRUNK and not is_brief)
+            for at, each in enumerate(wrong)
+        ],
+        "holes": [
+            content_of(asked, campaign, each, show, is_told=are_holes_told and not is_brief)
+            for _, each in sorted(campaign.holes.items())
+        ],
+        "known": [
+            {"call": op, "place": place, "runs": runs}
+            for (op, place), runs in sorted(campaign.known.items())
+        ],
+        "unjudged": [*sorted(campaign.unjudged), *undecided],
+        "coverage": {
+            "branches": len(coverage.reached),
+            "clauses": len(coverage.clauses),
+            "pairs": coverage.pairs,
+            "unreached_branches": [str(each) for each in coverage.missed],
+            "unreached_clauses": coverage.missed_clauses,
+        },
+    }
+
+
+def content_of(
+    asked: Asked, campaign: Campaign, found: Failure, show: Show | None, *, is_told: bool
+) -> dict[str, Any]:
+    """Return the report entry for one failure; with `is_told`, shrink and save it first."""
+    failure = campaign.shrunk(found, show) if is_told else found
+    run, wrong = failure.run, failure.run.departure
+    content: dict[str, Any] = {
+        "seed": run.schedule.seed,
+        "runs": failure.seeds,
+        "again": asked.again(run.schedule.seed),
+        "harm": failure.harm and failure.harm._asdict(),
+        "story": list(story_of(run, is_whole=failure.harm is not None)) if is_told else [],
+    }
+    if wrong is None:
+        holes = failure.harm.holes if failure.harm else ()
+        content["holes"] = {each.name: list(each.repairs) for each in CAUSES if each.name in holes}
+    else:
+        said = {"text": str(wrong.mismatch), "clause": wrong.mismatch.clause}
+        content |= {"frontend": wrong.node, "call": wrong.op, **said}
+    return content | saved(asked, campaign, failure) if is_told else content
+
+
+def saved(asked: Asked, campaign: Campaign, failure: Failure) -> dict[str, Any]:
+    """Convert a failing run to a case file, and return the report fields that describe it.
+
+    The file is written only if the user gave a folder.
+    """
+    run, harm = failure.run, failure.harm
+    content: dict[str, Any] = {}
+    if run.departure is None:
+        assert harm is not None, "a failure without a mismatch has harm"
+        name, (case, broken) = f"holes/{harm.kind}", case_of_hole(run, harm)
+        content = {"finding": broken and broken.finding, "remedies": remedies_for(run, harm)}
+        content["law"] = broken and broken.law
+    if asked.out is None:
+        return content
+    if run.departure is not None:
+        name = f"departures/{run.departure.op}"
+        member = campaign.members[int(run.departure.node[1:]) - 1]
+        if (shown := case_of_departure(run, member)) is None:
+            return {"case": None}
+        case = shown
+    path = asked.out / f"{name}-{run.schedule.seed}.toml"
+    write_file(path, case_files.written(case), parents=True)
+    return content | {"case": str(path)}
+
+
+def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
+    """Yield the lines of the text report."""
+    names = (f"f{at} {name.partition(':')[0]}" for at, name in enumerate(report["frontends"], 1))
+    repairs = "all" if len(report["repairs"]) == len(REPAIRS) else ", ".join(report["repairs"])
+    yield f"{', '.join(names)}; mode {report['mode']}" + (repairs and f"; repairs: {repairs}")
+    for each in report["departures"]:
+        who = f"{each['frontend']} has a mismatch with the specification in {each['call']}"
+        yield f"DEFECT OF THE IMPLEMENTATION: {who} ({counted(each['runs'], 'run')})"
+        yield f"  {each['text']}"
+        yield f"  {each['clause']}: {sentence_of(each['clause'])}"
+        yield from details_of(each, "conform run --scenarios")
+    for each in report["holes"]:
+        runs = counted(each["runs"], "run")
+        is_unharmed = each["harm"]["kind"] == each["harm"]["invariant"]
+        what = "an invariant is broken" if is_unharmed else "clients are harmed"
+        yield f"HOLE OF THE PROTOCOL: every call is allowed, and {what} ({runs})"
+        yield from details_of(each, "run")
+    for each in report["known"]:
+        yield f"known failure: {each['call']}, {each['place']} ({counted(each['runs'], 'run')})"
+    yield from report["unjudged"]
+    reached = report["coverage"]
+    branches, clauses = reached["unreached_branches"], reached["unreached_clauses"]
+    yield (
+        f"reached of the reference: {reached['branches']} of {reached['branches'] + len(branches)}"
+        f" branches, {reached['clauses']} of {reached['clauses'] + len(clauses)} clauses,"
+        f" {reached['pairs']:,} pairs of clauses"
+    )
+    if is_verbose or report["runs"] >= RUNS:
+        hint = "" if is_verbose else " (-v lists the branches)"
+        yield f"never reached: {', '.join(clauses) or 'no clause'}{hint}"
+    else:
+        yield f"never reached: {counted(len(clauses), 'clause')} (-v lists them, and the branches)"
+    yield from (f"  {each}" for each in branches if is_verbose)
+    judged = report["judged"]
+    yield (
+        f"judged: {counted(judged['answers'], 'answer')} to clients, with"
+        f" {counted(judged['acknowledged'], 'record')} acknowledged"
+        f" and {judged['delivered']:,} delivered, counting each reader's copy"
+    )
+    wrong, harmed = sum(each["runs"] for each in report["departures"]), report["runs_with_holes"]
+    yield (
+        f"{counted(report['runs'], 'run')}, {counted(report['calls'], 'call')}:"
+        f" {wrong or 'none'} with a mismatch, {harmed or 'none'} with a hole of the protocol"
+    )
+    if "unplayed" in report:
+        yield f"unfinished: {counted(report['unplayed'], 'seed')} not played"
+    if "shard" in report:
+        yield Shard(**report["shard"]).notice()
+
+
+def details_of(failure: dict[str, Any], command: str) -> Iterator[str]:
+    """Yield the steps of a failure, its harm to clients, and the command to reproduce it."""
+    yield from (f"  {line}" for line in failure["story"])
+    if harm := failure["harm"]:
+        clause = harm["clause"] and f" [{harm['clause']}]"
+        word = "Broken" if harm["kind"] == harm["invariant"] else "Harm"
+        yield f"  {word}, {harm['kind']}{clause}: {harm['text']}"
+    else:
+        yield "  No harm to clients was seen; other seeds may show some."
+    if finding := failure.get("finding"):
+        yield f"  This is {finding}: see `{PROGRAM} findings {finding.partition(' ')[0]}`"
+    if holes := failure.get("holes"):
+        named = ", or ".join(f"{name} (repair: {', '.join(its)})" for name, its in holes.items())
+        yield f"  It belongs to the hole {named}: see `{PROGRAM} findings {next(iter(holes))}`"
+    elif "holes" in failure and not failure.get("finding"):
+        yield f"  It belongs to no hole of `{PROGRAM} findings`."
+    if failure.get("case"):
+        yield f"  Saved for `{PROGRAM} {command}`: {failure['case']}"
+        if failure.get("law", "") is None:
+            yield "  `run` finds no invariant broken in it: only the history shows this harm."
+    elif "case" in failure:
+        yield "  Not saved: `conform run` has one log for each segment, and does not see it there."
+    yield f"  See it again: {failure['again']}"

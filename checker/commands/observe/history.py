@@ -1,0 +1,62 @@
+"""`malachi-model conform history`: judges what the clients of a running cluster saw."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import click
+
+from malachi_model.checker.commands.file_verdicts import Outcome
+from malachi_model.checker.commands.options import Format, format_option
+from malachi_model.checker.conform.parallel import rarely_collecting
+from malachi_model.checker.observe.histories import history_report
+from malachi_model.checker.observe.histories.formats import judge_files
+from malachi_model.checker.observe.histories.history_files import HistoryError, opened
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.wording import printable
+
+
+@click.command(hidden=True)
+@click.argument(
+    "paths", nargs=-1, required=True, type=click.Path(path_type=Path), metavar="FILE..."
+)
+@click.option(
+    "--complete",
+    is_flag=True,
+    help="Kafka and Jepsen: the consumers read to the end, so a record that none got is lost.",
+)
+@format_option
+def history(paths: tuple[Path, ...], form: Format, *, complete: bool) -> Exit:
+    """Like `judge`, for client histories only.
+
+    FILE is a client history, a history of Jepsen or Maelstrom, or all logs of Kafka's verifiable
+    producers and consumers. `-` is standard input.
+    """
+    if paths.count(Path("-")) > 1:
+        raise CommandError("standard input can be read once")
+    return judge_histories(paths, {}, is_complete=complete).show(form)
+
+
+def judge_histories(
+    paths: Sequence[Path],
+    copies: Mapping[Path, Path],
+    *,
+    tool: str | None = None,
+    is_complete: bool = False,
+) -> Outcome:
+    """Judge one history, or Kafka's logs of one run. Raises CommandError.
+
+    `copies` has a file with the content of each pipe that was already read. `tool` names the format
+    (`history`, `kafka` or `jepsen`), which is otherwise detected.
+    """
+    try:
+        with opened(paths, copies) as sources, rarely_collecting():
+            verdict = judge_files(sources, is_complete=is_complete, tool=tool)
+    except HistoryError as error:
+        raise CommandError(str(error)) from None
+    return Outcome(
+        verdict.exit(),
+        "conform-history",
+        lambda: history_report.content(verdict),
+        map(printable, history_report.lines(verdict)),
+        [verdict.cut] if verdict.cut else [],
+    )

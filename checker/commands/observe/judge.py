@@ -1,0 +1,374 @@
+"""`malachi-model judge`: detects the kind of each file, and passes it to the judge of that kind."""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field, replace
+from importlib.resources import files
+from pathlib import Path
+from typing import Any, get_args
+
+import click
+
+from malachi_model.checker.commands.file_verdicts import Outcome
+from malachi_model.checker.commands.observe.judge_logs import judge_logs
+from malachi_model.checker.commands.options import (
+    FILE,
+    FOLDER,
+    Format,
+    format_option,
+    repair_options,
+)
+from malachi_model.checker.observe.file_kinds import Input, Kind, examined, is_regular
+from malachi_model.checker.observe.logs.log_report import LAWS
+from malachi_model.checker.observe.logs.mapping import PACKAGE
+from malachi_model.checker.observe.pipes import STANDARD_INPUT
+from malachi_model.checker.support.exits import CommandError, Exit, worst
+from malachi_model.checker.support.output import complain, deliver, say, write_json
+from malachi_model.checker.support.processes import INTERRUPTED
+from malachi_model.checker.support.wording import counted, printable, shortened
+
+WORDS: Mapping[Kind, tuple[str, str]] = {
+    "case": ("a case", "cases"),
+    "recording": ("a recording", "recordings"),
+    "history": ("a client history", "client histories"),
+    "events": ("an event log", "event logs"),
+    "kafka": ("a log of Kafka's verifiable tools", "logs of Kafka's verifiable tools"),
+    "jepsen": ("a history of Jepsen or Maelstrom", "histories of Jepsen or Maelstrom"),
+}
+"""The name of each kind of file in messages, in the singular and the plural."""
+OPTIONS: Mapping[str, tuple[Kind, ...]] = {
+    **dict.fromkeys(("mapping", "clients", "is_all", "require", "allow_harm"), ("events",)),
+    "repairs": ("events", "recording"),
+    "is_complete": ("kafka", "jepsen"),
+    **dict.fromkeys(("is_told", "folder"), ("case",)),
+}
+"""Maps each option's parameter name to the kinds of files to which the option applies."""
+ALONE: tuple[Kind, ...] = ("history", "jepsen")
+"""The kinds of files that are judged one file at a time."""
+OF_ONE_RUN: tuple[Kind, ...] = ("events", "kafka")
+"""The kinds of files that are judged together, as the logs of one run.
+
+The verdict is right only if all files of the run are given.
+"""
+IN_FOLDERS: tuple[Kind, ...] = ("case", "recording")
+NAMED = 3
+"""The most file names that are listed in the heading of a report."""
+
+
+@dataclass(slots=True)
+class Group:
+    """Files that are judged together and get one report."""
+
+    kind: Kind | None
+    inputs: list[Input]
+    names: list[str] = field(default_factory=list)
+    """The command-line arguments that named these files or their folders."""
+
+    @property
+    def strays(self) -> list[Input]:
+        """The inputs of no known kind. Among the logs of a run, each may be a damaged log."""
+        return [each for each in self.inputs if each.kind is None]
+
+    def heading(self) -> list[str]:
+        """Return the report's first lines: the kind of the files, and those that are not of it."""
+        assert self.kind
+        strays = {each.name: each.refusal for each in self.strays}
+        names = [each for each in dict.fromkeys(self.names) if each not in strays]
+        more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
+        is_plural = len(self.inputs) - len(strays) > 1 or is_folder(self.inputs[0].path)
+        lines = [f"{', '.join(names[:NAMED])}{more}: judged as {WORDS[self.kind][is_plural]}"]
+        lines += (f"not judged: {each}" for each in strays.values())
+        return [printable(shortened(each)) for each in lines]
+
+
+@click.command()
+@click.argument("paths", nargs=-1, metavar="FILE...")
+@click.option(
+    "--kind",
+    type=click.Choice(get_args(Kind)),
+    metavar="KIND",
+    help=f"Read every FILE as this kind: {', '.join(get_args(Kind))}.",
+)
+@click.option("--story", "is_told", is_flag=True, help="Cases: show each step and what it changed.")
+@click.option(
+    "--out",
+    "folder",
+    type=FOLDER,
+    help="Cases: save each run in this folder, as a recording (.jsonl) and as states in the"
+    " Informal Trace Format (.itf.json).",
+)
+@click.option(
+    "--complete",
+    "is_complete",
+    is_flag=True,
+    help="Kafka and Jepsen: the consumers read to the end, so a record that none got is lost.",
+)
+@click.option(
+    "--mapping",
+    metavar="FILE",
+    help="Event logs: convert logs of another format with this mapping file. `otlp` reads"
+    " OpenTelemetry's JSON.",
+)
+@click.option(
+    "--history",
+    "clients",
+    type=FILE,
+    help="Event logs: find the event that caused each anomaly in this client history.",
+)
+@click.option(
+    "--all", "is_all", is_flag=True, help="Event logs: continue after the first impossible event."
+)
+@click.option(
+    "--require",
+    multiple=True,
+    type=click.Choice(list(LAWS)),
+    metavar="CHECK",
+    help="Event logs: pass if the log has enough events for this check (such as `lengths`), even"
+    " if it has too few for others. May be repeated.",
+)
+@click.option(
+    "--allow-harm",
+    is_flag=True,
+    help="Event logs: do not fail on lost records if every event follows the specification.",
+)
+@repair_options
+@click.option(
+    "--recorder",
+    is_flag=True,
+    help="Judge nothing; print Elixir code that makes Malachi write an event log.",
+)
+@format_option
+def judge(
+    paths: tuple[str, ...],
+    recorder: bool,
+    form: Format,
+    **options: Any,  # noqa: ANN401 - each goes to the judge of its kind
+) -> Exit:
+    """Judge files against the specification, and show what is wrong.
+
+    FILE is a case, a recording, a client history, an event log, a log of Kafka's verifiable
+    producer or consumer, or a history of Jepsen or Maelstrom. Its content shows which. `-` is
+    standard input, and a folder means the .toml and .jsonl files below it.
+
+    Event logs are merged by time and judged as one run, and so are Kafka's logs. Each other kind
+    gets its own report, and the exit code is the most severe one.
+    """
+    if recorder:
+        parts = (files(PACKAGE) / name for name in ("recorder.ex", "events.ex"))
+        say("\n".join(each.read_text("utf-8") for each in parts), nl=False)
+        return Exit.OK
+    if not paths or "" in paths:
+        raise CommandError("name a file to judge, a folder, or - for standard input")
+    with ExitStack() as stack:
+        # Only its mapping can tell that a log of another format holds events.
+        groups = grouped(
+            paths, options["kind"] or ("events" if options["mapping"] else None), stack
+        )
+        refuse_unused(options, groups)
+        if len(groups) == 1 and groups[0].kind:
+            return show_one(groups[0], outcome_of(groups[0], options), form)
+        if form == "json" and not any(each.kind for each in groups):
+            return show_no_events(groups, options)
+        return show_several(groups, options, form)
+
+
+def is_folder(path: Path) -> bool:
+    """Return whether a path names a folder."""
+    return path != STANDARD_INPUT and os.path.isdir(path)  # noqa: PTH112 - Path raises where access is denied
+
+
+def grouped(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> list[Group]:
+    """Detect the kind of each file, and return the groups of files that are judged together."""
+    paths = list(map(Path, arguments))
+    repeated = (
+        {each for each in paths if paths.count(each) > 1} if len({*paths}) < len(paths) else ()
+    )
+    for path in repeated:
+        is_known = is_regular(path) and examined(path, stack, kind).kind in IN_FOLDERS
+        if not (is_known or is_folder(path)):
+            raise CommandError(f"{path} is given twice: name each log once")
+    found: list[Group] = []
+    for path in paths:
+        if not is_folder(path):
+            one = examined(path, stack, kind)
+            found.append(Group(one.kind, [one], [one.name]))
+        elif kind:
+            found.append(Group(kind, [Input(path, kind)], [str(path)]))
+        else:
+            found += in_folder(path, stack)
+    # An empty or damaged part of a run must not be left out: the rest might look like a loss.
+    run = next((each for each in OF_ONE_RUN if any(one.kind == each for one in found)), None)
+    groups: dict[object, Group] = {}
+    for at, part in enumerate(found):
+        taken = part.kind or (run if part.names else None)
+        key = at if taken is None or taken in ALONE else taken
+        group = groups.setdefault(key, Group(taken, []))
+        group.inputs += part.inputs
+        group.names += part.names
+    # Event logs come last, because a pipe of events may stay open.
+    return sorted(groups.values(), key=lambda each: each.kind == "events")
+
+
+def in_folder(folder: Path, stack: ExitStack) -> Iterator[Group]:
+    """Yield the .toml and .jsonl files below a folder as groups to judge.
+
+    A file that cannot be judged gives a group with an error message.
+    """
+    from malachi_model.checker.model.cases.recordings import recordings  # noqa: PLC0415 - only folders need it
+
+    below = recordings(folder)
+    paths = [*sorted(folder.rglob("*.toml")), *below.files]
+    refusals = [each.text() for each in below.malformed]
+    logs: list[Input] = []
+    for path in paths:
+        if not is_regular(path):
+            refusals.append(f"{path}: not a regular file")
+        elif (one := examined(path, stack)).kind in OF_ONE_RUN:
+            logs.append(one)
+        elif one.kind is None:
+            refusals.append(one.refusal)
+        else:
+            yield Group(one.kind, [one], [one.name if one.kind in ALONE else str(folder)])
+    if logs:
+        said = f"{folder} holds logs such as {logs[0].name}, which may be of different runs"
+        refusals.append(f"{said}: name the logs of one run, and not their folder")
+    yield from (Group(None, [Input(folder, None, each)]) for each in refusals)
+    if not paths and not refusals:
+        said = f"{folder}: no .toml or .jsonl file in this folder: name the files to judge"
+        yield Group(None, [Input(folder, None, said)])
+
+
+def refuse_unused(options: Mapping[str, object], groups: Sequence[Group]) -> None:
+    """Raise CommandError for an option that applies to none of the files."""
+    known = [(each.kind, each.inputs[0]) for each in groups if each.kind]
+    for parameter in judge.params if known else ():
+        kinds = OPTIONS.get(parameter.name or "")
+        is_given = options.get(parameter.name or "")
+        if kinds and is_given and not any(each in kinds for each, _ in known):
+            meant, (kind, first) = " and ".join(WORDS[each][1] for each in kinds), known[0]
+            option = "--repaired or --repairs" if parameter.name == "repairs" else parameter.opts[0]
+            said = f"{option} is for {meant}, and {first.name} is {WORDS[kind][0]}"
+            raise CommandError(f"{said}: leave it out")
+
+
+def outcome_of(group: Group, options: Mapping[str, Any]) -> Outcome:
+    """Judge a group of files. Raises CommandError, which names each log that it leaves unjudged."""
+    try:
+        return judged(group, options)
+    except CommandError as error:
+        if group.kind not in OF_ONE_RUN or len(group.inputs) == 1:
+            raise
+        names = ", ".join(each.name for each in group.inputs)
+        strays = ", ".join(each.name for each in group.strays)
+        said = f"{error}. Not judged, because a run needs all its logs: {names}"
+        advice = f". Leave out or replace {strays}" if strays else ""
+        raise CommandError(said + advice, error.code, error.details) from None
+
+
+def judged(group: Group, options: Mapping[str, Any]) -> Outcome:
+    """Judge a group of files, importing only the judge of their kind. Raises CommandError."""
+    if group.kind is None:
+        raise CommandError(group.inputs[0].refusal)
+    own = {name: options[name] for name, kinds in OPTIONS.items() if group.kind in kinds}
+    if group.kind == "events":
+        return judge_event_logs(group.inputs, own)
+    if refusal := next((each.refusal for each in group.inputs if each.refusal), None):
+        raise CommandError(refusal)
+    copies = {each.path: each.content for each in group.inputs if each.pipe}
+    paths = [each.path for each in group.inputs]
+    if group.kind in IN_FOLDERS:
+        from malachi_model.checker.commands.core import run_and_replay  # noqa: PLC0415
+
+        names = [each.name for each in group.inputs]
+        named = {each.name: each.content for each in group.inputs if each.pipe}
+        if group.kind == "case":
+            return run_and_replay.run_cases(names, named, **own)
+        return run_and_replay.replay_recordings(names, named, **own)
+    from malachi_model.checker.commands.observe.history import judge_histories  # noqa: PLC0415
+
+    tool = group.kind if options["kind"] else None
+    return judge_histories(paths, copies, tool=tool, **own)
+
+
+def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> Outcome:
+    """Judge event logs. Raises CommandError if a mapping was applied to another kind of file."""
+    begun = {each.path: each.pipe.from_the_start() for each in inputs if each.pipe}
+    outcome = judge_logs([each.path for each in inputs], begun, **options)
+    if options["mapping"] and not outcome.content()["events"]:
+        regular = (examined(each.path, ExitStack()) for each in inputs if is_regular(each.path))
+        refuse_unused(options, [Group(each.kind, [each]) for each in regular])
+    return outcome
+
+
+def with_kind(group: Group, outcome: Outcome) -> Outcome:
+    """Return the outcome with first report lines that say what kind of files were detected."""
+    return replace(
+        outcome,
+        content=lambda: {"kind": group.kind, **outcome.content()},
+        lines=(line for part in (group.heading(), outcome.lines) for line in part),
+    )
+
+
+def show_one(group: Group, outcome: Outcome, form: Format) -> Exit:
+    """Print the report on one group of files, and return its exit code."""
+    return with_kind(group, outcome).show(form)
+
+
+def show_no_events(groups: Sequence[Group], options: Mapping[str, Any]) -> Exit:
+    """Report an error for files of unknown kinds, and print an empty JSON report of event logs.
+
+    A script that expects the report of an event log then gets one even if the log is empty.
+    """
+    inputs = [one for each in groups for one in each.inputs]
+    for each in inputs:
+        complain(shortened(each.refusal))
+    with suppress(CommandError):
+        outcome_of(Group("events", inputs), options).show("json")
+    return Exit.USAGE
+
+
+def show_several(groups: Sequence[Group], options: Mapping[str, Any], form: Format) -> Exit:
+    """Judge each group and print its report; in JSON, one object that holds all reports."""
+    entries: list[dict[str, object]] = []
+    exits, is_interrupted, reports = [], False, 0
+    unjudged: list[Input] = []
+    for group in groups:
+        report, error = None, None
+        try:
+            if is_interrupted:
+                raise KeyboardInterrupt  # noqa: TRY301 - each remaining group is listed alike
+            outcome = with_kind(group, outcome_of(group, options))
+        except CommandError as refusal:
+            code, error = refusal.code, shortened(str(refusal))
+        except KeyboardInterrupt:
+            is_interrupted, code = True, Exit.UNFINISHED
+            error = f"{group.inputs[0].name}: {INTERRUPTED}"
+        else:
+            code, is_interrupted = outcome.exit, outcome.is_interrupted
+            if form == "json":
+                report = {"schema": f"malachi-model/{outcome.schema}/1", **outcome.content()}
+            lines = () if form == "json" else [*[""] * bool(reports), *outcome.lines]
+            replace(outcome, lines=lines).show("text")
+            reports += 1
+        deliver()
+        if error:
+            complain(error)
+        exits.append(code)
+        unjudged += group.inputs if error else group.strays
+        names = [each.name for each in group.inputs]
+        entries.append(
+            {"files": names, "kind": group.kind, "exit": code, "report": report, "error": error}
+        )
+    if form == "json":
+        write_json("judge-several", {"exit": worst(exits), "reports": entries})
+    elif reports:
+        say(f"\n{total(exits.count(Exit.OK), reports, unjudged)}")
+    return worst(exits)
+
+
+def total(passed: int, reports: int, unjudged: Sequence[Input]) -> str:
+    """Return the last line after several reports, which also names the files that got none."""
+    names = dict.fromkeys("files in " * is_folder(each.path) + each.name for each in unjudged)
+    rest = f"; not judged: {', '.join(names)}" if names else ""
+    return printable(shortened(f"in all: {passed} of {counted(reports, 'report')} passed{rest}"))

@@ -1,0 +1,312 @@
+"""Carries out `conform live` and `conform demo-server`: checks the options, runs, and reports."""
+
+import asyncio
+import os
+import re
+import signal
+import ssl
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from secrets import token_urlsafe
+from tempfile import TemporaryDirectory
+from typing import BinaryIO, NoReturn
+
+from malachi_model.checker.commands.options import Format
+from malachi_model.checker.observe.histories.anomalies import ADVICE
+from malachi_model.checker.observe.histories.history_judge import judge
+from malachi_model.checker.observe.histories.native import events
+from malachi_model.checker.observe.live import live_page, live_report, live_run
+from malachi_model.checker.observe.live.connections import PASSWORD, Access, Address, reason_of
+from malachi_model.checker.observe.live.demo import servers
+from malachi_model.checker.observe.live.diagnosis import Diagnosis
+from malachi_model.checker.observe.live.fault_commands import read_plan
+from malachi_model.checker.observe.live.history_recorder import text_of
+from malachi_model.checker.observe.live.live_run import Ran, Settings, Watcher
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.output import (
+    complain,
+    deliver,
+    progress_line,
+    say,
+    writable,
+    write_file,
+    write_json,
+)
+from malachi_model.checker.support.processes import REQUEST, interrupt
+from malachi_model.checker.support.wording import printable
+
+ADDRESS = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_.-]{1,253})):([0-9]{1,5})")
+PORTS = range(1, 1 << 16)
+DEMO = Settings(seconds=10, rate=300, patience=10)
+DEMO_LOGINS = 10**6
+ROLL_MS = 3000
+"""The age in milliseconds at which `conform demo-server` closes a segment.
+
+It is long, because each new segment makes the routes of a slow client of protocol G3 stale.
+"""
+LONGEST_TEXT = 1000
+"""The maximum length of `--text`. A reply with records of all ranges must fit into one frame."""
+OTHER_SIGNALS = (
+    *("SIGCHLD", "SIGCONT", "SIGINFO", "SIGURG", "SIGWINCH", "SIGTSTP", "SIGTTIN", "SIGTTOU"),
+    *("SIGKILL", "SIGSTOP", "SIGBUS", "SIGFPE", "SIGILL", "SIGSEGV", "SIGSYS", "SIGTRAP"),
+)
+"""The signals that do not end a process, that cannot be caught, or that mean it has crashed."""
+Run = Callable[[BinaryIO, Watcher], Awaitable[Ran]]
+
+
+@dataclass(frozen=True, slots=True)
+class Asked:
+    """The command-line options of `conform live`."""
+
+    addresses: tuple[str, ...]
+    seconds: float | None
+    rate: int | None
+    faults: Path | None
+    seed: int
+    text: str
+    user: str | None
+    tls: bool
+    ca: Path | None
+    cert: Path | None
+    key: Path | None
+    server_name: str | None
+    maps: tuple[str, ...]
+    logins: int
+    timeout: float
+    patience: float | None
+    demo: bool
+    generation: str | None
+    wrong: str | None
+    out: Path
+    junit: Path | None
+    markdown: Path | None
+    form: Format
+
+    def check(self) -> None:
+        """Raise CommandError for options that do not go together."""
+        if self.demo == bool(self.addresses):
+            raise CommandError("give either the HOST:PORT of one or more nodes, or --demo")
+        of_tls = {
+            "ca": self.ca,
+            "cert": self.cert,
+            "key": self.key,
+            "server-name": self.server_name,
+        }
+        of_nodes = {"user": self.user, "map": self.maps, "faults": self.faults, **of_tls}
+        for options, is_allowed, why in (
+            (of_nodes, not self.demo, "is not for --demo"),
+            ({"generation": self.generation, "wrong": self.wrong}, self.demo, "needs --demo"),
+            (of_tls, self.tls, "needs --tls"),
+            ({"key": self.key}, self.cert, "needs --cert"),
+        ):
+            for name in (name for name, value in options.items() if value and not is_allowed):
+                raise CommandError(f"--{name} {why}")
+        if len(self.text) > LONGEST_TEXT:
+            raise CommandError(f"--text may have at most {LONGEST_TEXT:,} characters")
+
+    def demo_name(self) -> str:
+        """Return what the report calls the demo cluster, or an empty string without --demo."""
+        defect = f" with the defect {self.wrong}" if self.wrong else ""
+        return f"the demo{defect}{' over TLS' if self.tls else ''}" if self.demo else ""
+
+    def settings(self) -> Settings:
+        """Return the settings of the run. Raises CommandError."""
+        default = DEMO if self.demo else Settings()
+        return Settings(
+            seconds=self.seconds or default.seconds,
+            rate=default.rate if self.rate is None else self.rate,
+            seed=self.seed,
+            patience=self.patience or default.patience,
+            text=text_of(self.text),
+            plan=read_plan(self.faults) if self.faults else None,
+            awaits_faults=self.demo or self.seconds is None,
+        )
+
+    def access(self) -> Access:
+        """Return the credentials and connection settings for the nodes. Raises CommandError."""
+        if self.user is None and self.cert is None:
+            raise CommandError(f"a login is needed: give --user and set {PASSWORD}, or give --cert")
+        mapped = {}
+        for advertised, _, reached in (each.partition("=") for each in self.maps):
+            mapped[address_of(advertised, "--map")] = address_of(reached, "--map")
+        tls = client_tls(self.ca, self.cert, self.key) if self.tls else None
+        password = "" if self.user is None else password_of_user()
+        limits = self.timeout, self.logins
+        return Access(self.user, password, tls, self.server_name, mapped, *limits, self.cert)
+
+
+def address_of(text: str, where: str = "an address") -> Address:
+    """Parse `HOST:PORT`. The error omits the text, because that may contain a password."""
+    found = ADDRESS.fullmatch(text)
+    if found is None or int(found[3]) not in PORTS:
+        shown = "..." if "@" in text else text[:80]
+        raise CommandError(f"{where} has {shown!r}: write HOST:PORT, such as node1:4040")
+    return Address(found[1] or found[2], int(found[3]))
+
+
+def password_of_user() -> str:
+    """Return the password that goes with --user. Raises CommandError."""
+    if not os.environ.get(PASSWORD):
+        raise CommandError(f"--user needs the password in the environment variable {PASSWORD}")
+    return os.environ[PASSWORD]
+
+
+def client_tls(
+    ca: Path | None, cert: Path | None = None, key: Path | None = None
+) -> ssl.SSLContext:
+    """Return a TLS context that verifies servers. Raises CommandError."""
+    try:
+        context = ssl.create_default_context(cafile=ca)
+    except OSError as error:
+        raise CommandError(f"{ca} is not a certificate in PEM ({reason_of(error)})") from None
+    # The default differs between Pythons: 3.13 refuses a CA without a key usage, and 3.11 refuses
+    # an intermediate CA in --ca. Chain, dates and host name are checked in any case.
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+    return with_certificate(context, cert, key) if cert else context
+
+
+def with_certificate(context: ssl.SSLContext, cert: Path, key: Path | None) -> ssl.SSLContext:
+    """Load a certificate into a TLS context and return the context. Raises CommandError."""
+
+    def refuse() -> NoReturn:
+        raise CommandError(f"{key or cert} has a passphrase: give a key without one")
+
+    try:
+        context.load_cert_chain(cert, key, refuse)
+    except OSError as error:
+        said = f"{cert} and {key or 'the key in it'} are not a certificate and its key in PEM"
+        raise CommandError(f"{said} ({reason_of(error)})") from None
+    return context
+
+
+def server_tls(cert: Path, key: Path | None) -> ssl.SSLContext:
+    """Return the TLS context of a demo node. Raises CommandError."""
+    return with_certificate(ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), cert, key)
+
+
+def test(asked: Asked) -> Exit:
+    """Run `conform live`."""
+    asked.check()
+    settings = asked.settings()
+    run: Run = partial(_test_demo, asked, settings)
+    if not asked.demo:
+        run = partial(
+            live_run.run, list(map(address_of, asked.addresses)), asked.access(), settings
+        )
+    for each in filter(None, (asked.junit, asked.markdown)):
+        if not each.parent.is_dir():
+            raise CommandError(f"{each} cannot be written: there is no folder {each.parent}")
+    history = writable(asked.out) / f"{settings.topic}.jsonl"
+    with REQUEST:
+        with _signals_as_interrupts():
+            ran = _recorded(run, history)
+        verdict = judge(events(history))
+        # The run wrote the header itself, for a new topic, so there is nothing to correct in it.
+        verdict.notes = [each for each in verdict.notes if not each.endswith(ADVICE)]
+        diagnosis = Diagnosis(history, verdict.anomalies)
+        result = live_report.Result(
+            ran, verdict, diagnosis, history, history.with_suffix(".html"), asked.demo_name()
+        )
+        _report(asked, result)
+    if ran.problems:
+        raise CommandError("; ".join(ran.problems), result.exit)
+    return result.exit
+
+
+@contextmanager
+def _signals_as_interrupts() -> Iterator[None]:
+    """Treat each signal that would end the process as Ctrl-C, so that a fault is undone."""
+    numbers = signal.valid_signals() - {getattr(signal, name, None) for name in OTHER_SIGNALS}
+    fatal = [each for each in numbers if signal.getsignal(each) is signal.SIG_DFL]
+    for each in fatal:
+        signal.signal(each, interrupt)
+    try:
+        yield
+    finally:
+        for each in fatal:
+            signal.signal(each, signal.SIG_DFL)
+
+
+def _recorded(run: Run, history: Path) -> Ran:
+    """Perform a run, and write its history to a file. Remove the file if the run never began."""
+
+    async def watched(file: BinaryIO) -> Ran:
+        with progress_line() as show:
+            return await run(file, Watcher(show or (lambda _: None), complain, _is_interrupted))
+
+    try:
+        with history.open("wb") as file:
+            return asyncio.run(watched(file))
+    except asyncio.CancelledError:
+        raise KeyboardInterrupt from None
+    except OSError as error:
+        raise CommandError(f"{history} cannot be written: {error.strerror or error}") from None
+    finally:
+        if history.exists() and not history.stat().st_size:
+            history.unlink()
+
+
+def _is_interrupted() -> bool:
+    return REQUEST.is_made
+
+
+async def _test_demo(asked: Asked, settings: Settings, file: BinaryIO, watcher: Watcher) -> Ran:
+    access = Access("demo", token_urlsafe(), timeout=asked.timeout, logins=DEMO_LOGINS)
+    login = "demo", access.password
+    wanted = servers.Wanted((asked.generation or "G3").upper(), asked.wrong, login, seed=asked.seed)
+    if asked.tls:
+        with TemporaryDirectory() as folder:
+            cert, key = servers.make_certificate(Path(folder))
+            access = replace(access, tls=client_tls(cert))
+            wanted = replace(wanted, tls=server_tls(cert, key))
+    async with servers.started(wanted) as demo:
+        settings = replace(settings, plan=demo.plan(settings.seconds))
+        return await live_run.run(demo.addresses, access, settings, file, watcher)
+
+
+def _report(asked: Asked, result: live_report.Result) -> None:
+    if asked.form == "json":
+        write_json("conform-live", live_report.content(result))
+    else:
+        is_in_action = os.environ.get("GITHUB_ACTIONS") == "true"
+        for line in live_report.annotations(result) if is_in_action else ():
+            say(printable(line))
+        for line in live_report.lines(result):
+            say("\n".join(live_report.wrapped(printable(line))))
+    for path, text in (
+        (result.page, live_page.html),
+        (asked.junit, live_report.junit),
+        (asked.markdown, live_report.markdown),
+    ):
+        if path is not None:
+            write_file(path, text(result))
+
+
+def serve(
+    port: int,
+    generation: str | None,
+    wrong: str | None,
+    user: str | None,
+    cert: Path | None,
+    key: Path | None,
+) -> Exit:
+    """Run `conform demo-server`."""
+    if key and not cert:
+        raise CommandError("--key needs --cert")
+    login = None if user is None else (user, password_of_user())
+    tls = server_tls(cert, key) if cert else None
+    wanted = servers.Wanted((generation or "G3").upper(), wrong, login, tls, port, roll_ms=ROLL_MS)
+
+    async def until_interrupted() -> None:
+        async with servers.started(wanted) as demo:
+            say(" ".join(map(str, demo.addresses)))
+            deliver()
+            while not _is_interrupted() and not demo.cluster.crash.done():  # noqa: ASYNC110
+                await asyncio.sleep(live_run.TICK)
+
+    with REQUEST:
+        asyncio.run(until_interrupted())
+    return Exit.OK

@@ -1,0 +1,136 @@
+"""The report of `prove` in the mode `raft`: the theorem, what it assumes, and where it fails."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from textwrap import fill
+from typing import Any
+
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.prove.durability.needed_repairs import NEEDED, lacking
+from malachi_model.checker.prove.durability.proof import functions_of_reference
+from malachi_model.checker.support.output import say
+from malachi_model.checker.support.wording import counted
+from malachi_model.spec.premises import in_words
+
+Refuted = Sequence[tuple[str, Mapping[str, Any]]]
+"""The proof steps that fail, each with the part of the inductive invariant that it breaks."""
+
+WIDTH = 100
+THEOREM = (
+    "an acknowledged record stays on a majority of its replicas, lies in a listed segment below its"
+    " edge until it expires, and shares its offset with no other record"
+)
+COVERED = (
+    "every offset, size, time and id; any number of frontends, brokers, messages and segments",
+    "messages that are lost, late or repeated; restarts, refreshes, failover, healing, retention",
+)
+ASSUMPTIONS = (
+    "each segment has three replicas, and only a failover or healing gives it others",
+    "disks keep records and fences, and brokers answer truthfully",
+    "a primary stores a batch, copies it and counts in one step",
+    "healing copies and sends its command in one step, and deletes the old copy as that lands",
+    "failover and healing decide each segment by itself",
+    "a refresh treats a long journal as it treats one command",
+)
+LEFT_OUT: Mapping[str, str] = {
+    "splits and merges": "one range, which stays active",
+    "reads": "the theorem is about what is stored, not about what a consumer is served",
+    "other topics, and changes of topics or vnodes": "one topic on one vnode",
+}
+"""The parts of the protocol that only the model checker covers, not the proof, with reasons."""
+
+
+def bound_of(segments: int) -> str:
+    """Return the sentence that states the proof's limit on the number of segments in a range."""
+    return f"the range lists at most {counted(segments, 'segment')} at one time"
+
+
+def holes_in(refuted: Refuted, repairs: Sequence[str]) -> list[dict[str, Any]]:
+    """Return the known holes that explain why proof steps fail, with their missing repairs."""
+    found: dict[str, dict[str, Any]] = {}
+    for name, need in NEEDED.items():
+        steps = [step for step in need.steps if step in dict(refuted)]
+        if steps and name not in repairs:
+            hole = found.setdefault(need.hole, {"hole": need.hole, "repairs": [], "steps": []})
+            hole["repairs"].append(name)
+            hole["steps"] += steps
+    return [*found.values()]
+
+
+def functions_in(results: Iterable[Mapping[str, Any]]) -> dict[str, list[str]]:
+    """Return the functions of the reference that the proof ran, and those that it did not."""
+    ran = {name for each in results for name in each.get("functions", ())}
+    return {"ran": sorted(ran), "not_run": sorted(functions_of_reference().keys() - ran)}
+
+
+def write_theorem(verdict: str, repairs: Sequence[str], segments: int, defect: str | None) -> None:
+    """Print the theorem in one sentence, and then what the proof covers and assumes."""
+    missing = [each for each in REPAIRS if each not in repairs]
+    protocol = f"the protocol with {', '.join(repairs)}" if repairs else "the documented protocol"
+    if len(missing) < len(repairs):
+        protocol = "the repaired protocol" + (f" without {', '.join(missing)}" if missing else "")
+    protocol += "" if defect is None else f" with the defect {defect}"
+    word = "proved" if verdict == "proved" else "NOT PROVED"
+    _wrapped(f"{word}: in {protocol}, in the mode raft, {THEOREM}.")
+    for heading, lines in (
+        ("it covers", COVERED),
+        ("it assumes", (bound_of(segments), *ASSUMPTIONS)),
+    ):
+        say(f"{heading}:")
+        for line in lines:
+            say(f"  {line}")
+    _wrapped(f"only the search covers: {'; '.join(LEFT_OUT)}")
+
+
+def write_functions(functions: Mapping[str, list[str]], *, is_verbose: bool) -> None:
+    """Print which functions of the reference the proof ran."""
+    ran, left = (_by_module(functions[each]) for each in ("ran", "not_run"))
+    total, untouched = sum(map(len, functions.values())), ", ".join(sorted(left.keys() - ran))
+    said = f"it ran {len(functions['ran'])} of the {total} functions of the reference"
+    if not is_verbose:
+        _wrapped(f"{said} (-v names them), and none of {untouched}")
+        return
+    for heading, modules in ((said, ran), ("it did not run", left)):
+        say(f"{heading}:")
+        for module, names in modules.items():
+            _wrapped(f"  {module}: {', '.join(names)}", "    ")
+
+
+def write_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool) -> None:
+    """Print why proof steps fail: a known hole where one explains it, or else a counterexample."""
+    holes = holes_in(refuted, repairs)
+    for each in holes:
+        closed = " and ".join(each["repairs"])
+        finding = next(next(iter(it.variants)) for it in CAUSES if it.name == each["hole"])
+        _wrapped(
+            f"HOLE {each['hole']} ({finding}), closed by {closed};"
+            f" it fails where {_or(each['steps'])}"
+        )
+    if holes:
+        say(
+            "`malachi-model findings NAME` shows the run of a finding, and -v a state for each step"
+        )
+    for step, law in refuted:
+        if shows_all or not lacking(step, repairs):
+            shown = law["refuted"]
+            _wrapped(f"REFUTED where {shown['label']}: {in_words(law['law'])} [{law['clause']}]")
+            for line in (*shown["before"], "; ".join(shown["changes"])):
+                if line:
+                    _wrapped(f"  {line}", "    ")
+
+
+def _or(steps: Sequence[str]) -> str:
+    return " or ".join(filter(None, (", ".join(steps[:-1]), steps[-1])))
+
+
+def _by_module(names: Iterable[str]) -> dict[str, list[str]]:
+    found = defaultdict(list)
+    for name in names:
+        module, _, function = name.partition(".")
+        found[module].append(function)
+    return found
+
+
+def _wrapped(text: str, indent: str = "  ") -> None:
+    say(fill(text, WIDTH, subsequent_indent=indent, break_on_hyphens=False))

@@ -1,0 +1,595 @@
+"""`malachi-model prove`: proves that each step keeps the invariants, for all integer values."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+import click
+
+from malachi_model.checker.commands.options import (
+    FOLDER,
+    Format,
+    format_option,
+    number,
+    repair_options,
+    seconds,
+)
+from malachi_model.checker.commands.proofs import durability
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.calls.rules import REFERENCE
+from malachi_model.checker.model.defects.defects import FAULTS, defect_named
+from malachi_model.checker.model.mechanisms.formatting import of_one_range
+from malachi_model.checker.model.scopes.naming import MODES
+from malachi_model.checker.prove.closure import SHAPE
+from malachi_model.checker.prove.durability.invariant import PARTS
+from malachi_model.checker.prove.durability.proof import STEPS
+from malachi_model.checker.prove.exact_pages import LAW_NAMES
+from malachi_model.checker.prove.obligations import CUT, clause_of_law, law_names, obligations
+from malachi_model.checker.prove.proof_run import UNCACHED, Asked, Plain, Proofs, run_all
+from malachi_model.checker.prove.refuting import MOST_STATES, Reach, has_rules, reach, rules_of
+from malachi_model.checker.prove.start_states import TAKEN_OUT
+from malachi_model.checker.prove.unknown_batches import named
+from malachi_model.checker.report.counterexamples import story
+from malachi_model.checker.report.explanations import laws as known_laws
+from malachi_model.checker.search.model import Parts
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.search.verdict_cache import remove_oldest
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
+from malachi_model.checker.support.output import complain, own, progress_line, say, write_json
+from malachi_model.checker.support.processes import cores
+from malachi_model.checker.support.wording import counted, unknown
+
+
+@dataclass(slots=True)
+class Row:
+    """The proof result of one invariant, summed over all steps."""
+
+    law: str
+    clause: str
+    steps: int = 0
+    paths: int = 0
+    seconds: float = 0.0
+    verdicts: set[str] = field(default_factory=set)
+
+    @property
+    def verdict(self) -> str:
+        """The worst verdict of the invariant over all steps."""
+        order = ("refuted", "unknown", "proved")
+        return next(each for each in order if each in self.verdicts)
+
+
+class Outcome:
+    """The combined result of all proof obligations."""
+
+    def __init__(self, results: Sequence[Plain], wanted: Iterable[str] = ()) -> None:
+        self.results = results
+        self.reach = Reach({}, ())
+        """The result of searching for real runs that break the invariants whose proof failed."""
+        self.rows: dict[str, Row] = {}
+        self.refuted: list[tuple[str, Mapping[str, Any]]] = []
+        self.unknown: list[tuple[str, str]] = []
+        for result in results:
+            self._take(result)
+        if not (self.refuted or self.unknown):
+            self.unknown += [
+                (law, "no step was judged by it") for law in wanted if law not in self.rows
+            ]
+
+    def _take(self, result: Mapping[str, Any]) -> None:
+        if result["unknown"] is not None:
+            self.unknown.append((result["step"], result["unknown"]))
+        for law in result["laws"]:
+            row = self.rows.setdefault(law["law"], Row(law["law"], law["clause"]))
+            row.steps += 1
+            row.paths += law["paths"]
+            row.seconds += law["seconds"]
+            row.verdicts.add(law["verdict"])
+            if law["refuted"] is not None:
+                self.refuted.append((result["step"], law))
+            elif law["verdict"] == "unknown" and result["unknown"] is None:
+                self.unknown.append((f"{law['law']}, {result['step']}", law["unknown"]))
+
+    def assume(self, everything: "Outcome") -> None:
+        """Change `proved` to `unknown` for invariants whose proof may assume an unproved invariant.
+
+        `everything` is the result for all invariants, including those that were not requested.
+        """
+        others = sorted(everything.rows.keys() - self.rows.keys() - LAW_NAMES)
+        failed = [everything.rows[law] for law in others]
+        failed = [row for row in failed if row.verdict != "proved"]
+        for row in self.rows.values():
+            if failed and row.verdict == "proved":
+                row.verdicts.add("unknown")
+                said = ", ".join(f"{each.law} is {each.verdict}" for each in failed)
+                self.unknown.append(
+                    (row.law, f"its proof assumes the other invariants, and {said}")
+                )
+
+    @property
+    def exit(self) -> Exit:
+        """The exit code for this result."""
+        exits = [Exit.BROKEN] if self.refuted else []
+        exits += [Exit.UNDETERMINED] if self.unknown else []
+        exits += [] if self.rows or exits else [Exit.NOTHING]
+        return worst(exits)
+
+    @property
+    def verdict(self) -> str:
+        """`proved`, `refuted` or `unknown`."""
+        if self.refuted:
+            return "refuted"
+        return "unknown" if self.unknown or not self.rows else "proved"
+
+    def as_json(self) -> dict[str, object]:
+        """Return the result as a JSON object."""
+        return {
+            "verdict": self.verdict,
+            "steps": list(self.results),
+            "cut": [{"step": step, "why": why} for step, why in CUT.items()],
+            "reached": [
+                {
+                    "law": law,
+                    "moves": [move.label for move in trace.moves],
+                    "numbers": dict(self.reach.numbers.get(law, {})),
+                }
+                for law, trace in sorted(self.reach.traces.items())
+            ],
+            "searched": [{"world": world, "states": states} for world, states in self.reach.worlds],
+        }
+
+
+def write_table(outcome: Outcome, *, is_long: bool) -> None:
+    """Print a line for each invariant; with `is_long`, also one for each of its proof steps."""
+    rows = sorted(outcome.rows.values(), key=lambda row: row.law)
+    width = max((len(row.law) for row in rows), default=0)
+    for row in rows:
+        say(
+            f"{row.law:<{width}}  {row.clause:<7}{row.verdict:<8} {counted(row.steps, 'step'):>8}"
+            f" {row.paths:>8,} paths {row.seconds:>7.1f} s"
+        )
+        if is_long:
+            write_steps(outcome, row.law)
+
+
+def write_text(outcome: Outcome, asked: Asked, *, is_long: bool, is_verbose: bool = False) -> None:
+    """Print the report of the proof in the mode `authoritative`."""
+    rows = outcome.rows.values()
+    word = "proved" if outcome.verdict == "proved" else "NOT PROVED"
+    say(f"{word}: in the mode authoritative, each step keeps {counted(len(rows), 'invariant')}.")
+    say("In that mode a frontend gets fresh metadata with each command.")
+    say("Production runs the mode raft: `malachi-model prove --repaired` is the proof for that.")
+    if is_long or is_verbose:
+        write_table(outcome, is_long=is_long)
+    for step, law in outcome.refuted:
+        write_refuted(step, law, outcome.reach)
+    told: set[tuple[str, ...]] = set()
+    for _, trace in sorted(outcome.reach.traces.items()):
+        labels = tuple(move.label for move in trace.moves)
+        if labels not in told:
+            told.add(labels)
+            write_run(outcome.reach, labels, trace)
+    for what, why in outcome.unknown:
+        say(f"UNKNOWN {what}: {why}")
+    say(
+        f"bound: at most {counted(asked.segments, 'segment')}; any number of frontends, batches,"
+        " fences and reads; every integer"
+    )
+    if asked.without:
+        say(f"neither assumed nor proved: {', '.join(sorted(asked.without))}")
+    for what, why in CUT.items():
+        say(f"CUT: {what}: {why}")
+    drawing = sum(float(str(each["drawing"])) for each in outcome.results)
+    say(
+        f"time: {drawing:,.1f} s to draw shapes and take steps, once for all invariants;"
+        f" {sum(row.seconds for row in rows):,.1f} s to judge {counted(len(rows), 'invariant')}"
+        " on them (each when it was proved)"
+    )
+    shapes = sum(int(str(each["shapes"])) for each in outcome.results)
+    say(
+        f"{outcome.verdict}: {counted(len(rows), 'invariant')},"
+        f" {counted(len(outcome.results), 'step')}, {counted(shapes, 'shape')}"
+    )
+
+
+def write_durability(
+    outcome: Outcome, asked: Asked, defect: str | None, *, is_verbose: bool
+) -> None:
+    """Print the report of the proof in the mode `raft`."""
+    repairs = asked.repairs or ()
+    durability.write_theorem(outcome.verdict, repairs, asked.segments, defect)
+    durability.write_functions(durability.functions_in(outcome.results), is_verbose=is_verbose)
+    if is_verbose:
+        write_table(outcome, is_long=False)
+    durability.write_failures(outcome.refuted, repairs, shows_all=is_verbose or defect is not None)
+    for what, why in outcome.unknown:
+        say(f"UNKNOWN {what}: {why}")
+    paths = sum(int(str(each["paths"])) for each in outcome.results)
+    say(
+        f"{outcome.verdict}: {counted(len(outcome.rows), 'invariant')},"
+        f" {counted(len(outcome.results), 'step')}, {counted(paths, 'path')}"
+    )
+
+
+def write_steps(outcome: Outcome, law: str) -> None:
+    """Print the result of one invariant at each step."""
+    for result in outcome.results:
+        found: Any = result["laws"]
+        for each in found:
+            if each["law"] == law:
+                say(
+                    f"  {result['step']:<24} {result['shapes']:>7,} shapes"
+                    f" {each['paths']:>7,} paths  {each['verdict']:<8} {each['seconds']:>7.1f} s"
+                )
+
+
+def write_refuted(step: str, law: Mapping[str, Any], reach: Reach) -> None:
+    """Print a step that breaks an invariant, with the states before and after it.
+
+    Also print whether a run from the initial state reaches such a violation.
+    """
+    told = law["refuted"]
+    say(f"REFUTED {law['law']} [{law['clause']}] at {step}")
+    say("  before:")
+    for line in told["before"]:
+        say(f"    {line}")
+    say(f"  {told['label']}:")
+    for line in told["changes"] or ["nothing changes"]:
+        say(f"    {line}")
+    if law["law"] in LAW_NAMES:
+        say("  whoever reads this with that budget is answered so")
+        return
+    if law["law"] == SHAPE:
+        say("  no step is proved from the state after it, so the induction is not closed")
+        return
+    trace = reach.traces.get(law["law"])
+    if trace is not None:
+        steps = counted(len(trace.moves), "step")
+        say(f"  reached: a run of {steps} from the start breaks this invariant, see below")
+    else:
+        states = ", ".join(f"{count:,} of {world}" for world, count in reach.worlds)
+        say(f"  not reached: no run breaks this invariant in the searched states ({states})")
+    if told["excluded_by"]:
+        say(f"  invariants that exclude the state before: {', '.join(told['excluded_by'])}")
+    elif trace is None:
+        say(
+            "  no known invariant excludes the state before: such an invariant is missing,"
+            " or a run reaches that state in a larger scope"
+        )
+
+
+def write_run(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
+    """Print a run from the initial state, with the invariants that it breaks."""
+    broken = [
+        law
+        for law, other in sorted(reach.traces.items())
+        if tuple(move.label for move in other.moves) == labels
+    ]
+    numbers = reach.numbers.get(trace.law.name)
+    show = of_one_range if numbers is None else _in_batches
+    moves = tuple(replace(move, parts=show(move.parts)) for move in trace.moves)
+    said = "" if numbers is None else f", with {in_numbers(numbers)}"
+    say(f"a run that breaks {' and '.join(broken)}{said}:")
+    for line in story(replace(trace, initial=show(trace.initial), moves=moves)).splitlines():
+        say(f"  {line}")
+
+
+def in_numbers(numbers: Mapping[str, int]) -> str:
+    """Format the values that the solver chose for unknowns, such as `f1.1.records = 1,000,000`."""
+    return ", ".join(f"{name} = {value:,}" for name, value in numbers.items())
+
+
+def _in_batches(parts: Parts) -> Parts:
+    """Return a state for display, with the consecutive records of each batch shown as one."""
+    return of_one_range({name: named(value) for name, value in parts.items()})
+
+
+KEPT = "what is proved is kept until the code changes"
+MOST_SEGMENTS = 8
+"""The largest value of `--segments`.
+
+It guards against typos, because each further segment multiplies the proof's cases.
+"""
+
+
+@click.command()
+@click.argument("names", nargs=-1, metavar="[INVARIANT...]")
+@number(
+    "--segments",
+    default=3,
+    most=MOST_SEGMENTS,
+    said="The maximum number of segments in the range. Frontends and messages are unbounded.",
+)
+@repair_options
+@click.option(
+    "--mode",
+    type=click.Choice(MODES),
+    help="`raft` tries the proof of --repaired on the documented protocol.",
+)
+@click.option(
+    "-v",
+    "--verbose",
+    "is_verbose",
+    is_flag=True,
+    help="List the invariants. In the mode raft, also list the functions and each counterexample.",
+)
+@click.option(
+    "--defect", metavar="DEFECT", help="First put this defect (such as D02) into the model."
+)
+@click.option(
+    "--timeout",
+    type=seconds,
+    default=300,
+    show_default=True,
+    help="Processor seconds for each step. What is undecided by then is reported as unknown.",
+)
+@number(
+    "--jobs", said="How many processes work at the same time; by default two, or one on one core."
+)
+@click.option("--fresh", is_flag=True, help="Ignore cached proofs.")
+@click.option(
+    "--list",
+    "is_listed",
+    is_flag=True,
+    help="List every invariant: whether it is proved, and in how many scopes it is searched.",
+)
+@click.option(
+    "--without",
+    multiple=True,
+    metavar="INVARIANT",
+    help="Do not assume this invariant, to see which proofs need it. With --repaired, leave"
+    " out this repair. May be repeated.",
+)
+@number(
+    "--max-states",
+    default=MOST_STATES,
+    said="If an invariant is not proved, search this many states for a counterexample.",
+)
+@click.option(
+    "--smtlib",
+    "scripts",
+    type=FOLDER,
+    help="Write every solver query into this folder, as SMT-LIB.",
+)
+@format_option
+def prove(
+    names: tuple[str, ...],
+    segments: int,
+    repairs: tuple[str, ...],
+    mode: str | None,
+    is_verbose: bool,
+    defect: str | None,
+    timeout: float,
+    jobs: int | None,
+    fresh: bool,
+    is_listed: bool,
+    without: tuple[str, ...],
+    max_states: int,
+    scripts: Path | None,
+    form: Format,
+) -> int:
+    """Prove with Z3 that no step breaks an invariant, for every offset, size and time.
+
+    With --repaired, it proves that the repaired protocol loses no acknowledged record in the mode
+    raft, which production runs. With --mode raft, it tries the same proof on the documented
+    protocol, fails, and names the holes.
+
+    Otherwise it proves each INVARIANT, or all of them, in the mode authoritative. A proof takes
+    about 40 seconds on two cores, and is cached until the code changes.
+
+    If a step can break an invariant, you see a state in which it does. An invariant is reported as
+    unknown if the solver cannot decide it, or if its proof assumes another that is not proved.
+    """
+    if repairs and mode == "authoritative":
+        raise CommandError("repairs are for the mode raft: drop --mode authoritative")
+    if repairs or mode == "raft":
+        if names or is_listed:
+            raise CommandError(
+                "in the mode raft the invariants are proved together: drop INVARIANT and --list,"
+                " and see them with -v"
+            )
+        kept, changed = (
+            repairs_without(repairs, without),
+            None if defect is None else defect_known(defect),
+        )
+        asked = Asked(segments, timeout, scripts=folder_of(scripts), repairs=kept)
+        is_fresh = fresh or scripts is not None
+        results = worked(asked, changed, jobs or min(2, cores()), is_fresh=is_fresh)
+        return report_durability(results, asked, changed, form, is_verbose=is_verbose)
+    if is_listed:
+        list_laws(names, form)
+        return Exit.OK
+    laws = laws_named(names)
+    for name in sorted({*names} & {*without}):
+        raise CommandError(f"{name} is asked for, and left out by --without: drop one of the two")
+    asked = Asked(segments, timeout, without=taken_out(without), scripts=folder_of(scripts))
+    changed = None if defect is None else rules_named(defect)
+    results = worked(asked, changed, jobs or min(2, cores()), is_fresh=fresh or scripts is not None)
+    wanted = sorted({*(laws or law_names())} - asked.without)
+    outcome = Outcome([limited(result, laws) for result in results], wanted)
+    outcome.assume(Outcome(results))
+    if outcome.refuted:
+        broken = {str(law["law"]) for _, law in outcome.refuted} - LAW_NAMES - {SHAPE}
+        outcome.reach = reach(rules_of(changed), broken, segments, max_states)
+    if form == "json":
+        about = {"segments": segments, "defect": changed, "without": sorted(asked.without)}
+        write_json("prove", {**outcome.as_json(), **about})
+    else:
+        write_text(outcome, asked, is_long=bool(names), is_verbose=is_verbose)
+    return outcome.exit
+
+
+def report_durability(
+    results: list[Plain], asked: Asked, defect: str | None, form: Format, *, is_verbose: bool
+) -> Exit:
+    """Print the result of the proof in the mode `raft`, and return the exit code."""
+    outcome, repairs = Outcome(results, (each.__name__ for each in PARTS)), asked.repairs or ()
+    if form != "json":
+        write_durability(outcome, asked, defect, is_verbose=is_verbose)
+        return outcome.exit
+    about = {
+        "segments": asked.segments,
+        "defect": defect,
+        "without": [],
+        "cut": [{"step": step, "why": why} for step, why in durability.LEFT_OUT.items()],
+        "durability": {
+            "theorem": durability.THEOREM,
+            "repairs": list(repairs),
+            "assumptions": [durability.bound_of(asked.segments), *durability.ASSUMPTIONS],
+            "holes": durability.holes_in(outcome.refuted, repairs),
+            **durability.functions_in(results),
+        },
+    }
+    write_json("prove", {**outcome.as_json(), **about})
+    return outcome.exit
+
+
+def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str, ...]:
+    """Return the repairs except those in `without`, even if a remaining repair needs them."""
+    for name in without:
+        if name not in REPAIRS:
+            raise CommandError(unknown("repair", name, REPAIRS, "malachi-model spec repairs"))
+        if name not in repairs:
+            raise CommandError(f"--without {name} leaves out nothing: add --repaired")
+    return tuple(each for each in repairs if each not in without)
+
+
+def taken_out(names: Sequence[str]) -> frozenset[str]:
+    """Validate and return the names of the invariants that the induction must not assume."""
+    known = [law.__name__ for law in TAKEN_OUT]
+    for name in names:
+        if name not in known:
+            near = unknown("invariant", name, known)
+            if name not in law_names() and "did you mean" in near:
+                raise CommandError(near)
+            raise CommandError(
+                f"no invariant {name} can be left out; states can be drawn without these:"
+                f" {', '.join(known)}"
+            )
+    return frozenset(names)
+
+
+def folder_of(path: Path | None) -> str | None:
+    """Return the folder for SMT-LIB scripts; it must be new or hold only earlier scripts."""
+    return None if path is None else str(own(path, "smtlib"))
+
+
+def laws_named(names: Sequence[str]) -> frozenset[str] | None:
+    """Validate and return the names of the requested invariants; None means all."""
+    known = law_names()
+    for name in names:
+        if name not in known:
+            raise CommandError(not_proved(name))
+    return frozenset(names) or None
+
+
+def not_proved(name: str) -> str:
+    """Return the error message for a name that is not an invariant of the proof.
+
+    The invariant may be checked only by searches, or may not exist.
+    """
+    law = known_laws().get(name)
+    if law is None:
+        return unknown("invariant", name, known_laws(), "malachi-model prove --list")
+    where = f"in {', '.join(law.scopes)}" if law.scopes else "in findings"
+    return f"{name} is not proved: the search alone judges it, {where}"
+
+
+def list_laws(names: Sequence[str], form: Format) -> None:
+    """Print each invariant, or the named ones, and whether it is proved, searched or both."""
+    for name in names:
+        if name not in known_laws() and name not in law_names():
+            raise CommandError(not_proved(name))
+    chosen = [law for law in judged_laws() if not names or law["law"] in names]
+    if form == "json":
+        write_json("laws", {"laws": chosen})
+        return
+    width = max(len(str(law["law"])) for law in chosen)
+    for law in chosen:
+        by = ["proved"] if law["is_proved"] else []
+        scopes: Any = law["scopes"]
+        by += [f"searched in {counted(len(scopes), 'scope')}"] if scopes else []
+        say(f"{law['law']:<{width}}  {law['clause']:<7} {', '.join(by) or 'searched for findings'}")
+    proved = sum(bool(law["is_proved"]) for law in chosen)
+    both = sum(bool(law["is_proved"] and law["scopes"]) for law in chosen)
+    say(
+        f"{counted(len(chosen), 'invariant')}: {proved} proved, {both} of them searched too,"
+        f" {len(chosen) - proved} searched alone"
+    )
+
+
+def judged_laws() -> list[Plain]:
+    """Return a dict for every invariant of the search and of the prover, sorted by name."""
+    searched, proved = known_laws(), law_names()
+    return [
+        {
+            "law": name,
+            "clause": searched[name].clause if name in searched else clause_of_law(name),
+            "is_proved": name in proved,
+            "scopes": list(searched[name].scopes) if name in searched else [],
+        }
+        for name in sorted({*searched, *proved})
+    ]
+
+
+def defect_known(defect: str) -> str:
+    """Return the exact name of a defect that changes a rule, given any accepted spelling."""
+    found = defect_named(defect)
+    if found is None:
+        raise unknown_name("defect", defect.upper(), [], "malachi-model defects")
+    if found.name not in FAULTS or not FAULTS[found.name].changes:
+        raise _not_proved(found.name)
+    return found.name
+
+
+def rules_named(defect: str) -> str:
+    """Return a defect's name.
+
+    Raise an error if the proof does not cover the rule that it changes.
+    """
+    name = defect_known(defect)
+    if not has_rules(name):
+        raise _not_proved(name)
+    return name
+
+
+def _not_proved(defect: str) -> CommandError:
+    return CommandError(
+        f"{defect} changes nothing that is proved: see its world with"
+        f" malachi-model defects {defect}"
+    )
+
+
+def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> list[Plain]:
+    """Return the result of every proof obligation in order, from the cache or newly computed."""
+    names = list(obligations(REFERENCE, asked.segments) if asked.repairs is None else STEPS)
+    proofs = None if is_fresh else Proofs(asked, asked.rules(defect))
+    results = {name: found for name in names if proofs and (found := proofs.kept(name))}
+    left = [name for name in names if name not in results]
+    if left:
+        complain(f"{counted(len(left), 'step')} to prove, which takes up to a minute; {KEPT}")
+        remove_oldest()
+    reasons: list[object] = []
+    with progress_line() as show:
+
+        def done(result: Plain) -> None:
+            name = str(result["step"])
+            results[name] = result
+            if UNCACHED in result:
+                reasons.append(result.pop(UNCACHED))
+            if show is not None:
+                show(f"{len(results)} of {len(names)} steps, last: {name}")
+
+        run_all(left, asked, defect, jobs, done)
+    if reasons:
+        complain(f"proofs are not cached: {reasons[0]}")
+    return [results[name] for name in names]
+
+
+def limited(result: Plain, laws: frozenset[str] | None) -> Plain:
+    """Filter the result of a proof obligation to these invariants.
+
+    All invariants are always proved and cached together.
+    """
+    found: Any = result["laws"]
+    return {**result, "laws": [law for law in found if laws is None or law["law"] in laws]}

@@ -1,0 +1,69 @@
+"""`malachi-model defects --strength`: whether the search or the prover catches each defect."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from malachi_model.checker.prove.refuting import KNOWN, Refutation, refuted
+from malachi_model.checker.report.expectations import Caught, Searched
+from malachi_model.checker.support.output import say
+from malachi_model.checker.support.wording import counted
+
+Strength = Literal["both", "search only", "prover only", "neither"]
+ORDER: tuple[Strength, ...] = ("both", "search only", "prover only", "neither")
+
+
+@dataclass(frozen=True, slots=True)
+class Compared:
+    """The results of the search and of the prover for one defect."""
+
+    caught: Caught
+    refutation: Refutation | None
+    """The step and invariant at which the prover catches the defect, if it does."""
+
+    @property
+    def strength(self) -> Strength:
+        """Which tool catches the defect: the search, the prover, both or neither."""
+        if self.caught.caught_by is None:
+            return "neither" if self.refutation is None else "prover only"
+        return "search only" if self.refutation is None else "both"
+
+    @property
+    def is_weaker(self) -> bool:
+        """Whether the prover misses a defect that it is recorded to catch."""
+        return self.caught.record.name in KNOWN and self.refutation is None
+
+    @property
+    def words(self) -> str:
+        """A phrase that says where the prover catches the defect, or why it does not."""
+        if self.refutation is not None:
+            return f"{self.refutation.law} at {self.refutation.step}"
+        if self.is_weaker:
+            known = KNOWN[self.caught.record.name]
+            return f"NOT REFUTED any more: {known.law} at {known.step}"
+        return "it changes nothing that is proved"
+
+    def as_json(self) -> dict[str, object]:
+        """Return the comparison as a JSON object."""
+        found = self.refutation
+        step, law = (None, None) if found is None else (found.step, found.law)
+        name = self.caught.record.name
+        return {"name": name, "caught": self.strength, "step": step, "law": law}
+
+
+def write_compared(compared: Sequence[Compared]) -> None:
+    """Print a row for each defect, then how many the search and the prover each catch."""
+    width = max((len(each.caught.record.title) for each in compared), default=0)
+    for each in compared:
+        say(f"{each.caught.record.name} {each.caught.record.title:<{width}}  {each.strength}")
+        say(f"  search: {each.caught.caught_by or 'nothing'}")
+        say(f"  prover: {each.words}")
+    counts = Counter(each.strength for each in compared)
+    said = ", ".join(f"{counts[strength]} {strength}" for strength in ORDER)
+    say(f"{counted(len(compared), 'defect')}: {said}")
+
+
+def compare(searched: Searched) -> list[Compared]:
+    """Run the prover on each defect that was searched."""
+    return [Compared(each, refuted(each.record.name)) for each in searched.caught]

@@ -1,0 +1,117 @@
+"""`malachi-model compare`: what a change of the specification allows and forbids."""
+
+import re
+import sys
+from contextlib import redirect_stdout
+from pathlib import Path
+from typing import Any
+
+import click
+
+from malachi_model.checker.commands.options import FOLDER, formats, number, repair_options, seconds
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.output import complain, own, say, write_file, write_json
+from malachi_model.checker.tools.compare import comparison
+from malachi_model.checker.tools.compare.comparison import PARTS, Selection, sentences
+from malachi_model.checker.tools.compare.comparison_report import Report
+from malachi_model.checker.tools.compare.results import SIDES, Result
+from malachi_model.checker.tools.compare.versions import opened
+
+SAVED = re.compile(r"difference-[0-9]+-(old|new)\.toml")
+EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETERMINED}
+
+
+@click.command()
+@click.argument("old", required=False)
+@click.argument("new", required=False)
+@click.option(
+    "--scope",
+    "scopes",
+    multiple=True,
+    metavar="SCOPE",
+    help="Compare only this scope and its findings; may be repeated. By default the scopes"
+    " of `check`, or the scope of the defect or finding.",
+)
+@click.option(
+    "--scenario",
+    "scenarios",
+    multiple=True,
+    metavar="PATTERN",
+    help="Compare only the scenarios whose name matches, with * as a wildcard; may be repeated.",
+)
+@click.option(
+    "--skip", "skipped", multiple=True, type=click.Choice(PARTS), help="Do not compare these."
+)
+@number(
+    "--max-states", default=Selection().max_states, said="Stop a search after this many states."
+)
+@click.option(
+    "--max-seconds",
+    type=seconds,
+    default=str(Selection().max_seconds),
+    show_default=True,
+    help="Stop each scope, finding or scenario after this many seconds.",
+)
+@click.option(
+    "--out",
+    "folder",
+    type=FOLDER,
+    help="Save each difference in this folder, as cases for `judge`.",
+)
+@click.option("-v", "--verbose", "is_verbose", is_flag=True, help="Print long lists in full.")
+@repair_options
+@formats("text", "json", "markdown", said="Text, one JSON object, or Markdown for a pull request.")
+def compare(
+    old: str | None,
+    new: str | None,
+    repairs: tuple[str, ...],
+    folder: Path | None,
+    is_verbose: bool,
+    form: str,
+    **selected: Any,  # noqa: ANN401 - the fields of a selection
+) -> int:
+    """Compare two versions of the specification, and show the shortest runs that differ.
+
+    OLD and NEW are commits, folders, defects (D02) or findings (F1 means the rules with its
+    remedy). NEW is the working copy by default. A single defect or finding is compared with the
+    working copy. The code of both versions is run.
+
+    Repairs apply to both versions. With repairs and without OLD, the documented protocol is
+    compared with the repaired one.
+
+    Exit codes: 0 no behaviour changed; 1 the versions differ; 3 no difference was found, but
+    something was not compared; 4 the same, because of a limit or an interrupt.
+    """
+    if old is None and not repairs:
+        raise click.UsageError("Missing argument 'OLD'.")
+    # What a version prints is not part of the report.
+    with redirect_stdout(sys.stderr), opened(old, new, repairs) as pair:
+        if folder is not None:
+            own(folder, "compare")
+        clauses = sentences(pair.old) | sentences(pair.new)
+        result = comparison.compare(pair, Selection(**selected))
+    report = Report(pair.old.name, pair.new.name, result, clauses, pair.is_identical, is_verbose)
+    if form == "json":
+        write_json("compare", report.as_json())
+    else:
+        say(report.text() if form == "text" else report.markdown())
+    if folder is not None:
+        save(result, folder)
+    is_stopped = result.stopped and result.verdict != "different"
+    return Exit.UNFINISHED if is_stopped else EXITS[result.verdict]
+
+
+def save(result: Result, folder: Path) -> None:
+    """Write case files that show each difference between the two versions.
+
+    They replace the files of an earlier comparison.
+    """
+    for stale in folder.glob("difference-*.toml"):
+        if SAVED.fullmatch(stale.name):
+            stale.unlink()
+    for at, each in enumerate(result.differences, 1):
+        for side, ending in zip(SIDES, (each.old, each.new), strict=True):
+            if ending.case is None:
+                complain(f"difference {at}: a case cannot express the run of the {side} version")
+            else:
+                write_file(folder / f"difference-{at}-{side}.toml", ending.case)

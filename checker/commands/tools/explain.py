@@ -1,0 +1,150 @@
+"""`malachi-model explain`: describes any id that another command prints."""
+
+from collections.abc import Iterator, Sequence
+from io import StringIO
+from typing import TYPE_CHECKING, Literal
+
+import click
+
+from malachi_model.checker.commands.options import formats
+from malachi_model.checker.model.defects.defects import defect_named
+from malachi_model.checker.model.findings.findings import finding_named
+from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
+from malachi_model.checker.report import stories
+from malachi_model.checker.report.citations import laws_written
+from malachi_model.checker.report.expectations import record_of, search_recorded
+from malachi_model.checker.report.explanations import Explanation
+from malachi_model.checker.report.stories import Told
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.output import is_watched, say, write_json
+from malachi_model.checker.support.wording import same_but_for_zeros, unknown
+from malachi_model.checker.tools.explain.by_name import explanation_of, known_names, laws_about
+
+if TYPE_CHECKING:
+    from malachi_model.checker.tools.explain.other_ids import Entry
+
+Form = Literal["text", "json", "mermaid", "markdown"]
+
+
+@click.command()
+@click.argument("name", metavar="ID")
+@formats(
+    "text",
+    "json",
+    "mermaid",
+    "markdown",
+    said="Text for people, one JSON object, only the sequence diagram, or a Markdown page.",
+)
+def explain(name: str, form: Form) -> int:
+    """Explain any id that another command prints.
+
+    ID is a clause (ROL-3), an invariant, a defect (D02), a finding (F6), a hole (expired-range), a
+    repair, a remedy (F1-remedy), an assumption (A1), a scope, a chapter, a lesson, a call, a
+    conformance scenario, a defective broker, or a check or anomaly of `judge`. It can also be a
+    word of the manual (latch, "control plane"), a mode (raft), a level (L2) or a protocol
+    generation (G3). Letter case and leading zeros do not matter. An id with several meanings gets
+    all of them.
+
+    For an invariant, a defect or a finding, you also see the shortest counterexample.
+    """
+    found, entries = resolved(name)
+    entries.sort(key=lambda each: each.kind != "word")  # a plain definition comes first
+    if found is None and form == "mermaid":
+        said = f"{entries[0].heading} has no sequence diagram"
+        raise CommandError(f"{said}: name an invariant, a defect or a finding")
+    told, code = Told(), Exit.OK
+    if found is not None:
+        searched = search_recorded([] if found.shown_by is None else [record_of(found.shown_by)])
+        code = searched.exit
+        for each in searched.caught:
+            told = told if each.trace is None else stories.told_of(found, each.record, each.trace)
+    match form:
+        case "json":
+            content = {} if found is None else stories.as_json(found, told)
+            rows = list(map(entry_json, entries))
+            write_json("explain" if found else "explain-id", content | {"entries": rows})
+        case "mermaid":
+            say(told.diagram, nl=False)
+        case "markdown":
+            pages = [
+                "\n".join([*stories.markdown_facts(it.heading, it.facts), ""]) for it in entries
+            ]
+            say("\n".join([*pages, stories.markdown(found, told)] if found else pages), nl=False)
+        case "text":
+            say("\n\n".join(texts(found, told, entries)))
+    return code
+
+
+def resolved(name: str) -> tuple[Explanation | None, list["Entry"]]:
+    """Look up an id; return its invariant, defect or finding, and all its other meanings.
+
+    The id of a clause or a property that has exactly one invariant gives that invariant. Raises
+    CommandError for an unknown id.
+    """
+    wanted = name.strip().strip("[]`,:")
+    if evidence := defect_named(wanted) or finding_named(wanted):
+        # A title may have other meanings: NO-REPLAY is a defect, and no-replay a repair.
+        return explanation_of(wanted), others_of(wanted) if evidence.title == wanted.upper() else []
+    if wanted.lower() in laws_written() and (found := explanation_of(wanted.lower())):
+        return found, []
+    return other_meanings(wanted)
+
+
+def others_of(wanted: str) -> list["Entry"]:
+    """Return the meanings of an id apart from invariants, defects, findings and clauses."""
+    from malachi_model.checker.tools.explain.other_ids import OTHERS, entries_of  # noqa: PLC0415 - slow to import
+
+    return entries_of(wanted, OTHERS)
+
+
+def other_meanings(wanted: str) -> tuple[Explanation | None, list["Entry"]]:
+    """Return the meanings of an id that does not name a defect, a finding or an invariant.
+
+    Only the invariants of `spec.laws` count here.
+    """
+    from malachi_model.checker.tools.explain.other_ids import CLAUSES, OTHERS, PROOF, entries_of  # noqa: PLC0415 - slow to import
+
+    others = others_of(wanted)
+    about = laws_about(wanted)
+    if len(about) == 1:
+        return explanation_of(about[0]), others
+    if entries := entries_of(wanted, CLAUSES) + others:
+        return None, entries
+    # Listing the invariants takes a second, because it builds every scope.
+    spelled = {each.lower(): each for each in known_names()}
+    if wanted.lower() in spelled:
+        return explanation_of(spelled[wanted.lower()]), []
+    if entries := entries_of(wanted, [PROOF]):
+        return None, entries
+    if ":" in wanted and scope_named(wanted.lower().partition(":")[0]):
+        raise CommandError(no_such_scope(wanted.lower()))
+    listed = (name for each in (*CLAUSES, *OTHERS, PROOF) for name in each.names())
+    known = dict.fromkeys([*listed, *spelled.values()])
+    if (same := same_but_for_zeros(wanted, known)) and same[0].lower() != wanted.lower():
+        return resolved(same[0])
+    said = unknown("id", wanted, known)
+    hint = "" if "did you mean" in said else ": `malachi-model spec WORD...` searches for words"
+    raise CommandError(said + hint)
+
+
+def entry_json(entry: "Entry") -> dict[str, object]:
+    """Return one meaning of an id as a JSON object."""
+    facts = [{"what": what, "said": said} for what, said in entry.facts]
+    return {"kind": entry.kind, "name": entry.name, "facts": facts}
+
+
+def texts(found: Explanation | None, told: Told, entries: Sequence["Entry"]) -> Iterator[str]:
+    """Yield the explanation of each meaning of an id: tables on a terminal, else plain text."""
+    if not is_watched():
+        yield from ("\n".join(stories.plain_facts(it.heading, it.facts)) for it in entries)
+        yield from ["\n".join(stories.plain(found, told))] if found else []
+        return
+    from rich.console import Console  # noqa: PLC0415 - not needed in a pipe, and slow to import
+
+    parts = [stories.drawn_facts(each.heading, each.facts) for each in entries]
+    for pieces in [*parts, stories.drawn(found, told)] if found else parts:
+        content = StringIO()
+        console = Console(file=content, force_terminal=True)
+        for piece in pieces:
+            console.print(piece)
+        yield content.getvalue().removesuffix("\n")

@@ -1,0 +1,204 @@
+"""`malachi-model explore`: walk through the protocol, in a browser or in the terminal."""
+
+import os
+import re
+import sys
+import webbrowser
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from itertools import islice
+from pathlib import Path
+from threading import Thread
+from typing import TypeVar
+
+import click
+
+from malachi_model.checker.commands.options import number, repair_options
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.cases.case_files import CaseError, load, written
+from malachi_model.checker.model.cases.recordings import case_of_recording
+from malachi_model.checker.model.scopes.naming import is_scripted
+from malachi_model.checker.model.scopes.scopes import repaired_scope
+from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
+from malachi_model.checker.support.inputs import UnreadableError, read_lines
+from malachi_model.checker.support.output import deliver, progress_line, say
+from malachi_model.checker.tools.explorer.lessons import lessons
+from malachi_model.checker.tools.explorer.links import ExplorerError, Link, link_of, packed, version
+from malachi_model.checker.tools.explorer.screens import OF_A_LOG, Request, screen_for
+from malachi_model.checker.tools.explorer.server import Server
+from malachi_model.checker.tools.explorer.subjects import (
+    catalog,
+    rule_of_repairs,
+    scope_of,
+    subject_of,
+)
+from malachi_model.checker.tools.explorer.terminal import Terminal, listed
+
+Item = TypeVar("Item")
+OPEN = "open-rolled"
+"""The scope that the explorer opens if the user asks for repairs, but names nothing to open."""
+PORT = 8737
+"""The default port. It is fixed so that a link also opens on a colleague's machine."""
+
+
+@click.command()
+@click.argument("what", nargs=-1)
+@click.option(
+    "--terminal", is_flag=True, help="Use the terminal, not a browser; choose steps by number."
+)
+@click.option(
+    "--beside",
+    metavar="RULE",
+    help="Show the same run side by side with a defect (D09) or a remedy (F1-remedy).",
+)
+@click.option(
+    "--mapping",
+    metavar="FILE",
+    help="Convert a log of another format with this mapping file, as `judge` does.",
+)
+@number("--port", least=0, most=65535, said=f"The port; by default {PORT}, or else a free one.")
+@click.option("--no-open", is_flag=True, help="Print the address, and start no browser.")
+@click.option(
+    "--list",
+    "is_listed",
+    is_flag=True,
+    help="List the lessons, scopes, findings, defects and assumptions.",
+)
+@repair_options
+def explore(
+    what: tuple[str, ...],
+    beside: str | None,
+    mapping: str | None,
+    port: int | None,
+    repairs: tuple[str, ...],
+    *,
+    terminal: bool,
+    no_open: bool,
+    is_listed: bool,
+) -> Exit:
+    """Step through the protocol in a browser: choose each step, see the cluster, and go back.
+
+    WHAT is a lesson (lesson-1), a scope (roll), a defect (D02), a finding (F6), an assumption (A1),
+    a case, a recording, event logs, or a link from the explorer. The page is served on 127.0.0.1
+    until Ctrl-C.
+    """
+    if is_listed:
+        say("\n".join(listed(catalog())))
+        return Exit.OK
+    if not (what or terminal or beside or mapping or repairs):
+        return serve("", port, is_opened=not no_open)
+    try:
+        if mapping or len(what) > 1:
+            link = link_to_log([Path(each) for each in what], mapping)
+        else:
+            link = link_to("".join(what) or (OPEN if repairs else next(iter(lessons()))))
+        link = with_repairs(link, repairs) if repairs else link
+        text = str(replace(link, beside=beside or link.beside))
+        screen = screen_for(Request(text))
+    except (ExplorerError, CaseError) as error:
+        raise CommandError(str(error)) from None
+    if not terminal:
+        return serve(text, port, is_opened=not no_open)
+    with suppress(KeyboardInterrupt):
+        Terminal(screen).run(sys.stdin or ())
+    return Exit.OK
+
+
+def link_to(what: str) -> Link:
+    """Return the explorer link for a command-line argument: a file, a name or a link."""
+    path = Path(what)
+    is_file = os.path.isfile(what)  # noqa: PTH113 - a link is too long a name for Path
+    if what == "-" or (is_file and is_log(path)):
+        return link_to_log([path])
+    if not is_file and (
+        "#" in what or (path.suffix not in {".toml", ".jsonl"} and "/" not in what)
+    ):
+        return link_of(what)
+    try:
+        case = case_of_recording(path) if path.suffix == ".jsonl" else load(path)
+    except (MalformedError, OSError) as error:
+        raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
+    return Link(case=packed(written(case)))
+
+
+def with_repairs(link: Link, repairs: tuple[str, ...]) -> Link:
+    """Return an explorer link that opens the same scope with repairs.
+
+    For a recorded run, the repaired rules are shown next to the run's own rules.
+    """
+    subject = None if link.log else subject_of(link.open or link.scope, link.case)
+    if subject is None or not is_scripted(subject.scope):
+        raise CommandError(
+            "only a scope that begins with open- or client-, or a run of one, can have repairs:"
+            f" try `{PROGRAM} explore {OPEN} --repaired`"
+        )
+    if subject.recorded or link.steps:
+        return replace(link, beside=rule_of_repairs(repairs))
+    return Link(repaired_scope(scope_of(subject.scope), repairs)[0])
+
+
+def is_log(path: Path) -> bool:
+    """Return whether a file is an event log, judging by its first lines."""
+    with suppress(UnreadableError):
+        for _, line in islice(read_lines(path), 10_000):
+            if OF_A_LOG.match(line):
+                return True
+            if re.search(rb"format.{1,9}malachi-", line):
+                break
+    return False
+
+
+def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
+    """Judge an event log, and return an explorer link that holds an excerpt of the log."""
+    # Loading the judge would slow the start of everything else.
+    from malachi_model.checker.conform.parallel import rarely_collecting  # noqa: PLC0415
+    from malachi_model.checker.observe.logs.lines import events_of  # noqa: PLC0415
+    from malachi_model.checker.observe.logs.mapping import read_mapping  # noqa: PLC0415
+    from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of  # noqa: PLC0415
+
+    if not paths or len(set(paths)) < len(paths):
+        raise CommandError("name each file of the log once")
+    for path in paths:
+        if not os.path.isfile(path):  # noqa: PTH113 - a link is too long a name for Path
+            raise CommandError(
+                f"{path} is not a file: name one thing to open, or the files of one log (no pipe)"
+            )
+    rules = read_mapping(mapping) if mapping else None
+    name = paths[0].name + f" and {len(paths) - 1} more" * (len(paths) > 1)
+    with rarely_collecting(), progress_line() as show:
+        excerpt = excerpt_of(name, lambda report: counting(events_of(paths, report, rules), show))
+    return Link(version=version(), log=excerpt.packed())
+
+
+def counting(events: Iterable[Item], show: Callable[[str], None] | None) -> Iterator[Item]:
+    """Yield the events unchanged, and show a progress line for a long log."""
+    for done, event in enumerate(events, 1):
+        if show is not None and done % 10_000 == 0:
+            show(f"reading the log: {done:,} events")
+        yield event
+
+
+def listening(port: int | None) -> Server:
+    """Return a server on the given port. If none is given, use the default port or a free one."""
+    if port is None:
+        with suppress(OSError):
+            return Server(PORT)
+    try:
+        return Server(port or 0)
+    except OSError as error:
+        raise CommandError(f"port {port} cannot be used ({error.strerror}): name another") from None
+
+
+def serve(link: str, port: int | None, *, is_opened: bool) -> Exit:
+    """Serve the explorer's page until the user interrupts."""
+    with listening(port) as server, suppress(KeyboardInterrupt):
+        address = server.address_of(link)
+        say(f"{address}\nCtrl-C stops the explorer. Without a browser, add --terminal.")
+        deliver()
+        # Without a screen Python would start a text browser, which runs no scripts.
+        screens = {"DISPLAY", "WAYLAND_DISPLAY", "BROWSER"} & os.environ.keys()
+        if is_opened and (screens or sys.platform != "linux"):
+            Thread(target=webbrowser.open, args=(address,), daemon=True).start()
+        server.serve_forever()
+    return Exit.OK

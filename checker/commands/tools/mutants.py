@@ -1,0 +1,173 @@
+"""`malachi-model mutants`: mutation testing of the reference against invariants and tests."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+import click
+
+from malachi_model.checker.commands.options import FILE, Format, format_option, number, seconds
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
+from malachi_model.checker.support.output import complain, progress_line, say, write_json
+from malachi_model.checker.support.processes import cores
+from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of, sampled, survivors
+from malachi_model.checker.tools.mutants.mutation_run import (
+    ROOT,
+    By,
+    Journal,
+    Plan,
+    Result,
+    Run,
+    as_json,
+    is_named,
+    judging_files,
+    sources,
+)
+
+
+@click.command()
+@click.argument("names", nargs=-1, metavar="[MUTANT...]")
+@number("--sample", said="Try only this many mutants, chosen by --seed.")
+@click.option(
+    "--seed", type=int, default=0, show_default=True, help="The same seed chooses the same sample."
+)
+@click.option(
+    "--by",
+    type=click.Choice(["both", "tests", "check"]),
+    default="both",
+    show_default=True,
+    help="What may catch a mutant: the tests, the search, or both.",
+)
+@click.option(
+    "--journal", "path", type=FILE, help="Write each result to this file as soon as it is known."
+)
+@click.option(
+    "--resume", is_flag=True, help="Skip the mutants that already have a result in --journal."
+)
+@click.option("--max-seconds", type=seconds, help="Start no new mutant after this many seconds.")
+@number(
+    "--workers",
+    most=8,
+    said="How many mutants are tried at once; by default two, or one on one core.",
+)
+@click.option("--list", "is_listed", is_flag=True, help="List the mutants, and try none.")
+@format_option
+def mutants(
+    names: tuple[str, ...],
+    sample: int | None,
+    seed: int,
+    by: By,
+    path: Path | None,
+    resume: bool,
+    max_seconds: float | None,
+    workers: int | None,
+    is_listed: bool,
+    form: Format,
+) -> int:
+    """Mutate the reference, and check that an invariant or a test catches each mutant.
+
+    MUTANT is a name or a prefix of names, such as `rolling` or `rolling:record_seal`. Without it,
+    all mutants are tried, which takes about 30 minutes on two cores. Mutants that mypy rejects are
+    left out. Those caught only by a crash or a timeout are counted separately.
+
+    The command fails if a mutant survives and checker/tools/mutants/survivors.toml gives no reason,
+    or if a mutant listed there is caught.
+    """
+    if resume and path is None:
+        raise CommandError("--resume needs a journal: give its file with --journal")
+    plan = Plan(names, sample, seed, by, workers or min(2, cores()), max_seconds)
+    if is_listed:
+        for mutant in sampled(named(plan), sample, seed):
+            say(f"{mutant.name}  {mutant.change}")
+        return Exit.OK
+    with progress_line() as show:
+        run = opened(plan, path, show, resume=resume)
+        is_interrupted = not finished(run)
+    result = Result(run.sites, run.found, survivors(), is_whole=by == "both", has_share=not names)
+    if form == "json":
+        write_json("mutants", as_json(result, seed, result.problems()))
+    else:
+        write_text(result)
+    if is_interrupted:
+        complain(f"interrupted: {counted(len(result.untried), 'mutant')} not tried")
+    return exit_of(result)
+
+
+def opened(
+    plan: Plan, path: Path | None, show: Callable[[str], None] | None, *, resume: bool
+) -> Run:
+    """Validate the selection of mutants, and return the mutation run with its results journal."""
+    return Run(plan, found(plan), Journal(path, sources(ROOT), resume=resume), show)
+
+
+def found(plan: Plan) -> tuple[Mutant, ...]:
+    """Return all mutants; raise an error if the tests are missing or a name is unknown."""
+    judging_files(ROOT)
+    mutants = mutants_of(ROOT / "reference")
+    for name in plan.names:
+        if not any(is_named(mutant, [name]) for mutant in mutants):
+            known = {":".join(mutant.name.split(":")[:2]) for mutant in mutants}
+            raise unknown_name("mutant", name, sorted(known), "malachi-model mutants --list")
+    return mutants
+
+
+def named(plan: Plan) -> list[Mutant]:
+    """Return the mutants whose names the user selected."""
+    return [mutant for mutant in found(plan) if is_named(mutant, plan.names)]
+
+
+def finished(run: Run) -> bool:
+    """Execute a mutation run, and return whether it finished without an interrupt."""
+    try:
+        run.go()
+    except KeyboardInterrupt:
+        return False
+    return True
+
+
+def exit_of(result: Result) -> Exit:
+    """Return the exit code for the result of a mutation run."""
+    if result.problems():
+        return Exit.BROKEN
+    if result.untried:
+        return Exit.UNFINISHED
+    if not result.sites.chosen:
+        return Exit.NOTHING
+    return Exit.OK if is_conclusive(result) else Exit.UNDETERMINED
+
+
+def is_conclusive(result: Result) -> bool:
+    """Return whether the run shows anything: a mutant was killed, or all are known survivors."""
+    return bool(result.of("killed")) or not (result.of("raised") or result.unlisted())
+
+
+def write_text(result: Result) -> None:
+    """Print the surviving mutants, then a row for each module, then the totals."""
+    reasons = result.reasons()
+    for mutant in result.of("survived"):
+        say(f"{mutant.name}  reference/{mutant.page.name}.py:{mutant.line}")
+        say(f"  {mutant.change}")
+        say(f"  {reasons.get(mutant.name, 'SURVIVES, and is not listed')}")
+    say(f"{'module':<14}{'killed':>8}{'survived':>10}{'raised':>8}{'share':>8}")
+    for module in result.modules():
+        say(row(module, result, module))
+    say(row("all", result, None))
+    ways = ", ".join(f"{count} by {how}" for how, count in result.ways())
+    say(f"killed: {ways}" if ways else "killed: none")
+    sites = result.sites
+    say(
+        f"{counted(len(sites.mutants), 'site')}, {len(sites.refused):,} refused by mypy or import,"
+        f" {len(sites.chosen):,} chosen, {len(result.untried):,} not tried"
+    )
+    for problem in result.problems():
+        say(problem)
+    if exit_of(result) is Exit.UNDETERMINED:
+        say("undecided: no invariant and no assertion noticed any of these mutants")
+
+
+def row(title: str, result: Result, module: str | None) -> str:
+    """Return the table row with the mutant counts of one module, or of all."""
+    counts = [len(result.of(each, module)) for each in ("killed", "survived", "raised")]
+    share = result.share(module)
+    said = "-" if share is None else f"{share:.1%}"
+    return f"{title:<14}{counts[0]:>8,}{counts[1]:>10,}{counts[2]:>8,}{said:>8}"

@@ -1,0 +1,385 @@
+"""Reads, applies and writes the user's list of known failures.
+
+Each entry has a reason and an expiry date. It tolerates one failure cause in the scenarios that it
+lists, and in every random scenario. A run fails if a failure is not listed, and also if a listed
+failure does not occur.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, replace
+from datetime import date, timedelta
+from pathlib import Path
+
+from malachi_model.checker.conform.mismatches import CauseKey, Finding, sentence
+from malachi_model.checker.conform.scenarios import Scenario
+from malachi_model.checker.conform.suite_run import WALK, Failure, Result
+from malachi_model.checker.model.cases.case_files import quoted
+from malachi_model.checker.support.inputs import UnreadableError, read_toml
+from malachi_model.checker.support.wording import counted, printable
+
+FIELDS = ("id", "signature", "reason", "issue", "until")
+OF_CAUSE = ("clause", "rule")
+"""The optional keys that make an entry cover a kind of failure, not just one scenario."""
+ALSO = "also"
+"""The key under which a known failure lists further failures that have the same defect.
+
+Each of these has its own scenario, and shares the entry's reason, issue and expiry date.
+"""
+OF_ALSO = (*FIELDS[:2], *OF_CAUSE)
+SCENARIOS = "scenarios"
+
+
+class KnownError(Exception):
+    """Raised for an invalid list of known failures; the message says where and why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Known:
+    """One entry of the list of known failures."""
+
+    id: str
+    """The id of the scenario that shows the failure."""
+    signature: str
+    reason: str
+    issue: str
+    until: date
+    """The last day on which the failure is tolerated."""
+    clause: str = ""
+    rule: str = ""
+    """How the wrong value differs, such as `expected a lower number, got a higher number`.
+
+    If empty, this known failure covers only its own scenario.
+    """
+    scenarios: frozenset[str] | None = None
+    """The non-random scenarios in which this failure is expected; None tolerates it in all."""
+
+    def covers(self, scenario: str) -> bool:
+        """Return whether this known failure is tolerated in the scenario with the given id."""
+        return self.scenarios is None or scenario in self.scenarios or scenario.startswith(WALK)
+
+    def expects(self, scenario: Scenario) -> bool:
+        """Return whether this known failure must occur in a scenario."""
+        if self.scenarios is None:
+            return bool(self.rule) and self.id == scenario.id and not scenario.is_tamed
+        return scenario.id in {self.id, *self.scenarios}
+
+    @property
+    def key(self) -> str | CauseKey:
+        """The key under which this entry is looked up: its failure cause or its scenario id."""
+        return CauseKey(self.clause, self.signature, self.rule) if self.rule else self.id
+
+
+KnownFailures = Mapping[str | CauseKey, Known]
+"""The known failures, keyed by failure cause or by scenario id."""
+
+
+@dataclass(frozen=True, slots=True)
+class Weighed:
+    """A scenario's result, compared with the list of known failures."""
+
+    result: Result
+    known: Known | None = None
+    complaint: str = ""
+    """Why the result is unexpected; empty if it is expected."""
+    unknown: tuple[Failure, ...] = ()
+    """The failures that the list does not cover."""
+
+    @property
+    def is_expected(self) -> bool:
+        """Whether the result is as expected: a pass or a known failure."""
+        return not self.complaint
+
+
+def key_of(finding: Finding) -> CauseKey:
+    """Return the key with which a mismatch is looked up in the list of known failures."""
+    return finding.key
+
+
+def read_known(path: Path) -> tuple[Known, ...]:
+    """Read the list of known failures from a file. Raises KnownError."""
+    try:
+        content = read_toml(path)
+    except UnreadableError as error:
+        raise KnownError(error.located(path)) from None
+    if content.keys() - {"known"} or not isinstance(content.get("known", []), list):
+        raise KnownError(f"{path} may contain only [[known]] tables")
+    found = tuple(
+        one
+        for number, each in enumerate(content.get("known", []), 1)
+        for one in entries(f"{path}: known failure {number}", each)
+    )
+    for key, count in Counter(each.key for each in found).items():
+        if count > 1:
+            said = key if isinstance(key, str) else " ".join(part for part in key if part)
+            raise KnownError(f"{path} names {said} twice")
+    return found
+
+
+def entries(where: str, found: object) -> Iterator[Known]:
+    """Parse one `[[known]]` table, and yield a known failure for each cause that it lists."""
+    if not isinstance(found, dict) or ALSO not in found:
+        yield entry(where, found)
+        return
+    shared = {name: value for name, value in found.items() if name != ALSO}
+    if not isinstance(found[ALSO], list):
+        raise KnownError(f"{where}: {ALSO} must be a list")
+    yield entry(where, shared)
+    for each in found[ALSO]:
+        if not isinstance(each, dict) or each.keys() - {SCENARIOS} != set(OF_ALSO):
+            raise KnownError(f"{where}: each of {ALSO} needs exactly the keys {', '.join(OF_ALSO)}")
+        yield entry(where, {**shared, **({SCENARIOS: []} if SCENARIOS in shared else {}), **each})
+
+
+def entry(where: str, found: object) -> Known:
+    """Validate the fields of one known failure and return it. Raises KnownError."""
+    if not isinstance(found, dict) or found.keys() - {*OF_CAUSE, SCENARIOS} != set(FIELDS):
+        raise KnownError(f"{where} needs exactly the keys {', '.join(FIELDS)}")
+    if 0 < len(found.keys() & set(OF_CAUSE)) < len(OF_CAUSE):
+        raise KnownError(f"{where} needs both or none of {' and '.join(OF_CAUSE)}")
+    until = found["until"]
+    if type(until) is not date:
+        raise KnownError(f"{where}: until must be a date such as 2027-01-31")
+    for name in found.keys() - {"until", SCENARIOS}:
+        if not isinstance(found[name], str) or not (found[name] or name == "clause"):
+            raise KnownError(f"{where}: {name} must be a non-empty string")
+    if SCENARIOS not in found:
+        return Known(**found)
+    names = found[SCENARIOS]
+    if not isinstance(names, list) or not all(isinstance(each, str) for each in names):
+        raise KnownError(f"{where}: {SCENARIOS} must be a list of names")
+    if "rule" not in found:
+        raise KnownError(f"{where}: {SCENARIOS} needs {' and '.join(OF_CAUSE)}")
+    own = [] if found["id"].startswith(WALK) else [found["id"]]
+    return Known(**{**found, SCENARIOS: frozenset(names + own)})
+
+
+def loose_lines(entries: Iterable[Known]) -> Iterator[str]:
+    """Yield a warning if some known failures list no scenarios, and so apply to all of them.
+
+    The warning says how to add the scenarios.
+    """
+    if loose := sum(bool(each.rule) and each.scenarios is None for each in entries):
+        yield (
+            f"known failures without `scenarios`, which may hide a new failure: {loose:,}"
+            " (`conform run --write-known` on the same file adds them, and keeps the reasons)"
+        )
+
+
+def entry_for(finding: Finding, known: KnownFailures) -> Known | None:
+    """Return the known failure that has the same cause as a mismatch, or None.
+
+    An entry without `scenarios` also matches if it names the general clause for the wrong field
+    instead of the specific clause.
+    """
+    if finding.key in known:
+        return known[finding.key]
+    older = (known.get(each) for each in (finding.key_by_place, *sorted(finding.near)))
+    return next((each for each in older if each is not None and each.scenarios is None), None)
+
+
+def listed(entries: Iterable[Known]) -> KnownFailures:
+    """Return the known failures as a dict, keyed by failure cause or by scenario id."""
+    return {each.key: each for each in entries}
+
+
+def weigh(result: Result, known: KnownFailures, today: date) -> Weighed:
+    """Check whether a scenario's result is what the list of known failures expects.
+
+    An entry that is keyed by this scenario's id takes precedence over entries for failure causes.
+    """
+    entry = known.get(result.scenario.id)
+    if entry is None:
+        return weigh_causes(result, known, today)
+    seen = "" if result.finding is None else result.finding.signature
+    if result.outcome == "pass":
+        return Weighed(result) if result.scenario.is_tamed else Weighed(result, entry, PASSES)
+    if today > entry.until:
+        return Weighed(result, entry, expired(entry), result.failures)
+    if seen != entry.signature:
+        said = f"fails otherwise than known: {seen or result.outcome}"
+        return Weighed(result, entry, said, result.failures)
+    return Weighed(result, entry)
+
+
+PASSES = "passes, and is listed as a known failure"
+ELSEWHERE = "known only in other scenarios"
+
+
+def expired(entry: Known) -> str:
+    """Return the message for a known failure whose last tolerated day has passed."""
+    return f"was to be put up with until {entry.until} only"
+
+
+def weigh_causes(result: Result, known: KnownFailures, today: date) -> Weighed:
+    """Compare each failure cause of a result with the known failures.
+
+    Also complain if a cause that is listed for this scenario no longer occurs.
+    """
+    entries = [(each, entry_for(each.finding, known)) for each in result.failures]
+    found = [entry for _, entry in entries if entry is not None]
+    first = next(iter(found), None)
+    unknown = tuple(each for each, entry in entries if entry is None)
+    if unknown or (result.outcome != "pass" and not entries):
+        outcome = unknown[0].finding.outcome if unknown and result.behind else result.outcome
+        return Weighed(result, first, outcome, unknown)
+    for each, entry in entries:
+        if entry is not None and not entry.covers(result.scenario.id):
+            return Weighed(result, entry, ELSEWHERE, (each,))
+        if entry is not None and today > entry.until:
+            return Weighed(result, entry, expired(entry), (each,))
+    for entry in known.values():
+        if entry.expects(result.scenario) and entry not in found:
+            said = f"no longer shows {entry.signature}, a known failure"
+            return Weighed(result, entry, PASSES if result.outcome == "pass" else said)
+    return Weighed(result, first)
+
+
+@dataclass(frozen=True, slots=True)
+class Mistake:
+    """A defect of a broker that explains failures in several calls."""
+
+    name: str
+    """The name of the defective broker that has the same defect, such as `D09`."""
+    text: str
+    """A one-sentence description of the defect."""
+    clause: str = ""
+    """The clause to report for this defect; if empty, the clause of its failures is used."""
+    cure: str = ""
+
+
+Mistakes = Mapping[CauseKey, Mistake]
+"""Maps failure causes to defects. Each of these defects explains several failures."""
+
+
+DAYS = 90
+"""The number of days for which a newly written known failure is tolerated."""
+UNSAID = "to be explained"
+"""The placeholder for the reason and the issue of a newly written known failure."""
+
+
+def known_failures_of(
+    results: Sequence[Weighed], mistakes: Mistakes, before: Iterable[Known], today: date
+) -> str:
+    """Return the TOML text of a list of known failures that tolerates this run's failures.
+
+    New entries get a placeholder as their reason. Entries of the earlier list `before` are kept if
+    their failure occurred again, or if their scenarios were not played.
+    """
+    lists = listed(before)
+    played = {each.result.scenario.id for each in results}
+    left = dict(lists)
+    lines = ["# malachi-model conform run --known FILE expects these failures, and no others.\n"]
+    for found in together(results, mistakes):
+        olds = [earlier(each, lists) for each in found]
+        shared = next(filter(None, olds), None)
+        new = []
+        for each, old in zip(found, olds, strict=True):
+            if old is not None:
+                left.pop(old.key, None)
+            new.append(entry_of(each, old, shared, played, today))
+        first, *others = new
+        mistake = mistakes.get(found[0].key)
+        said = sentence(found[0].failure.finding) if mistake is None else mistake.text
+        count = counted(len(frozenset().union(*(each.shown_by for each in found))), "scenario")
+        lines.append(f"\n# {printable(f'{said} ({count})')}\n{written(first, others)}")
+    rest = filter(None, (unplayed(each, played) for each in left.values()))
+    return "".join([*lines, *(f"\n{written(each)}" for each in rest)])
+
+
+def entry_of(
+    found: "Found", old: Known | None, shared: Known | None, played: AbstractSet[str], today: date
+) -> Known:
+    """Build the known-failure entry for a failure cause that this run found.
+
+    It keeps the scenarios of the earlier entry `old` that were not played, and takes its reason,
+    issue and expiry date from `shared`, if given.
+    """
+    reason, issue = (UNSAID, UNSAID) if shared is None else (shared.reason, shared.issue)
+    until = today + timedelta(DAYS) if shared is None else shared.until
+    kept = old and unplayed(old, played)
+    names = {*found.shown_by, *((kept.scenarios or {kept.id}) if kept else ())}
+    fixed = frozenset(each for each in names if not each.startswith(WALK))
+    clause, signature, rule = found.key
+    return Known(found.name, signature, reason, issue, until, clause, rule, fixed)
+
+
+def unplayed(entry: Known, played: AbstractSet[str]) -> Known | None:
+    """Remove the played scenarios from a known failure; return None if none remain."""
+    if entry.scenarios is None:
+        return None if entry.id in played else entry
+    names = entry.scenarios - played
+    if entry.id in played and not names:
+        return None
+    return replace(entry, id=min(names) if entry.id in played else entry.id, scenarios=names)
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """A failure cause, with the scenario that shows it in the fewest steps.
+
+    A non-random scenario is preferred.
+    """
+
+    key: CauseKey
+    name: str
+    """The id of the scenario that is chosen to show this failure cause."""
+    failure: Failure
+    shown_by: frozenset[str]
+    """The ids of all scenarios that show the cause."""
+
+
+def together(results: Iterable[Weighed], mistakes: Mistakes) -> Iterable[Sequence[Found]]:
+    """Group the failure causes of a run by the defect that explains them.
+
+    In each group, non-random scenarios come first, and shorter runs before longer ones.
+    """
+    by_mistake: dict[object, list[Found]] = {}
+    for each in causes(results):
+        by_mistake.setdefault(mistakes.get(each.key, each.key), []).append(each)
+    for several in by_mistake.values():
+        several.sort(key=lambda one: (one.name.startswith(WALK), len(one.failure.steps)))
+    return by_mistake.values()
+
+
+def causes(results: Iterable[Weighed]) -> Iterator[Found]:
+    """Yield each failure cause with its shortest failing run, preferring non-random scenarios."""
+    shown: dict[CauseKey, list[tuple[str, Failure]]] = {}
+    for each in results:
+        for failure in each.result.failures:
+            shown.setdefault(key_of(failure.finding), []).append((each.result.scenario.id, failure))
+    for key, several in shown.items():
+        best = min(several, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))
+        yield Found(key, *best, frozenset(name for name, _ in several))
+
+
+def earlier(found: Found, lists: KnownFailures) -> Known | None:
+    """Return the entry for this failure in an earlier list of known failures, or None.
+
+    An entry matches by its cause, or else by its scenario and its signature.
+    """
+    alone = lists.get(found.name)
+    is_this = alone is not None and alone.signature == found.key.signature
+    return entry_for(found.failure.finding, lists) or (alone if is_this else None)
+
+
+def written(entry: Known, others: Iterable[Known] = ()) -> str:
+    """Format an entry as TOML, together with the other causes of the same defect."""
+    fields = (*FIELDS[:2], *(OF_CAUSE if entry.rule else ()), *FIELDS[2:4])
+    lines = [f"{name} = {quoted(getattr(entry, name))}" for name in fields]
+    lines.append(f"until = {entry.until}")
+    if entry.scenarios is not None:
+        lines += [
+            f"{SCENARIOS} = [",
+            *(f"  {quoted(each)}," for each in sorted(entry.scenarios)),
+            "]",
+        ]
+    also = [
+        ", ".join(f"{name} = {quoted(getattr(each, name))}" for name in OF_ALSO)
+        + f", {SCENARIOS} = [{', '.join(map(quoted, sorted(each.scenarios or ())))}]"
+        for each in others
+    ]
+    if also:
+        lines += [f"{ALSO} = [", *(f"  {{ {each} }}," for each in also), "]"]
+    return "\n".join(["[[known]]", *lines, ""])

@@ -1,0 +1,326 @@
+"""Describes a mismatch: what the adapter sent, what was allowed, and the broken clause."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+from functools import cache
+from typing import Literal, NamedTuple, get_args
+
+from malachi_model.checker.conform.phrases import act_in_words, compact, in_words, with_short_ids
+from malachi_model.checker.model.calls.environment import (
+    CommandEffect,
+    Mode,
+    ReadEffect,
+    ReplicateEffect,
+)
+from malachi_model.checker.model.cases.broken_clauses import (
+    CALLS,
+    OF_CALL,
+    READS,
+    SENT,
+    STATE,
+    VIEWS,
+)
+from malachi_model.checker.support.differences import ABSENT, Difference, differences, shown, single
+from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.spec.clauses import clauses, sentence_of
+from malachi_model.spec.replies import Refusal
+
+Outcome = Literal[
+    "pass",
+    "fail/reply",
+    "fail/effect",
+    "fail/state",
+    "fail/crash",
+    "unsupported",
+    "error/exit",
+    "error/timeout",
+    "error/protocol",
+    "flaky",
+    "inconclusive",
+]
+OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
+PLACES = 12
+"""How many differing fields a report of a mismatch lists at most."""
+ALLOWED = 6
+"""How many of the allowed messages a report of a mismatch prints at most."""
+WIDTH = 400
+REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
+    "read_consume": {"records": "RDG-14", "cursor": "RDG-11", "skips": "RDG-20"},
+    "produce_plan": {"placements": "PRD-16", "dispatches": "PRD-15"},
+}
+"""For each call, the fields of its reply in order, each with the clause that governs it."""
+
+
+class Cause(NamedTuple):
+    """The description by which similar failures are grouped; it has no ids and no numbers."""
+
+    clause: str
+    call: str
+    path: str
+    """The path of the field that differs from the allowed value, such as `reply.skips`."""
+    rule: str
+    """How the field differs, such as `expected no_replicas, got a crash`."""
+
+
+class CauseKey(NamedTuple):
+    """Identifies a failure cause in the list of known failures.
+
+    `signature` holds the outcome, the call and the field that differs; `rule` says how it differs.
+    """
+
+    clause: str
+    signature: str
+    rule: str
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A mismatch: the first message that is not allowed, and the messages that were allowed."""
+
+    outcome: Outcome
+    step: int
+    """Index of the step in the run."""
+    broker: str
+    op: str
+    text: str
+    """A one-line description of the mismatch."""
+    clause: str = ""
+    observed: object = None
+    allowed: tuple[object, ...] = ()
+    places: tuple[Difference, ...] = ()
+    """The differences between the observed value and the closest allowed one."""
+    messages: int = 0
+    """The number of messages exchanged up to the mismatch."""
+    clause_of_place: str = ""
+    """The clause that was first chosen from the call and the wrong field alone.
+
+    It is set only if `clause` was then replaced by a more specific clause.
+    """
+    replies: Mapping[int, object] = field(default_factory=dict, compare=False)
+    """The replies of the run's calls up to the mismatch, by the index of their steps."""
+    near: frozenset[CauseKey] = field(default=frozenset(), compare=False)
+    """The causes of similar failures (same call and field) that shrinking came across."""
+
+    @property
+    def key(self) -> CauseKey:
+        """The key with which this mismatch is looked up in the list of known failures."""
+        return CauseKey(self.clause, self.signature, self.cause.rule)
+
+    @property
+    def key_by_place(self) -> CauseKey:
+        """The same as `key`, but with the general clause for the call and the wrong field.
+
+        Known failures that list no `scenarios` may use this key.
+        """
+        return self.key._replace(clause=self.clause_of_place or self.clause)
+
+    @property
+    def raised(self) -> str:
+        """The kind of the broker's crash, without its message; empty if it did not crash."""
+        return self.text.partition(":")[0] if self.outcome == "fail/crash" else ""
+
+    @property
+    def signature(self) -> str:
+        """The outcome, call and wrong field as one string, equal for similar mismatches."""
+        return " ".join(part for part in (self.outcome, self.op, place_of(self.places)) if part)
+
+    @property
+    def cause(self) -> Cause:
+        """The `Cause` by which this mismatch is grouped with others."""
+        if self.places:
+            due, came = self.places[0].before, self.places[0].after
+        else:
+            due, came = next(iter(self.allowed), ABSENT), self.observed
+        expected = kind_of(due, came)
+        got = "a crash" if self.outcome == "fail/crash" else kind_of(came, due)
+        if got == expected:
+            got = f"another {got}"
+        rule = f"expected {expected}, got {got}" if self.allowed else self.outcome
+        return Cause(self.clause, self.op, place_of(self.places), rule)
+
+    def lines(self) -> Iterator[str]:
+        """Yield the full description of the mismatch, line by line."""
+        where = self.op or "the conversation"
+        yield f"{self.outcome} at step {self.step + 1}, {where}: {self.text}"
+        if self.clause:
+            yield f"  {self.clause}: {sentence_of(self.clause)}"
+            yield f"  {suffering_of(self.clause)}"
+        if self.outcome == "fail/state":
+            many = len(self.allowed)
+            which = f"closest of the {many:,} allowed states" if many > 1 else "allowed state"
+            yield f"  differences from the {which}:"
+        else:
+            yield from self._messages()
+        for place in self.places[:PLACES]:
+            yield f"  {difference_in_words(place)}"
+        if len(self.places) > PLACES:
+            yield f"  and {len(self.places) - PLACES} more places"
+
+    def _messages(self) -> Iterator[str]:
+        if self.observed is not None:
+            yield f"  observed: {brief(self.observed)}"
+        for number, each in enumerate(self.allowed[:ALLOWED], 1):
+            yield f"  allowed {number} of {len(self.allowed)}: {brief(each)}"
+
+
+def kind_of(value: object, other: object) -> str:
+    """Describe a value in general words: its error name, its type, or `a higher number`.
+
+    A number is described relative to `other`.
+    """
+    if isinstance(value, Refusal):
+        return value.name
+    if isinstance(value, Enum | bool):
+        return worded(value)
+    if isinstance(value, int) and isinstance(other, int):
+        return "a higher number" if value > other else "a lower number"
+    if value is None or value is ABSENT:
+        return worded(value)
+    return type(value).__name__
+
+
+def difference_in_words(place: Difference) -> str:
+    """Format a difference: the field's path, the allowed value and the observed value."""
+    return (
+        f"{with_short_ids(place.path)}: {brief(place.before)} is allowed, {brief(place.after)} came"
+    )
+
+
+def brief(value: object) -> str:
+    """Format a value on one line, truncated if it is long."""
+    text = compact(value) or in_words(value)
+    return text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
+
+
+def worded(value: object) -> str:
+    """Format a value for readers, with enums as their values, such as `sealed`."""
+    return shown(value, lambda one: str(one.value) if isinstance(one, Enum) else single(one))
+
+
+def place_of(places: tuple[Difference, ...]) -> str:
+    """Return the path of the first difference, without the indexes in brackets."""
+    if not places:
+        return ""
+    kept, depth = [], 0
+    for character in places[0].path:
+        depth += character == "["
+        if depth == 0:
+            kept.append(character)
+        depth -= character == "]"
+    return "".join(kept)
+
+
+def nearest(allowed: Iterable[object], observed: object, path: str) -> tuple[Difference, ...]:
+    """Return the differences between the observed value and the closest allowed one."""
+    found = [differences(each, observed, path) for each in allowed]
+    return min(found, key=len, default=())
+
+
+def sentence(finding: Finding) -> str:
+    """Summarise a mismatch in one line, such as `record_seal: expected Ok, got a crash`."""
+    cause = finding.cause
+    call = cause.call or "the conversation"
+    expected, is_compared, got = cause.rule.partition(", got ")
+    if not is_compared:
+        return f"{call}: {cause.rule}, {finding.text}"
+    if finding.outcome == "fail/effect" and cause.path == "effect" and finding.places:
+        due, came = finding.places[0].before, finding.places[0].after
+        return f"{call}: it should {act_in_words(due)}, and not {act_in_words(came)}"
+    where = "" if cause.path in {"", "reply", "effect"} else f" in {cause.path}"
+    return f"{call}: {expected}{where}, got {got}"
+
+
+def suffering_of(clause: str) -> str:
+    """Return a sentence on the harm that users may see if a broker breaks a clause."""
+    found = sufferings()
+    return f"A user may see: {found.get(clause) or found[clause.partition('-')[0]]}."
+
+
+@cache
+def sufferings() -> Mapping[str, str]:
+    """Map clause ids and chapter prefixes, such as `ROL`, to the harm that users may see."""
+    listed = shipped_toml("malachi_model.checker.conform", "sufferings.toml")
+    return {name: text for text, names in listed.items() for name in names.split()}
+
+
+OPENED = "PLC-2"
+PARTS = {"heads": "segments", "sequences": "segment_seq", "view": "metadata"}
+"""Maps fields of a frontend's state to their names in recordings, where those differ."""
+
+
+def clause_of_call(op: str) -> str:
+    """Return the id of the clause that governs a call as a whole."""
+    if op == "domain_violations_over":
+        return CALLS["domain_violations"]
+    return CALLS.get(op, OPENED)
+
+
+def clause_of_reply(op: str, path: str) -> str:
+    """Return the id of the clause that a wrong field of a reply violates.
+
+    In the replies of reads and of `produce_plan`, the fields have clauses of their own.
+    """
+    for part, clause in REPLY_PARTS.get(op, {}).items():
+        if path.startswith(f"reply.{part}"):
+            return clause
+    return clause_of_call(op)
+
+
+@cache
+def refused_by(op: str, name: str) -> str:
+    """Return the id of the first clause that mentions both this call and this error.
+
+    Return an empty string if there is no such clause.
+    """
+    return next(
+        (each.id for each in clauses() if op in each.functions and name in each.replies), ""
+    )
+
+
+def clause_of_refusal(op: str, replies: Iterable[object]) -> str:
+    """Return the id of the clause that governs an error among these replies of a call.
+
+    The replies are the expected and the observed ones. Return an empty string if there is no such
+    clause.
+    """
+    names = (each.name for each in replies if isinstance(each, Refusal))
+    return next((found for name in names if (found := refused_by(op, name))), "")
+
+
+def clause_of_effect(op: str, allowed: object, path: str) -> str:
+    """Return the id of the clause that a wrong or unexpected effect violates."""
+    match allowed:
+        case CommandEffect(command):
+            return SENT.get(command.tag, clause_of_call(op))
+        case ReplicateEffect():
+            return "PRD-15"
+        case ReadEffect():
+            return READS.get(path.rpartition(".")[2], "RDG-3")
+        case _:
+            return clause_of_call(op)
+
+
+def clause_of_state(op: str, path: str, mode: Mode) -> str:
+    """Return the id of the clause that is broken if the state's field at `path` is wrong."""
+    part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
+    part = PARTS.get(part, part)
+    of_part = VIEWS[mode] if part == "metadata" else STATE.get(part, clause_of_call(op))
+    return OF_CALL.get((op, part), of_part)
+
+
+FILE = "unobserved.toml"
+
+
+@cache
+def unobserved_clauses() -> Mapping[str, str]:
+    """Map the id of each clause that these tests cannot observe to the reason.
+
+    Such clauses are about callers, stores or coordinators.
+    """
+    return {each["id"]: each["reason"] for each in entries()["clause"]}
+
+
+def entries() -> Mapping[str, list[dict[str, str]]]:
+    """Read `unobserved.toml`: the clauses and replies that these tests cannot check."""
+    return shipped_toml("malachi_model.checker.conform", FILE)

@@ -1,0 +1,435 @@
+"""Channels to adapters over pipes and sockets, with timeouts on all waits and bounded buffers."""
+
+import contextlib
+import hmac
+import os
+import secrets
+import select
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import IO
+
+from malachi_model.checker.conform.channel import AnswerFun, ChannelError, Due, DueFun, too_many
+from malachi_model.checker.conform.messages import BYE, Limits, Message
+from malachi_model.checker.model.calls.terms import MalformedError, quoted, read_line, write_line
+
+CHUNK = 2**14
+PIPE_BYTES = 2**20
+"""The most bytes that a pipe can hold."""
+GRACE_MS = 200
+"""How long to keep waiting for output after a process has exited, in milliseconds."""
+MILLIS = 1000
+
+
+class Streams:
+    """Exchanges messages over two file descriptors, and collects standard error from a third."""
+
+    def __init__(
+        self,
+        read_from: int,
+        write_to: int,
+        limits: Limits,
+        ended: Callable[[], str | None] = lambda: None,
+        errors_from: int | None = None,
+    ) -> None:
+        self._read_from = read_from
+        self._write_to = write_to
+        self._limits = limits
+        self._ended = ended
+        """A function that describes how the adapter's process ended, or returns None."""
+        self._errors_from = errors_from
+        self._buffer = bytearray()
+        self._errors = bytearray()
+        self._poll = select.poll()
+        self._poll.register(read_from, select.POLLIN)
+        if errors_from is not None:
+            self._poll.register(errors_from, select.POLLIN)
+            os.set_blocking(errors_from, False)
+        os.set_blocking(read_from, False)
+        os.set_blocking(write_to, False)
+        self._turn_ms = limits.start_ms
+
+    def complaints(self) -> bytes:
+        """Return the end of what the adapter wrote on standard error."""
+        return bytes(self._errors)
+
+    def exchange(
+        self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
+    ) -> Message:
+        """Send a message, answer the adapter's effects, and return its final message."""
+        asked = 0
+        while True:
+            if self._buffer:
+                raise ChannelError(
+                    "error/protocol", f"sent unexpected output: {quoted(bytes(self._buffer[:200]))}"
+                )
+            deadline = time.monotonic() + self._turn_ms / MILLIS
+            self._send(write_line(message), deadline)
+            received = self._receive(deadline, None if due is None else due())
+            self._turn_ms = self._limits.turn_ms
+            if received.get("type") != "effect":
+                return received
+            asked += 1
+            if answer is None or asked > self._limits.effects:
+                raise ChannelError("error/protocol", too_many(asked, answer is not None))
+            message = answer(received)
+
+    def tell(self, message: Message) -> None:
+        """Send a message that has no reply."""
+        self._send(write_line(message), time.monotonic() + self._turn_ms / MILLIS)
+
+    def _send(self, line: bytes, deadline: float) -> None:
+        rest = memoryview(line)
+        while rest:
+            try:
+                rest = rest[os.write(self._write_to, rest) :]
+            except BlockingIOError:
+                self._wait_to_write(deadline)
+            except OSError:
+                raise self._gone() from None
+
+    def _wait_to_write(self, deadline: float) -> None:
+        """Wait until the adapter accepts more input, and read its standard error meanwhile."""
+        poll = select.poll()
+        poll.register(self._write_to, select.POLLOUT)
+        if self._errors_from is not None:
+            poll.register(self._errors_from, select.POLLIN)
+        for number, _ in poll.poll(left(deadline)):
+            if number == self._errors_from:
+                self._take_errors()
+        if time.monotonic() >= deadline:
+            raise ChannelError("error/timeout", f"did not read its input for {self._turn_ms} ms")
+
+    def _receive(self, deadline: float, due: Due | None) -> Message:
+        expected = None
+        if due is not None:
+            # The other end is at work, and so are we.
+            expected = due.line()
+            due.look_ahead()
+            # Mostly it is done by then, and there is nothing to wait for.
+            if not self._take():
+                raise self._gone()
+        searched = 0
+        while True:
+            at = self._buffer.find(b"\n", searched)
+            if at >= 0:
+                line = bytes(self._buffer[: at + 1])
+                del self._buffer[: at + 1]
+                if due is None:
+                    return parsed(line)
+                return due.message if line == expected else understood(line, due)
+            searched = len(self._buffer)
+            if searched > self._limits.line_bytes:
+                size = self._limits.line_bytes
+                raise ChannelError("error/protocol", f"sent a line longer than {size:,} bytes")
+            self._fill(deadline)
+
+    def _fill(self, deadline: float) -> None:
+        """Read the available output into the buffer, waiting no longer than the deadline."""
+        events = self._poll.poll(min(left(deadline), GRACE_MS))
+        for number, _ in events:
+            if number == self._errors_from:
+                self._take_errors()
+            elif not self._take():
+                raise self._gone()
+        if not events and self._ended() is not None:
+            raise self._gone()
+        if time.monotonic() >= deadline and b"\n" not in self._buffer:
+            raise ChannelError("error/timeout", self._silence())
+
+    def _take(self) -> bool:
+        """Read one chunk into the buffer; return False if the stream has ended."""
+        try:
+            chunk = os.read(self._read_from, CHUNK)
+        except BlockingIOError:
+            return True
+        except OSError:
+            return False
+        self._buffer += chunk
+        return bool(chunk)
+
+    def _take_errors(self) -> None:
+        assert self._errors_from is not None
+        try:
+            chunk = os.read(self._errors_from, CHUNK)
+        except BlockingIOError:
+            return
+        except OSError:
+            chunk = b""
+        if not chunk:
+            self._poll.unregister(self._errors_from)
+            self._errors_from = None
+        self._errors += chunk
+        del self._errors[: -self._limits.stderr_bytes]
+
+    def _take_last_errors(self) -> None:
+        """Read the standard error that is already available, without waiting.
+
+        At most one pipe's capacity is read, because a process may write endlessly.
+        """
+        poll = select.poll()
+        for _ in range(PIPE_BYTES // CHUNK):
+            if self._errors_from is None:
+                return
+            poll.register(self._errors_from, select.POLLIN)
+            if not poll.poll(0):
+                return
+            self._take_errors()
+
+    def _silence(self) -> str:
+        said = f"did not answer within {self._turn_ms:,} ms"
+        if not self._buffer:
+            return said
+        return f"{said}; it wrote half a line: {quoted(bytes(self._buffer[:200]))}"
+
+    def _gone(self) -> ChannelError:
+        """Return the error that describes how the adapter exited or closed its output."""
+        deadline = time.monotonic() + GRACE_MS / MILLIS
+        while (how := self._ended()) is None and time.monotonic() < deadline:
+            time.sleep(0.005)
+        self._take_last_errors()
+        said = how or "closed the connection"
+        if self._buffer:
+            said += f" in the middle of a line: {quoted(bytes(self._buffer[:200]))}"
+        return ChannelError("error/exit", said)
+
+
+NO_MESSAGE = "sent what is no message"
+
+
+def left(deadline: float) -> float:
+    """Return the milliseconds left until a deadline, at least 0."""
+    return max(0.0, (deadline - time.monotonic()) * MILLIS)
+
+
+def understood(line: bytes, due: Due) -> Message:
+    """Parse a line; if it equals the expected message, return that very object.
+
+    This is skipped for a line with booleans, because Python treats 1 as equal to True.
+    """
+    message = parsed(line)
+    is_flagged = b"true" in line or b"false" in line
+    return due.message if not is_flagged and message == due.message else message
+
+
+def parsed(line: bytes) -> Message:
+    """Parse a line as a message. Raises ChannelError."""
+    try:
+        return read_line(line)
+    except MalformedError as error:
+        said = f"{NO_MESSAGE}: {error}: {quoted(line) or 'an empty line'}"
+        raise ChannelError("error/protocol", said) from None
+
+
+FAREWELL_MS = 500
+"""The milliseconds that a child gets to exit after `bye`, before its process group is killed."""
+
+
+class StartError(Exception):
+    """Raised when the adapter cannot be started or reached, so nothing could be tested."""
+
+    def __init__(self, text: str, complaints: bytes = b"") -> None:
+        super().__init__(text, complaints)
+        self.complaints = complaints
+        """The end of what the adapter wrote on standard error."""
+
+    def __str__(self) -> str:
+        return str(self.args[0])
+
+
+Child = subprocess.Popen[bytes]
+
+
+def spawn(
+    argv: Sequence[str],
+    env: Mapping[str, str],
+    streams: tuple[int | None, int | None, int | None],
+    folder: Path | None = None,
+) -> Child:
+    """Start a program in a folder, in its own process group and without a shell."""
+    stdin, stdout, stderr = streams
+    try:
+        return subprocess.Popen(  # noqa: S603 # the caller's own program
+            list(argv),
+            bufsize=0,
+            stdin=stdin,
+            stdout=stdout,
+            stderr=stderr,
+            start_new_session=True,
+            cwd=folder,
+            env={**os.environ, **env},
+        )
+    except (OSError, ValueError) as error:
+        why = error.strerror if isinstance(error, OSError) else str(error)
+        raise StartError(f"{argv[0]!r} cannot be started: {why}") from None
+
+
+def how_it_ended(child: Child) -> str | None:
+    """Describe how a child process ended; return None while it runs."""
+    code = child.poll()
+    if code is None:
+        return None
+    if code < 0:
+        return f"was ended by signal {signal_name(-code)}"
+    return f"ended with exit code {code}"
+
+
+def signal_name(number: int) -> str:
+    """Return a signal's name, or its number if it has no name, like most real-time signals."""
+    try:
+        return signal.Signals(number).name
+    except ValueError:
+        return str(number)
+
+
+def put_an_end_to(child: Child, wait_ms: int = FAREWELL_MS) -> None:
+    """Wait up to `wait_ms` for a child to exit, then kill its whole process group."""
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        child.wait(wait_ms / 1000)
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        os.killpg(child.pid, signal.SIGKILL)
+    child.wait()
+
+
+class Program:
+    """A channel to an adapter that runs as a child process, over a socket, or both."""
+
+    def __init__(
+        self, streams: Streams, files: Sequence[IO[bytes] | socket.socket], child: Child | None
+    ) -> None:
+        self._streams = streams
+        self._files = files
+        """The files to close at the end; the first one is the adapter's input."""
+        self._child = child
+        self._farewell_ms = FAREWELL_MS
+
+    def exchange(
+        self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
+    ) -> Message:
+        """Send a message and return the reply. After an error, `close` skips the `bye`."""
+        try:
+            return self._streams.exchange(message, answer, due)
+        except ChannelError:
+            self._farewell_ms = 0
+            raise
+
+    def complaints(self) -> bytes:
+        """Return the end of the adapter's standard error, if this process captures it."""
+        return self._streams.complaints()
+
+    def close(self) -> None:
+        """Send `bye`, and kill the child process if it does not exit."""
+        if self._farewell_ms:
+            with contextlib.suppress(ChannelError):
+                self._streams.tell(BYE)
+        self._files[0].close()
+        if self._child is not None:
+            put_an_end_to(self._child, self._farewell_ms)
+        for file in self._files:
+            file.close()
+
+
+def start(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Program:
+    """Start a program that talks over its standard input and output."""
+    child = spawn(argv, {}, (subprocess.PIPE,) * 3, folder)
+    stdin, stdout, stderr = child.stdin, child.stdout, child.stderr
+    assert stdin is not None
+    assert stdout is not None
+    assert stderr is not None
+    ended = partial(how_it_ended, child)
+    streams = Streams(stdout.fileno(), stdin.fileno(), limits, ended, stderr.fileno())
+    return Program(streams, (stdin, stdout, stderr), child)
+
+
+STDERR = 2
+LOOPBACK = "127.0.0.1"
+HOST, PORT, TOKEN = "MALACHI_CONFORM_HOST", "MALACHI_CONFORM_PORT", "MALACHI_CONFORM_TOKEN"
+"""The environment variables that give a child the address to connect to and its token."""
+
+
+class Socket(Program):
+    """A channel to an adapter over TCP. It checks that the first reply is from an adapter."""
+
+    def __init__(
+        self,
+        connection: socket.socket,
+        limits: Limits,
+        child: Child | None = None,
+        token: str = "",
+        address: str = "",
+    ) -> None:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        number = connection.fileno()
+        super().__init__(Streams(number, number, limits), (connection,), child)
+        self._token = token
+        self._address = address
+        """The address that we connected to, for error messages; empty after a valid reply."""
+
+    def exchange(
+        self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
+    ) -> Message:
+        """Send a message and return the reply. The first reply must come from our adapter."""
+        try:
+            received = super().exchange(message, answer, due)
+        except ChannelError as error:
+            if self._address and error.outcome == "error/protocol":
+                said = f"what listens at {self._address} is no adapter: it {error}"
+                raise StartError(said) from None
+            raise
+        self._address = ""
+        if self._token and message["type"] == "hello":
+            shown = received.get("token")
+            if not isinstance(shown, str) or not hmac.compare_digest(
+                shown.encode(errors="replace"), self._token.encode()
+            ):
+                raise ChannelError("error/protocol", "sent the wrong token")
+        return received
+
+
+def connect(host: str, port: int, limits: Limits) -> Socket:
+    """Connect to an adapter that is already running."""
+    try:
+        connection = socket.create_connection((host, port), limits.start_ms / 1000)
+    except (OSError, ValueError) as error:
+        why = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+        raise StartError(f"cannot connect to {host}:{port}: {why}") from None
+    return Socket(connection, limits, address=f"{host}:{port}")
+
+
+def opened_port() -> socket.socket:
+    """Return a socket that listens on a free loopback port."""
+    try:
+        return socket.create_server((LOOPBACK, 0))
+    except OSError as error:
+        said = f"no port of {LOOPBACK} can be listened on: {error.strerror}"
+        raise StartError(said) from None
+
+
+def listen(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Socket:
+    """Start a program that connects back over TCP, and wait for its connection."""
+    token = secrets.token_hex(16)
+    with opened_port() as server:
+        env = {HOST: LOOPBACK, PORT: str(server.getsockname()[1]), TOKEN: token}
+        # What it prints is no part of the report that stands on our standard output.
+        beside = None if sys.stderr is None else STDERR
+        child = spawn(argv, env, (subprocess.DEVNULL, beside, beside), folder)
+        deadline = time.monotonic() + limits.start_ms / 1000
+        server.settimeout(0.1)
+        while True:
+            try:
+                connection, _ = server.accept()
+            except TimeoutError:
+                how = how_it_ended(child)
+                if how is None and time.monotonic() < deadline:
+                    continue
+                put_an_end_to(child)
+                if how is not None:
+                    raise ChannelError("error/exit", f"{how} before it connected") from None
+                raise ChannelError("error/timeout", "did not connect in time") from None
+            return Socket(connection, limits, child, token)

@@ -1,0 +1,351 @@
+"""Runs scenarios as pytest items, with the same checks and messages as `conform run`.
+
+PYTEST_DONT_REWRITE: this module has no test assertions.
+"""
+
+import os
+import shlex
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from malachi_model.checker.conform.channel import ChannelError
+from malachi_model.checker.conform.configuration import Adapter, read
+from malachi_model.checker.conform.known_failures import KnownFailures, Weighed, listed, weigh
+from malachi_model.checker.conform.messages import Welcome
+from malachi_model.checker.conform.pipes_and_sockets import StartError
+from malachi_model.checker.conform.plugin import CONFIG
+from malachi_model.checker.conform.reports.summary import Rerun, claim_in_words, claimed
+from malachi_model.checker.conform.reports.terminal import last_lines, told_whole
+from malachi_model.checker.conform.scenarios import Scenario
+from malachi_model.checker.conform.selection import Settings, known_failures, refuse_unmatched
+from malachi_model.checker.conform.suite_run import is_out_of_reach, run_one
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.wording import counted, printable
+
+
+def scenarios_of(settings: Settings) -> list[Scenario]:
+    """Return the selected scenarios. Raises CommandError if there are none."""
+    found = settings.chosen(settings.available())
+    if not found:
+        said = ", ".join([*settings.profiles, *settings.only])
+        raise CommandError(f"no scenario is selected by {said}")
+    return found
+
+
+def known_of(settings: Settings) -> KnownFailures:
+    """Read the known failures that the settings name, as a dict. Raises CommandError."""
+    known = known_failures(settings.known_path)
+    refuse_unmatched(known, settings.available() if settings.files else ())
+    return listed(known)
+
+
+def config_paths(config: pytest.Config, *, is_adapter_named: bool) -> list[Path]:
+    """Return the configuration files named by pytest's arguments, options and ini file.
+
+    If an adapter is named but no file, the default file in the start directory is used.
+    """
+    start = config.invocation_params.dir
+    found = [each for each in arguments(config) if each.name == CONFIG]
+    option, line = config.getoption("conform_config"), config.getini("conform_config")
+    if option or line:
+        found.append(absolute(start / option if option else config.rootpath / line))
+    default = start / CONFIG
+    if is_adapter_named and not found and default.exists():
+        found.append(absolute(default))
+    return list(dict.fromkeys(found))
+
+
+def arguments(config: pytest.Config) -> list[Path]:
+    """Return the absolute paths of the files and folders among pytest's arguments."""
+    start = config.invocation_params.dir
+    return [absolute(start / each.partition("::")[0]) for each in config.args]
+
+
+def absolute(path: Path) -> Path:
+    """Return an absolute path as pytest forms it, without resolving symbolic links."""
+    return Path(os.path.abspath(path))  # noqa: PTH100 # resolve follows links
+
+
+def adapter_named(config: pytest.Config) -> tuple[str, ...]:
+    """Return the adapter's command from the command-line option, or else the ini file."""
+    said = config.getoption("conform_adapter") or config.getini("conform_adapter")
+    try:
+        return tuple(shlex.split(said or ""))
+    except ValueError as error:
+        raise CommandError(f"the adapter's command {said!r} cannot be read: {error}") from None
+
+
+def settings_of(path: Path | None, adapter: tuple[str, ...]) -> Settings:
+    """Return the settings of a configuration file; a given `adapter` replaces the file's.
+
+    Raises CommandError.
+    """
+    found: dict[str, Any] = {} if path is None else read(path)
+    if adapter:
+        found = {**found, "argv": adapter, "address": None, "folder": None}
+    named = Adapter(**{name: found[name] for name in Adapter.__dataclass_fields__ if name in found})
+    options = () if path is None else ("--config", os.path.relpath(path))
+    rerun = Rerun(options, named.arguments if adapter else ())
+    wanted = {name: each for name, each in found.items() if name in Settings.__dataclass_fields__}
+    return Settings(adapter=named, config=path, rerun=rerun, **wanted)
+
+
+NODE = "conform"
+"""The prefix of a scenario's node id when no configuration file is collected."""
+ID, JUDGED = "conform_id", "conform_judged"
+LEVEL, PROFILES = "conform_level", "conform_profiles"
+"""Names of user properties on a test report, which other processes and JUnit files read."""
+
+PATHS = pytest.StashKey[list[Path]]()
+"""The key under which pytest's stash holds the configuration files of this run."""
+
+
+class Departure(Exception):  # noqa: N818 # what departs is the broker's mistake, not one of ours
+    """Raised when a scenario ends unexpectedly; its message is the report for the terminal."""
+
+
+class Unstarted(Exception):  # noqa: N818 # a failure of the environment, not of the broker
+    """Raised when the adapter cannot be started; the message has the reason and its last output."""
+
+
+def whole(said: str, complaints: bytes) -> str:
+    """Return a message followed by the end of the adapter's standard error."""
+    return "\n".join([said, *(f"  {printable(line)}" for line in last_lines(complaints))])
+
+
+class Judge:
+    """Plays scenarios against one adapter for pytest. It starts the adapter on first use."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self._known: KnownFailures = known_of(settings)
+        self._bench = settings.adapter.bench(settings.limits)
+        self._trouble: Departure | Unstarted | None = None
+
+    def welcome(self) -> Welcome:
+        """Start the adapter if necessary and return its `Welcome`.
+
+        A failed start is not retried.
+        """
+        if self._trouble is None:
+            try:
+                return self._bench.welcome()
+            except StartError as error:
+                self._trouble = Unstarted(whole(str(error), error.complaints))
+            except ChannelError as error:
+                said = f"{error.outcome}: the adapter {error}"
+                self._trouble = Departure(whole(said, self._bench.complaints()))
+            self._bench.close()
+        raise self._trouble
+
+    def judge(self, scenario: Scenario) -> tuple[Weighed, str]:
+        """Play one scenario; return its result and a line with the adapter's name and level."""
+        welcome = self.welcome()
+        if is_out_of_reach(welcome, scenario):
+            pytest.skip("topics are routed by another hash there")
+        level = self.settings.level or welcome.level
+        result = run_one(self._bench, scenario, level)
+        weighed = weigh(result, self._known, datetime.now(UTC).date())
+        return weighed, f"{welcome.implementation}, judged at {level}"
+
+    def close(self) -> None:
+        """Stop the adapter."""
+        self._bench.close()
+
+
+class ScenarioItem(pytest.Item):
+    """A pytest item that plays one scenario."""
+
+    def __init__(self, *, scenario: Scenario, judge: Judge, **given: Any) -> None:  # noqa: ANN401 # pytest's own
+        super().__init__(**given)
+        self.scenario = scenario
+        self.judge = judge
+        self.user_properties.append((ID, scenario.id))
+        self.extra_keyword_matches |= {*scenario.clauses, *scenario.spoken_for}
+
+    def setup(self) -> None:
+        """Start the adapter. If that fails, pytest reports an error, not a failed test."""
+        said = ""
+        try:
+            self.judge.welcome()
+        except Unstarted as error:
+            said = str(error)
+        except Departure:
+            pass  # the item fails with it
+        if said:
+            pytest.fail(said, pytrace=False)
+
+    def runtest(self) -> None:
+        """Play the scenario, and fail if its result is unexpected."""
+        weighed, judged = self.judge.judge(self.scenario)
+        self.user_properties += [
+            (LEVEL, weighed.result.level or ""),
+            (PROFILES, "+".join(self.scenario.spoken_for)),
+            (JUDGED, judged),
+        ]
+        if not weighed.is_expected:
+            raise Departure("\n".join(told_whole(weighed, self.judge.settings.rerun)))
+        if weighed.known is not None:
+            pytest.xfail(f"known: {weighed.known.reason} ({weighed.known.issue})")
+
+    def repr_failure(self, excinfo: pytest.ExceptionInfo[BaseException], style: Any = None) -> Any:  # noqa: ANN401 # pytest's own
+        """Return the description of a mismatch, without a traceback of the plugin's code."""
+        if isinstance(excinfo.value, Departure):
+            return str(excinfo.value)
+        return super().repr_failure(excinfo, style)
+
+    def reportinfo(self) -> tuple[Path, int, str]:
+        """Return the location and heading of a failure.
+
+        Pytest needs a line number in order to skip an item by a marker.
+        """
+        return self.path, 0, f"{NODE}: {self.scenario.id}"
+
+
+class ConformFile(pytest.File):
+    """Collects the scenarios that a configuration file selects, for its adapter."""
+
+    def collect(self) -> Iterator[ScenarioItem]:
+        """Yield a test item for each selected scenario."""
+        try:
+            settings = settings_of(self.path, adapter_named(self.config))
+            yield from items_of(self, settings)
+        except CommandError as error:
+            raise self.CollectError(str(error)) from None
+
+
+class ConformNode(pytest.Collector):
+    """Collects the scenarios for an adapter that is named without a configuration file."""
+
+    def collect(self) -> Iterator[ScenarioItem]:
+        """Yield a test item for each selected scenario."""
+        yield from items_of(self, settings_of(None, adapter_named(self.config)))
+
+
+def items_of(parent: pytest.Collector, settings: Settings) -> Iterator[ScenarioItem]:
+    """Yield a test item for each scenario. They share one adapter until pytest exits."""
+    judge = Judge(settings)
+    parent.config.add_cleanup(judge.close)
+    for scenario in scenarios_of(settings):
+        yield ScenarioItem.from_parent(parent, name=scenario.id, scenario=scenario, judge=judge)
+
+
+class Evidence:
+    """Counts the passed scenarios, so that pytest does not exit with 0 if none passed."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._selected: set[str] = set()
+        self._passed: set[str] = set()
+        named = (str(each).partition("::")[0] for each in config.invocation_params.args)
+        self._is_asked = any(
+            each.startswith("--conform-") or each.endswith(CONFIG) for each in named
+        )
+        """Whether the command line names the adapter.
+
+        If only the ini file does, `-k` may deselect all scenarios.
+        """
+        options = (
+            "collectonly",
+            "setuponly",
+            "showfixtures",
+            "show_fixtures_per_test",
+            "cacheshow",
+        )
+        is_idle = any(config.getoption(each, None) for each in options)
+        self._is_judging = not is_idle and not hasattr(config, "workerinput")
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """Count the scenario of a test report, which may come from a worker process."""
+        if ID in dict(report.user_properties):
+            self._selected.add(report.nodeid)
+            if report.when == "call" and report.passed:
+                self._passed.add(report.nodeid)
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        """Exit with pytest's code for `no tests` if scenarios were requested but none passed."""
+        is_empty = self._is_judging and not self._passed and (self._is_asked or self._selected)
+        if is_empty and session.exitstatus == pytest.ExitCode.OK:
+            session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED
+
+    def pytest_terminal_summary(self, terminalreporter: "pytest.TerminalReporter") -> None:
+        """Print how many scenarios passed."""
+        if self._is_judging:
+            selected = counted(len(self._selected), "selected scenario")
+            said = f"conform: {len(self._passed):,} of {selected} passed"
+            terminalreporter.write_line(said if self._passed else f"{said}, so nothing is shown")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Validate the settings before any test runs, and make pytest collect the scenarios."""
+    try:
+        adapter = adapter_named(config)
+        paths = config_paths(config, is_adapter_named=bool(adapter))
+        files: list[Path | None] = [*paths] or [None]
+        for path in files:
+            see_that_it_runs(settings_of(path, adapter))
+    except CommandError as error:
+        raise pytest.UsageError(f"conform: {error}") from None
+    config.stash[PATHS] = paths
+    config.pluginmanager.register(Evidence(config))
+    config.args += [str(each) for each in paths if each not in arguments(config)]
+
+
+def pytest_report_header(config: pytest.Config) -> list[str]:
+    """Return a header line for each configuration file in use."""
+    return [f"conform: configuration {os.path.relpath(each)}" for each in config.stash[PATHS]]
+
+
+def see_that_it_runs(settings: Settings) -> None:
+    """Raise CommandError if the adapter, the scenarios or the adapter's program is missing."""
+    settings.adapter.connect(settings.limits)
+    scenarios_of(settings)
+    known_of(settings)
+    if not settings.adapter.is_there:
+        said = f"{settings.adapter.argv[0]!r} cannot be started: there is no such program"
+        raise CommandError(said)
+
+
+def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> ConformFile | None:
+    """Collect a configuration file, but only if it was explicitly requested."""
+    if file_path in parent.config.stash[PATHS]:
+        return ConformFile.from_parent(parent, path=file_path)
+    return None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(
+    session: pytest.Session, config: pytest.Config, items: list[pytest.Item]
+) -> None:
+    """Add a test item for each scenario, if the adapter has no configuration file.
+
+    This hook runs first, so that `-k` and `-m` also filter these items.
+    """
+    if not config.stash[PATHS]:
+        items.extend(ConformNode.from_parent(session, name=NODE, nodeid=NODE).collect())
+
+
+def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
+    """Print the conformance level that each adapter reached, from the reports of all processes."""
+    reports = [each for found in terminalreporter.stats.values() for each in found]
+    ended = [dict(each.user_properties) for each in reports if is_ended(each)]
+    judged = [each for each in ended if JUDGED in each]
+    left_out = {each[ID] for each in ended if JUDGED not in each}
+    for name in sorted({each[JUDGED] for each in judged}):
+        own = [each for each in judged if each[JUDGED] == name]
+        shown = [(each[LEVEL] or None, each[PROFILES].split("+")) for each in own]
+        seen = left_out.union(each[ID] for each in own)
+        reached = claim_in_words(claimed(shown, seen))
+        terminalreporter.write_line(f"{name}; level reached: {reached}")
+
+
+def is_ended(report: object) -> bool:
+    """Return whether a report is the final result of a scenario, played or skipped."""
+    return (
+        isinstance(report, pytest.TestReport)
+        and report.when == "call"
+        and ID in dict(report.user_properties)
+    )

@@ -1,0 +1,116 @@
+"""The state of a frontend as adapters report it, and its JSON encoding.
+
+It has all fields of a `Frontend` except `options`, `guessed`, `durable` and `closed`. The metadata
+of all vnodes is merged into one.
+"""
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from types import MappingProxyType
+from typing import Any
+
+from malachi_model.checker.model.calls.calls import OPTIONS
+from malachi_model.checker.model.calls.terms import Term, fields, text_of
+from malachi_model.checker.model.calls.wire_codecs import Codec, fields_writer, once, record_of
+from malachi_model.checker.model.calls.wire_values import BOOK, as_listed, parts_of, record_codec
+from malachi_model.reference import vnodes
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.frontend import Frontend, Options
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Fencing, Head, Offset, RangeId, Roll, Sequence
+
+BLANK = Frontend(Options(()), vnodes.single())
+"""An empty frontend, used as the state of a broker before its `open` call."""
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """The state of a frontend that an adapter reports."""
+
+    offsets: Map[RangeId, Offset]
+    heads: Map[RangeId, Head]
+    sequences: Map[RangeId, Sequence]
+    rolling: Map[RangeId, Roll]
+    fencing: Map[RangeId, Fencing]
+    unrecovered: frozenset[RangeId]
+    journal: tuple[Command, ...] | None
+    view: Metadata
+
+
+merged: Callable[[vnodes.View], Metadata] = once(lambda view: as_listed(vnodes.merged(view)))
+"""Merges the metadata of all vnodes of a view, with caching."""
+
+
+def state_of(front: Frontend) -> State:
+    """Return the observable state of a frontend of the reference."""
+    return State(
+        front.offsets,
+        front.heads,
+        front.sequences,
+        front.rolling,
+        front.fencing,
+        front.unrecovered,
+        front.journal,
+        merged(front.view),
+    )
+
+
+PARTS: Mapping[str, Codec[Any]] = MappingProxyType(parts_of(State))
+"""Maps each field of a frontend's state to the codec that converts it to and from JSON."""
+state: Codec[State] = record_of(State, **PARTS)
+
+options: Codec[Options] = record_codec(Options, *OPTIONS)
+BOOK.update({"State": state.schema, "Options": options.schema})
+
+
+class StateReader:
+    """Decodes the states that one adapter reports. An unchanged field is not decoded again."""
+
+    def __init__(self, opaque: Collection[str] = ()) -> None:
+        self.names = tuple(name for name in PARTS if name not in opaque)
+        self._last: dict[str, tuple[bytes, object]] = {}
+
+    def read(self, term: Term, path: str = "state") -> dict[str, object]:
+        """Decode the fields of a reported state, except those that the adapter cannot report."""
+        found = fields(term, path)
+        missing = [name for name in self.names if name not in found]
+        if missing or found.keys() - PARTS.keys():
+            state.decode(term, path)
+        return {name: self._part(name, found[name], path) for name in self.names}
+
+    def _part(self, name: str, term: Term, path: str) -> object:
+        # Texts are compared, not terms: Python holds 1 for equal to true.
+        text = text_of(term)
+        last = self._last.get(name)
+        if last is not None and last[0] == text:
+            return last[1]
+        value: object = PARTS[name].decode(term, f"{path}.{name}")
+        self._last[name] = text, value
+        return value
+
+
+ONCE: Mapping[str, Codec[Any]] = MappingProxyType(
+    {name: replace(codec, encode=once(codec.encode)) for name, codec in PARTS.items()}
+)
+"""The codec of each field of a state, with a cache: an unchanged value is encoded once."""
+_write = fields_writer({name: codec for name, codec in ONCE.items() if name != "view"}, "it.{}")
+TEXTS = tuple((name, once(text_of)) for name in PARTS)
+SHAPE = b"{%b}" % b",".join(b'"%b":%%b' % name.encode() for name in PARTS)
+"""The JSON template of a frontend's state, with a placeholder for each field's value."""
+
+
+@once
+def written(front: Frontend) -> dict[str, Term]:
+    """Encode the state of a frontend as a dict of JSON values."""
+    found = _write(front)
+    found["view"] = ONCE["view"].encode(merged(front.view))
+    return found
+
+
+@once
+def written_text(front: Frontend) -> bytes:
+    """Encode the state of a frontend as JSON text."""
+    terms = written(front)
+    return SHAPE % tuple([text(terms[name]) for name, text in TEXTS])

@@ -1,0 +1,190 @@
+"""Writes and reads a run as a stream of events: one JSON object per line, then a footer.
+
+A stream without a footer was cut off, and does not say how the run ended. Results are written as
+they arrive, so a run that is killed still leaves the results that it had.
+"""
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TextIO
+
+from malachi_model.checker.conform.exhaustive import LeftOut
+from malachi_model.checker.conform.known_failures import Weighed
+from malachi_model.checker.conform.reports.summary import UNDETERMINED, Summary
+from malachi_model.checker.support.inputs import UnreadableError, read_values
+
+SCHEMA = "malachi-model/conform-events/1"
+RESULT = ("id", "outcome", "signature")
+"""The fields of a result by which two runs are compared."""
+
+
+class EventsError(Exception):
+    """Raised for a file that is not a complete stream of events; the message says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Stream:
+    """The content of a complete event stream."""
+
+    results: dict[str, dict[str, Any]]
+    footer: dict[str, Any]
+    implementation: str = ""
+
+
+class Writer:
+    """Writes an event stream to a file: the header, the results in order, and the footer.
+
+    A write error is raised only at the end, so that the run can continue without its stream.
+    """
+
+    def __init__(self, path: Path | None, implementation: str, level: str) -> None:
+        self._path = path
+        self._held: dict[int, Weighed] = {}
+        """Results that arrived out of order and wait for earlier ones, by index."""
+        self._next = 0
+        self._file: TextIO | None = None
+        self._error: OSError | None = None
+        header = {"event": "header", "schema": SCHEMA}
+        with self._noting():
+            if path is not None:
+                self._file = path.open("w", encoding="utf-8")
+        self._write({**header, "implementation": implementation, "level": level})
+
+    def add(self, place: int, weighed: Weighed) -> None:
+        """Write a result as soon as all results with a lower index are written."""
+        self._held[place] = weighed
+        while (following := self._held.pop(self._next, None)) is not None:
+            self._write(result(following))
+            self._next += 1
+
+    def end(self, summary: Summary) -> None:
+        """Write the remaining results and the footer. Raises OSError if any write failed."""
+        for place in sorted(self._held):
+            self._write(result(self._held[place]))
+        for scope in summary.exhausted:
+            for each in scope.left_out:
+                self._write(left_out(scope.scope, each))
+        self._write(footer(summary))
+        self.close()
+        if self._error is not None:
+            raise self._error
+
+    def close(self) -> None:
+        """Close the file without writing anything more."""
+        with self._noting():
+            if self._file is not None:
+                self._file.close()
+
+    def _write(self, event: dict[str, object]) -> None:
+        with self._noting():
+            if self._file is not None and self._error is None:
+                self._file.write(json.dumps(event) + "\n")
+                self._file.flush()
+
+    @contextmanager
+    def _noting(self) -> Iterator[None]:
+        """Suppress an OSError in the block, and remember the first one."""
+        try:
+            yield
+        except OSError as error:
+            self._error = self._error or error
+
+
+def footer(summary: Summary) -> dict[str, object]:
+    """Return the footer event, which says how the run ended."""
+    return {
+        "event": "footer",
+        "whole": summary.is_whole,
+        "results": len(summary.weighed),
+        "unplayed": summary.unplayed,
+        "counts": dict(summary.counts),
+        "known": summary.known,
+        "claim": summary.claim,
+        "exhausted": list(summary.scopes),
+        "exit": int(summary.exit),
+    }
+
+
+def result(weighed: Weighed) -> dict[str, object]:
+    """Return the event for the result of one scenario."""
+    found = weighed.result
+    finding = found.finding
+    return {
+        "event": "result",
+        "id": found.scenario.id,
+        "outcome": found.outcome,
+        "level": found.level,
+        "calls": found.calls,
+        "profiles": list(found.scenario.spoken_for),
+        "expected": weighed.is_expected,
+        "known": weighed.known is not None,
+        "note": found.note,
+        "signature": "" if finding is None else finding.signature,
+        "clause": "" if finding is None else finding.clause,
+        "text": "" if finding is None else finding.text,
+        "steps": len(found.steps),
+    }
+
+
+def left_out(scope: str, one: LeftOut) -> dict[str, object]:
+    """Return the event that reports a scope's call that cannot be tested on this adapter."""
+    return {
+        "event": "left out",
+        "scope": scope,
+        "op": one.transition.op,
+        "transition": one.transition.name,
+        "reason": one.reason,
+    }
+
+
+def read(path: Path) -> Stream:
+    """Read an event stream from a file. Raises EventsError if it is invalid or cut off."""
+    try:
+        events = [value for _, value, _ in read_values(path)]
+    except UnreadableError as error:
+        if error.is_cut_off:
+            raise EventsError(f"{path} was cut off in the middle of line {error.line}") from None
+        raise EventsError(error.located(path)) from None
+    if not events or not all(isinstance(each, dict) for each in events):
+        raise EventsError(f"{path} holds no events")
+    if events[0].get("schema") != SCHEMA:
+        raise EventsError(f"{path} is not an event stream in the format {SCHEMA}")
+    footer = events[-1]
+    found = [each for each in events if each.get("event") == "result"]
+    if not all(isinstance(each.get(name), str) for each in found for name in RESULT):
+        raise EventsError(f"{path} has a result without {', '.join(RESULT)}")
+    if footer.get("event") != "footer" or footer.get("results") != len(found):
+        raise EventsError(f"{path} was cut off: it has no footer for its {len(found)} results")
+    results = {each["id"]: each for each in found}
+    if len(results) < len(found) or not isinstance(footer.get("claim"), str):
+        raise EventsError(f"{path} names a scenario twice, or its footer has no `claim`")
+    return Stream(results, footer, str(events[0].get("implementation", "")))
+
+
+def differing(before: Stream, after: Stream) -> Iterator[str]:
+    """Yield a line for each scenario whose result differs between two runs."""
+    for name in [*before.results, *(each for each in after.results if each not in before.results)]:
+        old, new = before.results.get(name), after.results.get(name)
+        was, now = said(old), said(new)
+        if was != now:
+            yield f"{name}: {was} -> {now}"
+
+
+def judged_in_both(before: Stream, after: Stream) -> int:
+    """Count the scenarios that have a definite result, pass or fail, in both runs."""
+    old, new = (
+        {name for name, each in stream.results.items() if each["outcome"] not in UNDETERMINED}
+        for stream in (before, after)
+    )
+    return len(old & new)
+
+
+def said(event: dict[str, Any] | None) -> str:
+    """Return a short text for a scenario's result: how it failed, or else its outcome.
+
+    Return `(absent)` for None.
+    """
+    return "(absent)" if event is None else str(event["signature"] or event["outcome"])

@@ -1,0 +1,141 @@
+"""Reports which holes of the protocol a broker still has, and which repairs it must have."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
+from typing import Literal, NamedTuple
+
+from malachi_model.checker.conform.probes import Probe, Probed, Seen, probes
+from malachi_model.checker.conform.variants import OF_FRONTENDS
+from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_needs
+from malachi_model.checker.model.findings.holes import Cause
+from malachi_model.checker.model.findings.today import HOLES, STATUSES, VERSION, status_of
+
+Status = Literal["open", "closed", "not visible"]
+OUTSIDE: Mapping[str, str] = {
+    "fence-primary": "the coordinator",
+    "enough-fences": "the coordinator",
+    "keep-latch": "the stores",
+    "orphan-sweep": "the stores",
+}
+"""The repairs that are not in a frontend, each with the component that it changes.
+
+The conformance tests cannot observe them.
+"""
+OF_CALLERS: Mapping[str, str] = {
+    "expected-replicas": "the coordinator may name the old set itself",
+    "fixed-head": "the callers may never send that command",
+}
+"""Repairs that a frontend does not need if its callers avoid the hole.
+
+Each value says how the callers can avoid it.
+"""
+UNKNOWN: Mapping[Seen | None, str] = {
+    "neither": "{probe} matches neither the documented protocol nor {repair}",
+    "unsupported": "the adapter cannot play {probe}",
+    "unseen": "the adapter imitates the code that {repair} changes",
+    None: "the adapter broke down before {probe} was played",
+}
+
+
+class Verdict(NamedTuple):
+    """Whether one hole is open, closed or not visible in the tested broker, and why."""
+
+    hole: str
+    status: Status
+    reason: str
+
+
+def verdicts(found: Probed) -> tuple[Verdict, ...]:
+    """Return for each hole whether the broker has closed it.
+
+    The holes that Malachi's callers can reach come first.
+    """
+    return tuple(_verdict(cause, found) for cause in HOLES)
+
+
+def _verdict(cause: Cause, found: Probed) -> Verdict:
+    """Decide whether a hole is open, closed or not visible in the tested broker.
+
+    It is open if the broker lacks a repair that the hole needs, and closed if the broker was seen
+    to have them all.
+    """
+    lacking, unknown, had = [], [], []
+    for repair in with_needs(cause.repairs):
+        odd = [each for each in _probes_of(repair, cause) if found.of(each) != "repaired"]
+        if repair in OUTSIDE:
+            unknown.append(f"{repair} lies in {OUTSIDE[repair]}")
+        elif not odd:
+            had.append(repair)
+        elif all(found.of(each) != "documented" for each in odd):
+            said = UNKNOWN[found.of(odd[0])]
+            unknown.append(said.format(probe=odd[0].scenario.id, repair=repair))
+        elif repair in OF_CALLERS:
+            unknown.append(OF_CALLERS[repair])
+        else:
+            lacking.append(repair)
+    own = [each for each in had if each in cause.repairs]
+    has = f"it has {', '.join(own)}" if own else ""
+    is_elsewhere = bool(unknown) and not set(lacking) & set(cause.repairs)
+    if lacking and not is_elsewhere:
+        suffered = cause.seen_as.partition(". ")[0].removesuffix(".")
+        return Verdict(cause.name, "open", f"{suffered}. It lacks {', '.join(lacking)}")
+    if unknown:
+        return Verdict(cause.name, "not visible", "; ".join(filter(None, (has, *unknown))))
+    return Verdict(cause.name, "closed", "; ".join((has, *_remaining(cause, found))))
+
+
+def _remaining(cause: Cause, found: Probed) -> Iterator[str]:
+    """Yield a note for each finding of this hole that remains although the hole is closed.
+
+    Such a finding also needs a repair of another hole, and the broker did not show that repair.
+    """
+    for status in map(STATUSES.__getitem__, cause.variants):
+        lacking = [each for each in status.repairs if each not in found.repairs]
+        others = [each for each in lacking if each not in with_needs(cause.repairs)]
+        if status.is_reachable and others:
+            yield f"but {status.finding} also needs {', '.join(others)}"
+
+
+def _probes_of(repair: str, cause: Cause) -> list[Probe]:
+    every = [each for each in probes() if each.repair == repair]
+    return [each for each in every if each.hole == cause.name] or every
+
+
+def hole_lines(found: Probed) -> Iterator[str]:
+    """Yield a report line for each hole that says whether the broker has closed it.
+
+    Yield a single line if none of the scenarios that detect repairs could be played.
+    """
+    if not {"repaired", "documented", "neither"}.intersection(found.seen.values()):
+        why = "as the adapter lacks calls"
+        yield f"repairs of the protocol's known flaws (holes): not tested, {why}"
+        return
+    every = verdicts(found)
+    counts = Counter(each.status for each in every)
+    yield (
+        f"holes of the documented protocol: {counts['open']} open, {counts['closed']} closed,"
+        f" {counts['not visible']} not visible from here"
+    )
+    width = max(len(each.hole) for each in every)
+    unreachable = next((each for each in HOLES if not status_of(each).is_reachable), None)
+    for cause, each in zip(HOLES, every, strict=True):
+        if cause is unreachable:
+            yield f"  the callers of Malachi {VERSION} do not reach these:"
+        yield f"  {each.hole:<{width}}  {each.status}: {each.reason}"
+
+
+def demand_lines(asked: Collection[str]) -> Iterator[str]:
+    """Yield report lines that say which of the requested repairs the run enforces.
+
+    Repairs outside a frontend cannot be enforced, and are listed separately.
+    """
+    if demanded := [each for each in REPAIRS if each in asked and each in OF_FRONTENDS]:
+        yield f"repairs demanded: {', '.join(demanded)}"
+    places: dict[str, list[str]] = {}
+    for name in REPAIRS:
+        if name in asked and name not in OF_FRONTENDS:
+            place = "the control plane" if name in OF_PLANE else OUTSIDE[name]
+            places.setdefault(place, []).append(name)
+    if places:
+        said = "; ".join(f"{', '.join(names)} in {place}" for place, names in places.items())
+        yield f"not demanded, as they lie outside a frontend: {said}"

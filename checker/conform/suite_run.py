@@ -1,0 +1,470 @@
+"""Plays scenarios against an adapter, and finds each one's outcome and conformance level."""
+
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
+from typing import Any
+
+from malachi_model.checker.conform.channel import Channel, ChannelError, Line, Recorder
+from malachi_model.checker.conform.defensive import tamed
+from malachi_model.checker.conform.messages import Level, Limits, Welcome
+from malachi_model.checker.conform.mismatches import CauseKey, Finding, Outcome
+from malachi_model.checker.conform.oracles import OracleAnswers
+from malachi_model.checker.conform.pipes_and_sockets import StartError
+from malachi_model.checker.conform.probes import Probe, Probed, Seen, probed, probes
+from malachi_model.checker.conform.scenarios import Scenario
+from malachi_model.checker.conform.session import Session, greet
+from malachi_model.checker.conform.shrinking import Shrinker
+from malachi_model.checker.conform.steps import Call, Step
+from malachi_model.checker.conform.variants import Repairs, blamed
+from malachi_model.checker.model.calls.calls import Profile
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.support.wording import printable
+from malachi_model.reference.vnodes import View
+
+Connect = Callable[[], Channel]
+"""A function that starts an adapter or connects to one."""
+LOWER: dict[Outcome, Level] = {"fail/state": "L2", "fail/effect": "L1", "fail/reply": "L0"}
+"""For each kind of failure, the lower conformance level at which the scenario is retried."""
+WALK = "walk-"
+"""The prefix of the names of random walks, the scenarios that are generated from a seed."""
+BEHIND = 20
+"""How often at most a failing random scenario is replayed to find further failures.
+
+Each replay leaves out the step that failed before.
+"""
+REASON_BYTES = 500
+"""The longest line of an adapter's standard error that is quoted in an error message."""
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """A mismatch, and the shrunk run that reproduces it."""
+
+    finding: Finding
+    steps: tuple[Step, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """The result of one scenario."""
+
+    scenario: Scenario
+    outcome: Outcome
+    level: Level | None
+    """The highest level at which the scenario passes; None if it passes at no level."""
+    calls: int
+    finding: Finding | None = None
+    steps: tuple[Step, ...] = ()
+    """The failing run, after shrinking."""
+    lacks: tuple[Profile, ...] = ()
+    """For an unsupported scenario, the profiles (groups of calls) that the adapter lacks."""
+    missing: tuple[str, ...] = ()
+    """The calls that the adapter lacks."""
+    note: str = ""
+    """Why the scenario is unsupported or inconclusive, or how it is flaky."""
+    complaints: bytes = b""
+    """The end of the adapter's standard error, if the adapter exited."""
+    lines: tuple[Line, ...] = ()
+    """The messages exchanged, if recording them was requested."""
+    seconds: float = field(default=0.0, compare=False)
+    """The time taken in seconds, including the runs for shrinking."""
+    behind: tuple[Failure, ...] = ()
+    """Further failures of a random scenario, found after removing the steps that failed."""
+
+    @property
+    def failures(self) -> tuple[Failure, ...]:
+        """All failures of the scenario, each with a different cause."""
+        first = () if self.finding is None else (Failure(self.finding, self.steps),)
+        return (*first, *self.behind)
+
+
+@dataclass(frozen=True, slots=True)
+class Played:
+    """The result of playing a list of steps once."""
+
+    finding: Finding | None
+    calls: int
+    complaints: bytes = b""
+    lines: tuple[Line, ...] = ()
+    holes: Mapping[str, bool] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class Bench:
+    """Plays steps against one adapter, and restarts the adapter whenever it has exited."""
+
+    connect: Connect
+    limits: Limits
+    keep_lines: bool = False
+    restarts: int = 0
+    fatal: set[str] = field(default_factory=set)
+    """The signatures of the failures that broke the connection in both runs of a scenario.
+
+    They are known to be reproducible, so later scenarios are not run twice to confirm them.
+    """
+    found: Probed | None = None
+    """The results of the scenarios that detect the broker's repairs; None until they are played."""
+    _channel: Channel | None = None
+    _welcome: Welcome | None = None
+    _knowledge: OracleAnswers | None = None
+    """The key positions and broker rankings that the running adapter has reported."""
+    _left_behind: bytes = b""
+    """The end of the standard error of the adapter that last exited."""
+
+    def welcome(self) -> Welcome:
+        """Start the adapter if necessary, and return its `Welcome`.
+
+        Raises StartError if it does not answer, and ChannelError for a wrong answer.
+        """
+        return self._greeted()[1]
+
+    def channel(self) -> Channel:
+        """Return the channel to the adapter, starting it if necessary (see `welcome`)."""
+        return self._greeted()[0]
+
+    def probe(self, level: Level) -> Probed:
+        """Find out which repairs the broker has, and cache the result.
+
+        Later scenarios accept the behaviour of these repairs.
+        """
+
+        def play(scenario: Scenario, repairs: Repairs) -> Finding | None:
+            return self.play(scenario, scenario.steps, max(level, "L1"), repairs).finding
+
+        if self.found is None:
+            self.found = probed(partial(obstacle, self.welcome()), play)
+        return self.found
+
+    def repairs(self, demanded: frozenset[str]) -> Repairs:
+        """Return the repairs that the broker was seen to have, and those that it must have."""
+        return repairs_of(self.found.repairs if self.found else frozenset(), demanded)
+
+    def play(
+        self,
+        scenario: Scenario,
+        steps: tuple[Step, ...],
+        level: Level,
+        repairs: Repairs | None = None,
+    ) -> Played:
+        """Play steps, after restarting the adapter if it has exited.
+
+        Raises StartError if it cannot be restarted.
+        """
+        repairs = self.repairs(scenario.demanded) if repairs is None else repairs
+        try:
+            channel, welcome = self._greeted()
+        except ChannelError as error:
+            return Played(Finding(error.outcome, 0, "", "", str(error)), 0, self.complaints())
+        recorder = Recorder(channel) if self.keep_lines else None
+        session = Session(
+            recorder or channel, welcome, scenario.world, level, self._knowledge, repairs
+        )
+        finding = session.run(steps)
+        complaints = b""
+        if finding is not None and finding.outcome.startswith("error/"):
+            complaints = self._drop()
+        lines = tuple(recorder.lines if recorder else ())
+        return Played(finding, session.calls, complaints, lines, session.holes)
+
+    def complaints(self) -> bytes:
+        """Return the end of the adapter's standard error, even if the adapter has exited."""
+        return self._left_behind if self._channel is None else self._channel.complaints()
+
+    def close(self) -> None:
+        """Stop the adapter."""
+        self._drop()
+
+    def _greeted(self) -> tuple[Channel, Welcome]:
+        if self._channel is None:
+            if self.restarts > self.limits.restarts:
+                said = f"the adapter was started {self.restarts} times, and had to be again"
+                raise StartError(said, self._left_behind)
+            self.restarts += 1
+            try:
+                self._channel = self.connect()
+                self._welcome = greet(self._channel, self.limits)
+            except ChannelError as error:
+                # Who was not greeted is not played with.
+                complaints = self._drop()
+                if error.outcome == "error/protocol":
+                    raise
+                raise not_started(error, complaints) from None
+            except StartError:
+                self._drop()
+                raise
+            self._knowledge = OracleAnswers(self._welcome.capabilities)
+        assert self._welcome is not None
+        return self._channel, self._welcome
+
+    def _drop(self) -> bytes:
+        """Stop the adapter and return the end of its standard error."""
+        channel, self._channel = self._channel, None
+        if channel is None:
+            return b""
+        self._left_behind = channel.complaints()
+        channel.close()
+        return self._left_behind
+
+
+repairs_of = cache(Repairs)
+"""Creates a `Repairs` object, and returns the same object for equal arguments.
+
+The cache of the reference's results is keyed by identity, so it needs that.
+"""
+
+
+def obstacle(welcome: Welcome, probe: Probe) -> Seen | None:
+    """Return why an adapter cannot play a scenario that detects a repair, or None if it can."""
+    if probe.repair in welcome.capabilities.unseen:
+        return "unseen"
+    is_unfit = lacking(welcome, probe.scenario) or is_out_of_reach(welcome, probe.scenario)
+    return "unsupported" if is_unfit else None
+
+
+def not_started(error: ChannelError, complaints: bytes) -> StartError:
+    """Return the error for an adapter that sent no welcome.
+
+    If the adapter exited after writing a single line, that line is included as the reason.
+    """
+    said = f"the adapter did not start: it {error}"
+    if error.outcome == "error/timeout":
+        return StartError(f"{said}; --start-ms gives it more time", complaints)
+    reason = complaints.strip()
+    if not reason or b"\n" in reason or len(reason) > REASON_BYTES:
+        return StartError(said, complaints)
+    return StartError(f"{said} and said: {printable(reason.decode(errors='replace'))}")
+
+
+def run_one(bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = True) -> Result:
+    """Play a scenario; if it fails, confirm the failure by a second run and shrink it.
+
+    Raises StartError if no adapter can be started for it.
+    """
+    began = time.monotonic()
+    with suppress(ChannelError):  # the trial reports it
+        if scenario.may_be_tamed and not bench.welcome().capabilities.defensive:
+            scenario = tamed(scenario)
+    result = Trial(bench, scenario, level, shrink).result()
+    return replace(result, seconds=time.monotonic() - began)
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """Tests one scenario against an adapter at a given level."""
+
+    bench: Bench
+    scenario: Scenario
+    level: Level
+    is_shrunk: bool
+    """Whether a failing run is shrunk."""
+
+    def result(self) -> Result:
+        """Play the scenario and return its result."""
+        bench, scenario = self.bench, self.scenario
+        try:
+            lack = lacking(bench.welcome(), scenario)
+        except ChannelError:
+            lack = ""
+        if lack:
+            missing = tuple(sorted(scenario.ops - bench.welcome().ops))
+            lacks = tuple(sorted({OPERATIONS[op].profile for op in missing}))
+            return Result(scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack)
+        first = self._first()
+        if first.finding is None and not first.calls:
+            return self._result(first, "inconclusive", note="it makes no call of an open broker")
+        if first.finding is None:
+            return self._result(first, "pass", self.level)
+        if first.finding.signature in bench.fatal:
+            return self._ended(first, first.finding)
+        try:
+            return self._seen_twice(first, first.finding)
+        except StartError as error:
+            # It could be started before this scenario.
+            note = f"the adapter could not be started again: {error}"
+            return self._ended(first, first.finding, note)
+
+    def _first(self) -> Played:
+        """Play the scenario, and play it again if its failure may be due to a repair.
+
+        At the broker's first failure, a few short scenarios find out which repairs it has. If it
+        has any, the second run accepts their behaviour.
+        """
+        first = self._play(self.scenario.steps)
+        is_wrong = first.finding is not None and first.finding.outcome in LOWER
+        if is_wrong and self.bench.found is None and self.bench.probe(self.level).repairs:
+            return self._play(self.scenario.steps)
+        return first
+
+    def _blamed(self, finding: Finding, steps: tuple[Step, ...]) -> Finding:
+        """Return the mismatch, with a repair's clause if the call only lacks a required repair."""
+
+        def passes(repairs: Repairs) -> bool:
+            until = steps[: finding.step + 1]
+            return self.bench.play(self.scenario, until, self.level, repairs).finding is None
+
+        repairs = self.bench.repairs(self.scenario.demanded)
+        repair = blamed(repairs, finding.op, passes) if finding.op in OPERATIONS else None
+        if probe := next((each for each in probes() if each.scenario.id == self.scenario.id), None):
+            repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
+        return finding if repair is None else replace(finding, clause=repair.clause)
+
+    def _play(self, steps: tuple[Step, ...]) -> Played:
+        return self.bench.play(self.scenario, steps, self.level)
+
+    def _result(
+        self,
+        first: Played,
+        outcome: Outcome,
+        level: Level | None = None,
+        **more: Any,  # noqa: ANN401 # fields of a result
+    ) -> Result:
+        return Result(
+            self.scenario,
+            outcome,
+            level,
+            first.calls,
+            **{"complaints": first.complaints, "lines": first.lines, **more},
+        )
+
+    def _ended(self, played: Played, finding: Finding, note: str = "") -> Result:
+        """Return the result of a run that stopped the adapter, with its steps up to there."""
+        steps = self.scenario.steps[: finding.step + 1]
+        return self._result(played, finding.outcome, finding=finding, steps=steps, note=note)
+
+    def _seen_twice(self, first: Played, found: Finding) -> Result:
+        """Replay the scenario: shrink it if it fails the same way, else report it as flaky."""
+        again = self._play(self.scenario.steps)
+        if signature(again) != signature(first):
+            note = f"once {signature(first) or 'pass'}, then {signature(again) or 'pass'}"
+            return Result(self.scenario, "flaky", None, first.calls, found, note=note)
+        if found.outcome.startswith("error/"):
+            self.bench.fatal.add(found.signature)
+            return self._ended(first, found)
+        small, near = self._small(self.scenario.steps, found)
+        shown = self._play(small)
+        behind = tuple(self._found_behind(found))
+        finding = replace(self._blamed(shown.finding or found, small), near=near)
+        level = self._passed_level(finding.outcome)
+        more = {"steps": small, "lines": shown.lines, "behind": behind}
+        return self._result(first, finding.outcome, level, finding=finding, **more)
+
+    def _small(
+        self, steps: tuple[Step, ...], finding: Finding
+    ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
+        """Shrink a failing run; return it with the failure causes seen while shrinking."""
+        if not self.is_shrunk:
+            return steps, frozenset()
+        near: set[CauseKey] = set()
+        small = made_small(
+            self.bench, replace(self.scenario, steps=steps), finding, self.level, near
+        )
+        return small, frozenset(near)
+
+    def _found_behind(self, first: Finding) -> Iterator[Failure]:
+        """Yield further failures of a random scenario, found by removing the failing steps.
+
+        Otherwise a broker's first defect would hide all others in most random scenarios.
+        """
+        if not self.scenario.id.startswith(WALK):
+            return
+        causes, steps = {first.cause}, without(self.scenario.steps, first)
+        for _ in range(BEHIND):
+            found = self._play(steps).finding
+            if found is None:
+                return
+            small = steps[: found.step + 1]
+            if found.outcome.startswith("error/"):
+                if signature(self._play(steps)) == found.signature:
+                    yield Failure(found, small)
+                return
+            if found.cause in causes:
+                steps = without(steps, found, is_op_left_out=True)
+                continue
+            causes.add(found.cause)
+            small, near = self._small(small, found)
+            shown = self._play(small).finding
+            if shown is None or shown.signature != found.signature:
+                return
+            yield Failure(replace(shown, near=near), small)
+            steps = without(steps, found)
+
+    def _passed_level(self, outcome: Outcome) -> Level | None:
+        """Return the highest conformance level that a failed scenario still passes, or None."""
+        while outcome in LOWER:
+            level = LOWER[outcome]
+            if level == "L0":
+                return "L0"
+            finding = self.bench.play(self.scenario, self.scenario.steps, level).finding
+            if finding is None:
+                return level
+            if finding.outcome == outcome:
+                return None
+            outcome = finding.outcome
+        return None
+
+
+def without(
+    steps: tuple[Step, ...], found: Finding, *, is_op_left_out: bool = False
+) -> tuple[Step, ...]:
+    """Return the steps without the failing one.
+
+    With `is_op_left_out`, also remove all later calls of the same function.
+    """
+    rest = steps[found.step + 1 :]
+    if is_op_left_out:
+        rest = tuple(each for each in rest if not (isinstance(each, Call) and each.op == found.op))
+    return (*steps[: found.step], *rest)
+
+
+def signature(played: Played) -> str:
+    """Return the outcome, call and wrong field of a run's mismatch; empty if it passed."""
+    return "" if played.finding is None else played.finding.signature
+
+
+def made_small(
+    bench: Bench,
+    scenario: Scenario,
+    finding: Finding,
+    level: Level,
+    near: set[CauseKey] | None = None,
+) -> tuple[Step, ...]:
+    """Shrink a failing scenario, and return the fewest steps found that fail the same way.
+
+    If a shorter run fails in the same call and field, its failure cause is added to `near`.
+    """
+
+    def fails(steps: tuple[Step, ...]) -> bool:
+        other = bench.play(scenario, steps, level).finding
+        if other is None or other.signature != finding.signature:
+            return False
+        if near is not None:
+            near.add(other.key_by_place)
+        return other.key == finding.key and other.raised == finding.raised
+
+    return Shrinker(fails).shrink(scenario.steps[: finding.step + 1])
+
+
+def lacking(welcome: Welcome, scenario: Scenario) -> str:
+    """Describe what an adapter lacks for a scenario; an empty string if it lacks nothing."""
+    missing = sorted(scenario.ops - welcome.ops)
+    if missing:
+        return f"it does not have {', '.join(missing)}"
+    if scenario.brokers > max(1, welcome.capabilities.brokers):
+        return f"it has room for {welcome.capabilities.brokers} broker, and {scenario.brokers} play"
+    return ""
+
+
+def is_out_of_reach(welcome: Welcome, scenario: Scenario) -> bool:
+    """Return whether a scenario assigns topics to vnodes by a hash that the adapter lacks.
+
+    An adapter with its own hash is never asked for a topic's vnode, so it can only be tested with
+    one vnode.
+    """
+    given = (each.args.get("view") for each in scenario.steps if isinstance(each, Call))
+    views = (scenario.world.authority, *(each for each in given if isinstance(each, View)))
+    has_routes = any(len(each.ring) > 1 for each in views) or not views[0].ring
+    return has_routes and welcome.capabilities.position == "oracle"

@@ -1,6 +1,0 @@
-"""Serves the simulated cluster on this machine, through Malachi's client protocol.
-
-`cluster` runs the actions (acts) of `checker/system` in real time. `sessions` reads frames and
-handles logins, and `g1` and `g3` turn requests into acts. `servers` listens, and provides the
-demo's faults.
-"""

@@ -1,0 +1,643 @@
+"""Simulates the control plane, the stores and the policies with which a frontend talks.
+
+A request that a call sends to them is called an effect. Their state is an immutable `World`. A call
+runs in an `Environment`, which updates the world for each request, injects faults, and records each
+request with its answer.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from types import MappingProxyType
+from typing import Any, Literal, NamedTuple, get_args
+
+from malachi_model.checker.model.calls.calls import Kind
+from malachi_model.checker.model.calls.repairs import decided
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.calls.wire_codecs import Codec, bare, record_of, single, variant
+from malachi_model.checker.model.calls.wire_values import (
+    BOOK,
+    LoggedView,
+    codec_of,
+    record_codec,
+    view,
+)
+from malachi_model.reference import commanding, store, vnodes
+from malachi_model.reference.frontend import without
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import BeginMigration, Command, EndMigration
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import (
+    Appended,
+    CommandReply,
+    Eof,
+    NoVnode,
+    ReadReply,
+    ReplicateReply,
+)
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    Count,
+    Dispatch,
+    Millis,
+    Offset,
+    PolicyName,
+    Record,
+    Segment,
+    SegmentId,
+    TopicPolicy,
+    VnodeId,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class CommandEffect:
+    """A frontend's request that the control plane apply a command."""
+
+    command: Command
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicateEffect:
+    """A request to the primary of a segment to append and replicate a batch."""
+
+    primary: Broker
+    segment: SegmentId
+    replica_set: tuple[Broker, ...]
+    base_offset: Offset
+    records: tuple[Record, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ReadEffect:
+    """A request to read records from one broker's log of a segment."""
+
+    primary: Broker
+    segment: SegmentId
+    offset: Offset
+    max: Count
+
+
+@dataclass(frozen=True, slots=True)
+class PolicyEffect:
+    """A lookup in the policy store. It changes nothing, and may happen at any time."""
+
+    name: PolicyName
+
+
+Effect = CommandEffect | ReplicateEffect | ReadEffect | PolicyEffect
+
+KINDS: Mapping[type, Kind] = MappingProxyType(
+    {
+        CommandEffect: "command",
+        ReplicateEffect: "replicate",
+        ReadEffect: "read",
+        PolicyEffect: "policy",
+    }
+)
+EFFECTS: Mapping[Kind, Codec[Any]] = MappingProxyType(
+    {kind: record_codec(effect) for effect, kind in KINDS.items()}
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """A view that comes with the reply to a command, and replaces the caller's own view."""
+
+    view: Any
+    """The view, given as a value or as the log of commands that builds it."""
+
+
+Coming = Installed | Literal["keep", "apply"]
+"""How the reply to a command changes the sender's view.
+
+The sender keeps its view, applies the command to it, or replaces it with a new one.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class CommandAnswer:
+    """The control plane's reply to a command, and how the caller's view changes."""
+
+    reply: CommandReply
+    view: Coming
+
+
+ANSWERS: Mapping[Kind, Codec[Any]] = MappingProxyType(
+    {
+        "command": record_of(
+            CommandAnswer,
+            reply=codec_of(CommandReply),
+            view=variant(
+                bare("keep", "keep"), bare("apply", "apply"), single("set", Installed, "view", view)
+            ),
+        ),
+        "replicate": codec_of(ReplicateReply),
+        "read": codec_of(ReadReply),
+        "policy": codec_of(TopicPolicy | None),
+    }
+)
+BOOK.update({f"Effect.{kind}": codec.schema for kind, codec in EFFECTS.items()})
+BOOK.update({f"Answer.{kind}": codec.schema for kind, codec in ANSWERS.items()})
+
+Answer = CommandAnswer | ReplicateReply | ReadReply | TopicPolicy | None
+
+
+def replicating(dispatch: Dispatch) -> ReplicateEffect:
+    """Convert a planned batch to the request that asks its primary to append it."""
+    return ReplicateEffect(
+        dispatch.primary,
+        dispatch.segment_id,
+        dispatch.replica_set,
+        dispatch.base_offset,
+        dispatch.records,
+    )
+
+
+Mode = Literal["memory", "authoritative", "raft"]
+MODES: tuple[Mode, ...] = get_args(Mode)
+"""The modes of the control plane, which differ in how a frontend's command reaches it.
+
+See RNG-41, RNG-42 and RNG-43.
+"""
+Held = Map[Broker, Log]
+"""The log of each replica of one segment, by broker."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """An injected fault: it overrides the answer to a command, batch or read that a call sends."""
+
+    kind: Kind
+    at: int | None
+    """Which request of this kind the fault hits, counted from 0; None for all of them."""
+    answer: CommandReply | ReplicateReply | ReadReply
+    is_applied: bool = False
+    """Whether the request still takes effect, so that only its answer is replaced."""
+    tag: str | None = None
+    """If set, the fault applies only to commands with this tag."""
+    view: Coming = "keep"
+    """How the frontend's view changes when this fault hits one of its commands."""
+    followers: frozenset[Broker] | None = None
+    """The followers that a batch reaches.
+
+    If set, the quorum decides the answer, and `answer` is ignored.
+    """
+    authority: View | None = None
+    """The control plane's state after the command, if it is known from outside; else None."""
+
+    def hits(self, number: int, tag: str) -> bool:
+        """Return whether the fault applies to the request with this index and command tag."""
+        return self.at in {None, number} and self.tag in {None, tag}
+
+
+class Script:
+    """Decides which injected fault applies to each request that a call makes, in order."""
+
+    def __init__(self, faults: Collection[Fault]) -> None:
+        self._faults = faults
+        self._counts: dict[Kind, int] = {}
+
+    def next(self, kind: Kind, effect: Effect) -> Fault | None:
+        """Return the fault to inject into the call's next request of this kind, or None."""
+        if not self._faults:
+            return None
+        number = self._counts.get(kind, 0)
+        self._counts[kind] = number + 1
+        tag = effect.command.tag if isinstance(effect, CommandEffect) else ""
+        hit = (each for each in self._faults if each.kind == kind and each.hits(number, tag))
+        return next(hit, None)
+
+
+class Told(NamedTuple):
+    """A node in the linked list of the commands that changed the control plane."""
+
+    before: "Told | None"
+    command: Command
+    now: Millis | None
+
+
+@dataclass(frozen=True, slots=True)
+class World:
+    """The immutable state that all frontends share: control plane, stores and policies."""
+
+    mode: Mode
+    authority: View
+    told: Told | None = None
+    """The commands that changed the control plane, latest first."""
+    logs: Map[SegmentId, Log] = Map()
+    """The primary's log of each segment.
+
+    Unless the segment is in `copies`, all of its replicas are assumed to hold this same log.
+    """
+    policies: Map[PolicyName, TopicPolicy] = Map()
+    copies: Map[SegmentId, Held] = Map()
+    """The log of each replica, for the segments whose replicas may differ."""
+    repairs: frozenset[str] = frozenset()
+    """The names of the repairs that change how the control plane and the views apply a command."""
+
+    @property
+    def logged(self) -> LoggedView:
+        """The control plane's state, given as the log of commands that builds it."""
+        found, told = [], self.told
+        while told is not None:
+            found.append((told.command, told.now))
+            told = told.before
+        return LoggedView(self.authority.ring, tuple(reversed(found)))
+
+
+def world_of(
+    mode: Mode,
+    tokens: Iterable[tuple[VnodeId, int]] | None = None,
+    policies: Map[PolicyName, TopicPolicy] = Map(),
+) -> World:
+    """Return an empty control plane and empty stores.
+
+    A single vnode owns everything, unless `tokens` lists vnodes.
+    """
+    view = vnodes.single() if tokens is None else vnodes.sharded(tokens)
+    return World(mode, view, policies=policies)
+
+
+def world_at(world: World, view: View, commands: Iterable[tuple[Command, Millis | None]]) -> World:
+    """Return the simulated environment with `view` as the state of its control plane.
+
+    `commands` are the commands that produced that state.
+    """
+    told = None
+    for command, now in commands:
+        told = Told(told, command, now)
+    return replace(world, authority=view, told=told)
+
+
+class Settled(NamedTuple):
+    """The result of one request: the new control plane and stores, the answer, and the new view."""
+
+    world: World
+    answer: Answer
+    view: View | None = None
+    """The caller's new view; None if the request is not a command."""
+
+
+def settle(
+    world: World, effect: Effect, fault: Fault | None, view: View, now: Millis | None
+) -> Settled:
+    """Apply a frontend's request to the control plane or a store, and return the result.
+
+    `fault`, if given, overrides the answer.
+    """
+    match effect:
+        case CommandEffect(command):
+            if fault is None:
+                return _submit(world, command, view, now)
+            # Whether the command took, and whether a view comes back, is the fault's to say.
+            after = _unanswered(world, command, now) if fault.is_applied else world
+            if fault.authority is not None:
+                after = replace(after, authority=fault.authority)
+            answer = CommandAnswer(told_by(fault), fault.view)
+            return Settled(after, answer, came(fault.view, view, command, now, world.repairs))
+        case ReplicateEffect():
+            return _replicate(world, effect, fault)
+        case ReadEffect():
+            log = log_at(world, effect.segment, effect.primary)
+            found = Eof() if log is None else store.read(log, effect.offset, effect.max)
+            return Settled(world, found if fault is None else told_by(fault))
+        case PolicyEffect(name):
+            return Settled(world, world.policies.get(name))
+
+
+def told_by(fault: Fault) -> Any:  # noqa: ANN401 # a reply to an effect of its kind
+    """Return the answer that a fault injects."""
+    return fault.answer
+
+
+def came(
+    coming: Coming, view: View, command: Command, now: Millis | None, repairs: Collection[str] = ()
+) -> View:
+    """Return the view of a command's sender after the reply has arrived."""
+    match coming:
+        case Installed(newest):
+            found: View = newest
+            return found
+        case "apply":
+            return decided(repairs, partial(vnodes.command, now=now), view, command)[0]
+        case "keep":
+            return view
+
+
+def _submit(world: World, command: Command, view: View, now: Millis | None) -> Settled:
+    if world.repairs:
+        return _submit_repaired(world, command, view, now)
+    match world.mode:
+        case "memory":
+            view, reply = commanding.in_memory(view, command, now)
+            return Settled(world, CommandAnswer(reply, "apply"), view)
+        case "authoritative":
+            authority, view, reply = commanding.authoritative(world.authority, view, command, now)
+            after = commanded(world, authority, command, now)
+            return Settled(after, CommandAnswer(reply, Installed(authority)), view)
+        case "raft":
+            authority, view, reply = commanding.raft(world.authority, view, command, now)
+            after = commanded(world, authority, command, now)
+            return Settled(after, CommandAnswer(reply, "apply"), view)
+
+
+def _submit_repaired(world: World, command: Command, view: View, now: Millis | None) -> Settled:
+    own, reply = _decided(world, view, command, now)
+    if world.mode == "memory":
+        return Settled(world, CommandAnswer(reply, "apply"), own)
+    authority, reply = _decided(world, world.authority, command, now)
+    after = commanded(world, authority, command, now)
+    if world.mode == "raft":
+        return Settled(after, CommandAnswer(reply, "apply"), own)
+    return Settled(after, CommandAnswer(reply, Installed(authority)), authority)
+
+
+def _decided(
+    world: World, view: View, command: Command, now: Millis | None
+) -> tuple[View, CommandReply]:
+    send = vnodes.submit if world.mode == "raft" else vnodes.command
+    return decided(world.repairs, partial(send, now=now), view, command)
+
+
+def _unanswered(world: World, command: Command, now: Millis | None) -> World:
+    """Return the environment after the control plane applies a command whose reply is lost.
+
+    The shared control plane applies it even in the mode `memory`, in which a command otherwise
+    changes only the sender's view.
+    """
+    authority, _ = _decided(world, world.authority, command, now)
+    return commanded(world, authority, command, now)
+
+
+def commanded(world: World, authority: View, command: Command, now: Millis | None) -> World:
+    """Return the environment with `authority` as the control plane's new state.
+
+    If that state changed, the command is added to the list of applied commands.
+    """
+    if authority is world.authority:
+        return world
+    told = Told(world.told, command, now)
+    return World(
+        world.mode, authority, told, world.logs, world.policies, world.copies, world.repairs
+    )
+
+
+def tell(world: World, command: Command, now: Millis | None = None) -> tuple[World, CommandReply]:
+    """Apply a third party's command to the control plane; return the new state and reply.
+
+    `BeginMigration` and `EndMigration` are sent to the vnode that owns their topic.
+    """
+    if not isinstance(command, BeginMigration | EndMigration):
+        send = partial(vnodes.command, now=now)
+        authority, reply = decided(world.repairs, send, world.authority, command)
+        return commanded(world, authority, command, now), reply
+    owner = vnodes.route(world.authority, command.topic)
+    if owner is None:
+        return world, NoVnode()
+    authority, reply = vnodes.submit_to(world.authority, owner, command)
+    return commanded(world, authority, command, now), reply
+
+
+def _replicate(world: World, effect: ReplicateEffect, fault: Fault | None) -> Settled:
+    segment_id, base, records = effect.segment, effect.base_offset, effect.records
+    reached = None if fault is None else fault.followers
+    if reached is None and segment_id not in world.copies:
+        after, reply = append_at(world, segment_id, base, records)
+    else:
+        after, reply = append_to_replicas(
+            world, segment_id, effect.replica_set, base, records, reached
+        )
+    if fault is None or reached is not None:
+        return Settled(after, reply)
+    return Settled(after if fault.is_applied else world, told_by(fault))
+
+
+def with_log(world: World, segment_id: SegmentId, log: Log) -> World:
+    """Return the simulated environment with a segment's log replaced.
+
+    If the replicas are tracked separately, this is the primary's log. A follower then catches up if
+    it is not fenced and holds a prefix of that log.
+    """
+    logs, copies = world.logs.set(segment_id, log), world.copies
+    if segment_id in copies:
+        held = copies[segment_id]
+        primary = primary_of(world, segment_id, min(held))
+        for broker, one in held.items():
+            is_behind = not one.fenced and one.records == log.records[: len(one.records)]
+            if broker == primary:
+                held = held.set(broker, log)
+            elif is_behind:
+                held = held.set(broker, replace(one, records=log.records))
+        copies = copies.set(segment_id, held)
+    return World(
+        world.mode, world.authority, world.told, logs, world.policies, copies, world.repairs
+    )
+
+
+def append_at(
+    world: World,
+    segment_id: SegmentId,
+    base: Offset,
+    records: tuple[Record, ...],
+    *,
+    is_forced: bool = False,
+) -> tuple[World, ReplicateReply]:
+    """Append a batch to a segment's log; return the new environment and the store's reply.
+
+    A fenced log refuses the batch, unless `is_forced` is set.
+    """
+    log = world.logs.get(segment_id) or Log(base)
+    if is_forced:
+        longer = store.append_past_latch(log, records)
+        return with_log(world, segment_id, longer), Appended(Offset(longer.end - 1))
+    longer, reply = store.append(log, records)
+    return with_log(world, segment_id, longer), reply
+
+
+def fence_at(world: World, segment_id: SegmentId, base: Offset) -> tuple[World, Offset, ByteSize]:
+    """Fence a segment's log; return the new environment, the end offset and the byte size."""
+    log, end, size = store.fence(world.logs.get(segment_id) or Log(base))
+    return with_log(world, segment_id, log), end, size
+
+
+def drop_at(world: World, segment_id: SegmentId) -> World:
+    """Return the environment with all copies of a segment deleted, including their fences."""
+    return replace(
+        world, logs=without(world.logs, segment_id), copies=without(world.copies, segment_id)
+    )
+
+
+def log_at(world: World, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
+    """Return a broker's log of a segment (by default the primary's), or None if it has none."""
+    held = world.copies.get(segment_id)
+    if held is None or broker is None:
+        return world.logs.get(segment_id)
+    return held.get(broker)
+
+
+def append_to_replicas(
+    world: World,
+    segment_id: SegmentId,
+    replica_set: tuple[Broker, ...],
+    base: Offset,
+    records: tuple[Record, ...],
+    reached: frozenset[Broker] | None,
+) -> tuple[World, ReplicateReply]:
+    """Append a batch at the primary, and replicate it to the followers in `reached`.
+
+    If `reached` is None, the batch reaches all followers. It is acknowledged if a majority stores
+    it.
+    """
+    strange = sorted((reached or frozenset()) - set(replica_set))
+    if strange:
+        known = ", ".join(replica_set)
+        raise MalformedError(
+            f"the batch reaches {strange[0]!r}, which is not among its replicas {known}"
+        )
+    held = copies_of(world, segment_id, replica_set, base)
+    followers = frozenset(replica_set) if reached is None else reached
+    held, answer = store.append_with_quorum(held, replica_set, base, records, followers)
+    return with_copies(world, segment_id, held, replica_set[0]), answer
+
+
+def fence_replica(
+    world: World, segment_id: SegmentId, broker: Broker, start: Offset
+) -> tuple[World, Offset, ByteSize]:
+    """Fence one replica of a segment; return the new environment, the copy's end and size."""
+    held = copies_of(world, segment_id, (broker,), start)
+    log, end, size = store.fence(held.get(broker, Log(start)))
+    primary = primary_of(world, segment_id, broker)
+    return with_copies(world, segment_id, held.set(broker, log), primary), end, size
+
+
+def change_replica(
+    world: World, segment_id: SegmentId, broker: Broker, records: Count | tuple[Record, ...]
+) -> World:
+    """Truncate one broker's copy to a number of records, or replace its records."""
+    start = start_of(world, segment_id)
+    held = copies_of(world, segment_id, (broker,), start)
+    log = held.get(broker, Log(start))
+    if isinstance(records, tuple):
+        log = store.append_past_latch(replace(log, records=()), records)
+    elif records > len(log.records):
+        raise MalformedError(f"holds is {records}, but {broker} has only {len(log.records)}")
+    else:
+        log = replace(log, records=log.records[:records])
+    primary = primary_of(world, segment_id, broker)
+    return with_copies(world, segment_id, held.set(broker, log), primary)
+
+
+def copies_of(
+    world: World, segment_id: SegmentId, brokers: tuple[Broker, ...], start: Offset
+) -> Held:
+    """Return each replica's log of a segment, by broker.
+
+    If the replicas are not yet tracked separately, each gets the segment's single log.
+    """
+    if segment_id in world.copies:
+        return world.copies[segment_id]
+    segment = listed(world, segment_id)
+    log = world.logs.get(segment_id, Log(start))
+    return Map(dict.fromkeys((*(() if segment is None else segment.replica_set), *brokers), log))
+
+
+def with_copies(world: World, segment_id: SegmentId, held: Held, primary: Broker) -> World:
+    """Return the environment with the logs of a segment's replicas replaced by `held`."""
+    logs = world.logs.set(segment_id, held[primary]) if primary in held else world.logs
+    return replace(world, logs=logs, copies=world.copies.set(segment_id, held))
+
+
+def primary_of(world: World, segment_id: SegmentId, broker: Broker) -> Broker:
+    """Return the primary that the control plane lists for a segment, or else `broker`."""
+    segment = listed(world, segment_id)
+    return segment.replica_set[0] if segment is not None and segment.replica_set else broker
+
+
+def start_of(world: World, segment_id: SegmentId) -> Offset:
+    """Return a segment's start offset, from its log or else from the control plane."""
+    segment, log = listed(world, segment_id), world.logs.get(segment_id)
+    if log is not None:
+        return log.start
+    return Offset(0) if segment is None else segment.start_offset
+
+
+def listed(world: World, segment_id: SegmentId) -> Segment | None:
+    """Return the control plane's entry for a segment, or None."""
+    return vnodes.merged(world.authority).segments.get(segment_id)
+
+
+class Exchange(NamedTuple):
+    """One request that a call made, its answer, and the control plane and stores after it."""
+
+    effect: Effect
+    answer: Answer
+    world: World
+    is_true: bool = True
+    """Whether the answer came from the control plane or store, and not from an injected fault."""
+
+    @property
+    def reply(self) -> CommandReply | ReplicateReply | ReadReply | TopicPolicy | None:
+        """The reply to the caller, without the view that may come with it."""
+        return self.answer.reply if isinstance(self.answer, CommandAnswer) else self.answer
+
+
+class Environment:
+    """Answers the requests of one call from simulated stores and a simulated control plane.
+
+    It injects the given faults, and records each request with its answer.
+    """
+
+    def __init__(
+        self, world: World, faults: Collection[Fault] = (), now: Millis | None = None
+    ) -> None:
+        self.exchanges: list[Exchange] = []
+        self.world = world
+        """The state of the control plane and the stores after the call's latest request."""
+        self._script = Script(faults)
+        self.now = now
+
+    def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
+        """Send a command to the control plane, and return the new view and the reply."""
+        settled = self.settled("command", CommandEffect(command), view)
+        assert isinstance(settled.answer, CommandAnswer)
+        assert settled.view is not None
+        return settled.view, settled.answer.reply
+
+    def replicate(self, dispatch: Dispatch) -> ReplicateReply:
+        """Send a batch to its primary."""
+        effect = replicating(dispatch)
+        answer = self.settled("replicate", effect, self.world.authority).answer
+        assert isinstance(answer, ReplicateReply)
+        return answer
+
+    def read(
+        self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
+    ) -> ReadReply:
+        """Read records from a broker's log of a segment."""
+        effect = ReadEffect(broker, segment_id, offset, max_records)
+        answer = self.settled("read", effect, self.world.authority).answer
+        assert isinstance(answer, ReadReply)
+        return answer
+
+    def policy(self, name: PolicyName) -> TopicPolicy | None:
+        """Look up a storage policy. Unlike other requests, a lookup is not recorded."""
+        return self.world.policies.get(name)
+
+    def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
+        """Carry out a request with any fault injected for it, and record it with its answer."""
+        fault = self._script.next(kind, effect)
+        settled = settle(self.world, effect, fault, view, self.now)
+        self.world = settled.world
+        answer = self.heard(kind, effect, settled.answer)
+        is_true = fault is None or fault.followers is not None
+        self.exchanges.append(Exchange(effect, answer, settled.world, is_true))
+        return settled if answer is settled.answer else settled._replace(answer=answer)
+
+    def heard(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
+        """Return the answer that the caller receives. A subclass may substitute another."""
+        del kind, effect
+        return answer

@@ -1,0 +1,61 @@
+"""Helpers that build the published JSON Schema of recordings."""
+
+from collections.abc import Mapping
+
+from malachi_model.checker.model.calls.wire_codecs import Schema
+
+
+def said(description: str, schema: Schema) -> Schema:
+    """Return the schema with a description added."""
+    return {"description": description, **schema}
+
+
+def ref(name: str) -> Schema:
+    """Return a `$ref` to the schema that is defined under a name."""
+    return {"$ref": f"#/$defs/{name}"}
+
+
+def array(item: Schema) -> Schema:
+    """Return the schema of a list of any length."""
+    return {"type": "array", "items": item}
+
+
+def row(*items: Schema) -> Schema:
+    """Return the schema of a list of fixed length, with one item for each given schema."""
+    return {"type": "array", "prefixItems": list(items), "items": False, "minItems": len(items)}
+
+
+def record(fields: Mapping[str, Schema], **optional: Schema) -> Schema:
+    """Return the schema of an object with these required and optional fields, and no others."""
+    return {
+        "type": "object",
+        "properties": {**fields, **optional},
+        "required": list(fields),
+        "additionalProperties": False,
+    }
+
+
+def line(fields: Mapping[str, Schema], **optional: Schema) -> Schema:
+    """Return the schema of an object with these fields, which also allows any others."""
+    return {**record(fields, **optional), "additionalProperties": True}
+
+
+def by_name(value: Schema) -> Schema:
+    """Return the schema of an object with arbitrary keys, whose values all fit `value`."""
+    return {"type": "object", "additionalProperties": value}
+
+
+def one_of(*schemas: Schema) -> Schema:
+    """Return a schema that accepts a value if any of the given schemas accepts it."""
+    return {"anyOf": list(schemas)}
+
+
+def or_null(schema: Schema) -> Schema:
+    """Return a schema that accepts null, and every value that `schema` accepts."""
+    return one_of(schema, {"type": "null"})
+
+
+WORD: Schema = {"type": "string"}
+WHOLE: Schema = {"type": "integer"}
+COUNT: Schema = {"type": "integer", "minimum": 0}
+FLAG: Schema = {"type": "boolean"}

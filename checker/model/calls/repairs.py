@@ -1,0 +1,236 @@
+"""The repairs by name, and how each is put into `Rules`. Their clauses are in spec/repairs.md."""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from functools import cache, partial, wraps
+
+from malachi_model.checker.model.calls.rules import RAFT, Changes, Function, Rules, exchanged
+from malachi_model.checker.model.calls.terms import MalformedError, Term, items, text
+from malachi_model.checker.support.wording import MistakeError, unknown
+from malachi_model.reference import repairs
+from malachi_model.reference.calling import PendingRead
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import CommandReply
+
+READS = ("read", "read_consume", "stream_history", "read_history")
+PRODUCES = ("produce", "produce_plan")
+COMMAND_FUNS = {
+    "produce": 3,
+    "produce_plan": 2,
+    "create_topic": 2,
+    "split_range": 1,
+    "merge_ranges": 2,
+}
+"""The calls that lose their view update if they fail after sending a command.
+
+Each maps to the index of its `command_fun` argument.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Repair:
+    """A named change to the protocol that closes a hole."""
+
+    name: str
+    clause: str
+    changes: Changes
+    """Maps a rule's name to its replacement, which receives the original function first."""
+    needs: tuple[str, ...] = ()
+    """The other repairs that this repair needs in order to be safe or to have an effect."""
+
+
+def instead(function: Function) -> Function:
+    """Wrap `function` so that it replaces a rule completely, without calling the original.
+
+    Every replacement is passed the original rule as its first argument; the wrapper drops it.
+    """
+
+    @wraps(function)
+    def change(_documented: object, *given: object) -> object:
+        return function(*given)
+
+    return change
+
+
+def _at(place: int, function: Function) -> Function:
+    """Return a repair's function with its first argument bound to `place`.
+
+    `place` is the index of `command_fun` among the arguments of the repaired call.
+    """
+    return wraps(function)(partial(function, place))
+
+
+def _install(install: Function, front: Frontend, read: View | PendingRead, *tell: object) -> object:
+    """Run the repaired `install` rule, `install_keeping_newer`.
+
+    Like the original rule, this accepts a plain `View` as well as a `PendingRead`.
+    """
+    pending = PendingRead(read) if isinstance(read, View) else read
+    return repairs.install_keeping_newer(lambda *given: install(*given, *tell), front, pending)
+
+
+REPAIRS: Mapping[str, Repair] = {
+    each.name: each
+    for each in (
+        Repair(
+            "fetch-topic",
+            "REP-1",
+            {
+                "bring": instead(repairs.fetch_topic),
+                **{
+                    name: _at(place, repairs.keep_what_came) for name, place in COMMAND_FUNS.items()
+                },
+            },
+        ),
+        Repair(
+            "no-replay",
+            "REP-2",
+            {
+                "install": _install,
+                "replay_journal": instead(repairs.replay_nothing),
+                "bind_topic_policy": _at(2, repairs.journal_each_success),
+                "apply_heal_reply": _at(1, repairs.journal_each_success),
+            },
+            needs=("fetch-topic",),
+        ),
+        Repair("keep-topics", "REP-3", {"put_cache": repairs.put_cache_by_topic}),
+        Repair(
+            "open-at-edge",
+            "REP-4",
+            dict.fromkeys(PRODUCES, repairs.produce_at_the_edge),
+            needs=("fetch-topic",),
+        ),
+        Repair(
+            "pass-closed",
+            "REP-5",
+            {
+                "forget_sealed": repairs.note_refusal,
+                "produce": repairs.produce_noting_refusals,
+                "produce_plan": repairs.produce_past_the_closed,
+            },
+            needs=("fetch-topic", "open-at-edge"),
+        ),
+        Repair(
+            "read-horizon",
+            "REP-6",
+            {
+                "adopt_offsets": repairs.adopt_and_mark,
+                "produce": repairs.produce_and_mark,
+                "seed_range_state": repairs.seed_and_mark,
+                "seed_unrecovered_range": repairs.await_the_mark,
+                "recovered_end": instead(repairs.durable_end),
+                **dict.fromkeys(READS, repairs.read_to_the_horizon),
+            },
+        ),
+        Repair(
+            "steady-horizon",
+            "REP-7",
+            dict.fromkeys(READS, repairs.read_to_the_mark),
+            needs=("read-horizon",),
+        ),
+        Repair(
+            "known-ends",
+            "REP-8",
+            dict.fromkeys(READS, repairs.read_to_known_ends),
+            needs=("fetch-topic",),
+        ),
+        Repair("any-replica", "REP-9", dict.fromkeys(READS, repairs.read_from_any_replica)),
+        Repair("keep-edge", "REP-10", {"command": repairs.keep_the_edge}, needs=("fetch-topic",)),
+        Repair(
+            "new-range-ids",
+            "REP-11",
+            {"command": repairs.give_new_range_ids},
+            needs=("fetch-topic",),
+        ),
+        Repair(
+            "commit-upward", "REP-12", {"command": repairs.commit_upward}, needs=("fetch-topic",)
+        ),
+        Repair(
+            "fixed-head",
+            "REP-13",
+            {"command": repairs.fix_the_replicas_of_heads},
+            needs=("fetch-topic", "listed-replicas"),
+        ),
+        Repair(
+            "listed-replicas", "REP-14", {"apply_heal_reply": repairs.heal_to_the_listed_replicas}
+        ),
+        Repair(
+            "expected-replicas",
+            "REP-15",
+            {
+                "apply_heal_reply": repairs.heal_naming_the_old_set,
+                "command": repairs.replace_only_the_expected,
+            },
+            needs=("fetch-topic",),
+        ),
+        Repair("fence-primary", "REP-16", {"is_shut": instead(repairs.is_follower_fenced)}),
+        Repair(
+            "enough-fences",
+            "REP-17",
+            {
+                "may_fence": instead(repairs.are_enough),
+                "failover_candidates": repairs.failover_without_a_majority,
+                "failover_plan": instead(repairs.failover_with_enough),
+            },
+        ),
+        Repair("keep-latch", "REP-18", {"remove": instead(repairs.remove_but_keep_the_latch)}),
+        Repair("orphan-sweep", "REP-19", {"orphans": instead(repairs.orphans)}),
+    )
+}
+"""All repairs, in the order in which they are wrapped around a rule: the first is innermost."""
+
+OF_PLANE = frozenset(name for name, each in REPAIRS.items() if "command" in each.changes)
+"""The names of the repairs that change how the control plane applies a command."""
+
+
+def decided(
+    names: Collection[str], decide: repairs.Deciding, view: View, command: Command
+) -> tuple[View, CommandReply]:
+    """Apply a command at a control plane that has the named repairs.
+
+    `decide` is the function that applies it without repairs. Returns the new state and the reply.
+    """
+    for repair in REPAIRS.values() if names else ():
+        if repair.name in names and callable(change := repair.changes.get("command")):
+            decide = partial(change, decide)
+    return decide(view, command)
+
+
+def repaired(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:
+    """Return the rules with exactly the named repairs added; dependencies are not added."""
+    for repair in REPAIRS.values():
+        if repair.name in names and repair.name not in rules.repairs:
+            rules = exchanged(rules, repair.changes)
+    return replace(rules, repairs=rules.repairs | frozenset(names)) if names else rules
+
+
+@cache
+def rules_with(names: frozenset[str]) -> Rules:
+    """Return the rules of the mode `raft` with exactly the named repairs."""
+    return repaired(RAFT, names)
+
+
+def repairs_in(header: Mapping[str, Term]) -> frozenset[str]:
+    """Return the repairs that a file's header names, and those that they depend on."""
+    names = [text(each, "repairs") for each in items(header.get("repairs", []), "repairs")]
+    try:
+        return frozenset(with_needs(names))
+    except MistakeError as error:
+        raise MalformedError(str(error)) from None
+
+
+def with_needs(names: Iterable[str]) -> tuple[str, ...]:
+    """Return the named repairs and all that they depend on, in the order of `REPAIRS`.
+
+    Raises MistakeError for an unknown name.
+    """
+    found, left = set[str](), list(names)
+    while left:
+        name = left.pop()
+        if name not in REPAIRS:
+            raise MistakeError(unknown("repair", name, REPAIRS, "malachi-model spec repairs"))
+        left += [] if name in found else REPAIRS[name].needs
+        found.add(name)
+    return tuple(filter(found.__contains__, REPAIRS))

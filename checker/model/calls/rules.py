@@ -1,0 +1,417 @@
+"""Defines `Rules`, an object that holds every function of the protocol that a model runs.
+
+By default they are the reference's own. A seeded defect, a remedy or a repair replaces one of the
+functions, and so affects every model that runs these rules.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from enum import Enum
+from functools import partial, wraps
+from typing import Any
+
+from malachi_model.checker.model.calls.calls import domain_violations_over
+from malachi_model.reference import (
+    calling,
+    commanding,
+    coordinating,
+    healing,
+    placing,
+    producing,
+    ranges,
+    reading,
+    refreshing,
+    rolling,
+    store,
+    vnodes,
+)
+from malachi_model.reference.calling import Calls, Commanded, Ends, Healing, PendingRead
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.coordinating import Copy, FenceAnswer, Overrun, RetentionPolicy
+from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command, CreateTopic, DeleteTopic, Positions
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import (
+    Appended,
+    CommandReply,
+    Failed,
+    InvalidArgument,
+    NoSuchTopic,
+    Ok,
+    Planned,
+    Produced,
+    ReadFun,
+    ReadReply,
+    Records,
+    Refusal,
+    Sealed,
+)
+from malachi_model.spec.vocabulary import (
+    Attributes,
+    Broker,
+    ByteSize,
+    ConsumeCursor,
+    Count,
+    Dispatch,
+    Group,
+    HistoryCursor,
+    HistoryPage,
+    Millis,
+    Offset,
+    Page,
+    PolicyName,
+    RangeId,
+    Record,
+    Roll,
+    Segment,
+    SegmentId,
+    TopicName,
+)
+
+NOW = Millis(0)
+"""The current time in models whose clock does not advance. Other times are relative to it."""
+WINDOW = Millis(1)
+"""How long a frontend waits for the answer to a fence before it may send it again."""
+
+Function = Callable[..., Any]
+Changes = Mapping[str, object]
+"""Maps the name of a field of `Rules` to its replacement.
+
+A replacement that is a function receives the original function as its first argument.
+"""
+RangeIds = tuple[RangeId, ...]
+Copies = Map[Broker, Log]
+Appending = tuple[Copies, Appended | Sealed | Failed]
+Recording = Callable[
+    [Frontend, Roll, Offset, ByteSize, Millis, CommandFun], tuple[Frontend, Ok | Refusal]
+]
+COMPOSITE = frozenset({"install", "adopt_answer", "reshape", "restart", "recover"})
+"""The names of the rules that combine several calls of a frontend, such as a refresh.
+
+They are methods of `Rules`, so that their calls use the same instance's functions, with any defect
+or repair.
+"""
+
+
+def command(view: View, request: Command) -> tuple[View, CommandReply]:
+    """[RNG-42] Apply a command at the control plane, in the mode `authoritative`."""
+    return vnodes.command(view, request, NOW)
+
+
+def command_in_raft(view: View, request: Command) -> tuple[View, CommandReply]:
+    """[RNG-43] Apply a command at the control plane, in the mode `raft`."""
+    return commanding.raft_reply(view, request, NOW)
+
+
+def bring(newest: View, _held: View, _request: Command, _reply: CommandReply) -> View:
+    """[RNG-42] Return a frontend's view after a command's reply, in the mode `authoritative`.
+
+    It is the control plane's newest state.
+    """
+    return newest
+
+
+def bring_own(_newest: View, held: View, request: Command, _reply: CommandReply) -> View:
+    """[RNG-43] Return a frontend's view after a command's reply, in the mode `raft`.
+
+    It is the frontend's previous view with the command applied.
+    """
+    return commanding.raft_view(held, request, NOW)
+
+
+def serve(
+    held: Copies, _replica_set: tuple[Broker, ...], broker: Broker, offset: Offset, at_most: Count
+) -> ReadReply:
+    """[RDG-35] Answer a read from the broker's own copy."""
+    return store.serve(held.get(broker), offset, at_most)
+
+
+def is_not_looked_at(_replica_set: tuple[Broker, ...], _held: Copies) -> bool:
+    """[HEA-14] Return False: by default a fenced follower does not start a failover."""
+    return False
+
+
+def expire_anything(_front: Frontend, _segment_id: SegmentId) -> bool:
+    """[HEA-20] Return True: by default retention may remove any segment that has expired."""
+    return True
+
+
+def expirable(sealed: tuple[SegmentId, ...]) -> tuple[SegmentId, ...]:
+    """[HEA-22] Return which of a range's sealed segments may expire next: the oldest."""
+    return sealed[:1]
+
+
+def forget_the_latch(_copies: object) -> None:
+    """[HEA-22] Return None: by default, deleting a segment's copies also deletes their fence."""
+
+
+def as_listed_here(front: Frontend, _newest: View) -> Metadata:
+    """Return the metadata in which the coordinator looks up sealed ends: its frontend's view."""
+    return ranges.metadata(front)
+
+
+def visible(log: Log, _acknowledged: Offset) -> Log:
+    """[RDG-35] Return the readable part of a log: all of it, acknowledged or not."""
+    return log
+
+
+def remake(view: View, bits: int) -> View:
+    """[RNG-8] Delete the only topic and create it again, so that its range ids restart."""
+    (topic,) = vnodes.merged(view).topics
+    gone, _ = vnodes.command(view, DeleteTopic(topic), NOW)
+    return vnodes.command(gone, CreateTopic(topic, bits), NOW)[0]
+
+
+@dataclass(frozen=True, slots=True)
+class Rules(Calls):
+    """All functions of the protocol: of frontends, their callers, stores and control plane."""
+
+    # The calls of a frontend, beside those of `Calls`
+    produce_plan: Callable[..., tuple[Frontend, Planned | Refusal]] = producing.produce_plan
+    produce: Callable[..., tuple[Frontend, Produced | Refusal]] = producing.produce
+    forget_sealed: Callable[[Frontend, RangeId, SegmentId, Offset], Frontend] = (
+        rolling.forget_sealed
+    )
+    active_roll: Callable[[Frontend, RangeId], Roll | None] = rolling.active_roll
+    due_rolls: Callable[[Frontend], tuple[Roll, ...]] = rolling.due_rolls
+    request_rolls: Callable[[Frontend, Iterable[tuple[SegmentId, Segment]]], Frontend] = (
+        rolling.request_rolls
+    )
+    fences_to_send: Callable[[Frontend, Millis, Millis], tuple[Frontend, tuple[Roll, ...]]] = (
+        rolling.fences_to_send
+    )
+    range_awaiting_fence: Callable[[Frontend, TopicName, Millis, Millis], RangeId | None] = (
+        rolling.range_awaiting_fence
+    )
+    forget_fence: Callable[[Frontend, Roll], Frontend] = rolling.forget_fence
+    record_fence: Recording = rolling.record_fence
+    record_seal: Recording = rolling.record_seal
+    is_unrecovered: Callable[[Frontend, RangeId], bool] = refreshing.is_unrecovered
+    read: Callable[[Frontend, RangeId, Offset, Count, ReadFun], ReadReply] = reading.read
+    read_consume: Callable[[Frontend, RangeId, ConsumeCursor, Count, ReadFun], Page | Refusal] = (
+        reading.read_consume
+    )
+    stream_history: Callable[
+        [Frontend, RangeId, HistoryCursor, Count, ReadFun], HistoryPage | Refusal
+    ] = reading.stream_history
+    read_history: Callable[[Frontend, RangeId, ReadFun], Records | Refusal] = reading.read_history
+    metadata: Callable[[Frontend], Metadata] = ranges.metadata
+    active_range_ids: Callable[[Frontend, TopicName], RangeIds] = ranges.active_range_ids
+    create_topic: Callable[[Frontend, TopicName, int, CommandFun], Commanded] = ranges.create_topic
+    delete_segment: Callable[[Frontend, SegmentId, CommandFun], Commanded] = ranges.delete_segment
+    commit_offset: Callable[[Frontend, Group, TopicName, Positions, CommandFun], Commanded] = (
+        ranges.commit_offset
+    )
+    committed_offsets: Callable[[Frontend, Group, TopicName], Positions] = ranges.committed_offsets
+    bind_topic_policy: Callable[[Frontend, TopicName, PolicyName | None, CommandFun], Commanded] = (
+        ranges.bind_topic_policy
+    )
+    topic_policy_name: Callable[[Frontend, TopicName], PolicyName | NoSuchTopic | None] = (
+        ranges.topic_policy_name
+    )
+    topics_bound_to: Callable[[Frontend, PolicyName], tuple[TopicName, ...]] = (
+        ranges.topics_bound_to
+    )
+    apply_heal: Callable[[Frontend, Iterable[Command], CommandFun], Frontend] = healing.apply_heal
+    apply_heal_reply: Callable[[Frontend, Iterable[Command], CommandFun], Commanded] = (
+        healing.apply_heal_reply
+    )
+    set_brokers: Callable[[Frontend, Iterable[Broker]], Frontend | InvalidArgument] = (
+        placing.set_brokers
+    )
+    set_broker_attributes: Callable[[Frontend, Map[Broker, Attributes]], Frontend] = (
+        placing.set_broker_attributes
+    )
+    domain_violations: Callable[[Frontend], Map[TopicName, Count]] = placing.domain_violations
+    domain_violations_over: Callable[[Frontend, View], Map[TopicName, Count]] = (
+        domain_violations_over
+    )
+
+    # What callers decide
+    give_up: Callable[[Frontend, RangeId, Count], Frontend] = calling.give_up
+    is_planned_again: Callable[[bool, bool], bool] = calling.is_planned_again
+    is_released: Callable[[bool, bool], bool] = calling.is_released
+    is_let_go: Callable[[bool, bool], bool] = calling.is_let_go
+    end_without_fence: Callable[[Frontend, Roll], tuple[Offset, ByteSize] | None] = (
+        calling.end_without_fence
+    )
+    is_due: Callable[[RangeIds, RangeIds], bool] = calling.is_due
+    still_to_install: Callable[[tuple[PendingRead, ...], int], tuple[PendingRead, ...]] = (
+        calling.still_to_install
+    )
+    is_told_again: bool = False
+    """Whether a refresh that replays the frontend's journal also resends those commands.
+
+    They then reach the control plane a second time.
+    """
+    is_recovering: Callable[[Frontend], bool] = calling.is_recovering
+    recovered_end: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = (
+        calling.recovered_end
+    )
+    after_page: Callable[[Frontend, RangeId, Page | Refusal], Frontend] | None = None
+    """A function that changes a frontend after it serves a read; None by default (RDG-34)."""
+
+    # What coordinators decide
+    failover_candidates: Callable[
+        [Metadata, Collection[Broker], Collection[Copy]],
+        tuple[tuple[SegmentId, tuple[Broker, ...]], ...],
+    ] = coordinating.failover_candidates
+    is_shut: Callable[[tuple[Broker, ...], Copies], bool] = is_not_looked_at
+    may_fence: Callable[[tuple[Broker, ...], tuple[Broker, ...]], bool] = calling.may_fence
+    failover_plan: Callable[
+        [
+            Metadata,
+            Collection[Broker],
+            Mapping[SegmentId, Iterable[FenceAnswer]],
+            Millis,
+            Collection[Copy],
+        ],
+        tuple[Command, ...],
+    ] = coordinating.failover_plan
+    orphaned_fence_plan: Callable[
+        [Metadata, Iterable[tuple[SegmentId, Offset, ByteSize]], Millis], tuple[Command, ...]
+    ] = coordinating.orphaned_fence_plan
+    sealed_overrun: Callable[
+        [Metadata, Iterable[tuple[SegmentId, Broker, Offset]]], tuple[Overrun, ...]
+    ] = coordinating.sealed_overrun
+    edges: Callable[[Frontend, View], Metadata] = as_listed_here
+    may_name: Callable[[Healing], bool] = calling.may_name
+    healed_set: Callable[[Healing], tuple[Broker, ...]] = calling.healed_set
+    may_clear_old_copy: Callable[[CommandReply], bool] = calling.may_clear_old_copy
+    retention_expired: Callable[[Metadata, RetentionPolicy, Millis], tuple[SegmentId, ...]] = (
+        coordinating.retention_expired
+    )
+    may_expire: Callable[[Frontend, SegmentId], bool] = expire_anything
+    expirable: Callable[[tuple[SegmentId, ...]], tuple[SegmentId, ...]] = expirable
+    may_remove_copies: Callable[[bool], bool] = calling.may_remove_copies
+    is_removal_repeated: Callable[[CommandReply], bool] = calling.is_removal_repeated
+    orphans: Callable[[Metadata, Iterable[SegmentId]], tuple[SegmentId, ...]] = calling.orphans
+
+    # The control plane
+    command: Callable[[View, Command], tuple[View, CommandReply]] = command
+    bring: Callable[[View, View, Command, CommandReply], View] = bring
+    remake: Callable[[View, int], View] = remake
+    is_raft: bool = False
+    """Whether the control plane is in the mode `raft`.
+
+    This stays true even if a defect or a repair replaces `bring`, the rule that updates a view
+    after a reply.
+    """
+
+    # The stores
+    append: Callable[[Log, tuple[Record, ...]], tuple[Log, Appended | Sealed]] = store.append
+    append_with_quorum: Callable[
+        [Copies, tuple[Broker, ...], Offset, tuple[Record, ...], frozenset[Broker]], Appending
+    ] = store.append_with_quorum
+    fence: Callable[[Log], tuple[Log, Offset, ByteSize]] = store.fence
+    probe: Callable[[Log | None], tuple[Log, Offset, ByteSize] | None] = store.probe
+    serve: Callable[[Copies, tuple[Broker, ...], Broker, Offset, Count], ReadReply] = serve
+    visible: Callable[[Log, Offset], Log] = visible
+    cut: Callable[[Log, Offset], Log] = store.cut
+    remove: Callable[[Log | None], Log | None] = store.remove
+    remove_copies: Callable[[Any], Any] = forget_the_latch
+    """The rule that deletes all copies of a segment at once, and returns what is left.
+
+    It takes the place of `remove` in scopes that keep all copies in one value.
+    """
+    come_back: Callable[[Log], Log] = store.come_back
+    may_return_blank: bool = True
+    """Whether a broker that has lost its disk comes back under its old name."""
+
+    repairs: frozenset[str] = frozenset()
+    """The names of the repairs that were applied to these rules."""
+    around: tuple[tuple[str, Function], ...] = ()
+    """The defects and repairs that wrap the methods of `Rules` that make several calls.
+
+    Each is a pair of a name from `COMPOSITE` and a function. The innermost comes first.
+    """
+
+    def install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
+        """[RFR-3] Install a snapshot that was read from the control plane into the frontend."""
+        installed: Frontend = self._wrapped("install", self._install)(front, read, *tell)
+        return installed
+
+    def adopt_answer(self, front: Frontend, sent: Dispatch, last: Offset) -> tuple[Frontend, bool]:
+        """[PRD-31] Let the frontend adopt the offsets that a primary assigned to a batch.
+
+        Returns the new frontend, and whether to acknowledge the batch.
+        """
+        adopt = self._wrapped("adopt_answer", partial(calling.adopt_answer, calls=self))
+        adopted: tuple[Frontend, bool] = adopt(front, sent, last)
+        return adopted
+
+    def reshape(self, front: Frontend, parents: RangeIds, tell: CommandFun) -> Commanded:
+        """[RNG-14] Split one parent range, or merge two."""
+        reshape = self._wrapped("reshape", partial(calling.reshape, calls=self))
+        reshaped: Commanded = reshape(front, parents, tell)
+        return reshaped
+
+    def restart(self, front: Frontend, view: View) -> Frontend:
+        """[RFR-28] Return a frontend restarted with `view` as its view of the control plane."""
+        restart = self._wrapped("restart", partial(calling.restart, calls=self))
+        restarted: Frontend = restart(front, view)
+        return restarted
+
+    def recover(self, front: Frontend, ends: Ends) -> Frontend:
+        """[RFR-29] Initialize each range's state from the end offset that its primary reported."""
+        recover = self._wrapped("recover", partial(calling.recover, calls=self))
+        recovered: Frontend = recover(front, ends)
+        return recovered
+
+    def _install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
+        calls: Calls = self
+        if self.is_told_again:
+            replay: Function = self.replay_journal
+            calls = replace(self, replay_journal=lambda *given: replay(*given, *tell))
+        return calling.install(front, PendingRead(read) if isinstance(read, View) else read, calls)
+
+    def _wrapped(self, name: str, function: Function) -> Function:
+        for each, change in self.around:
+            if each == name:
+                function = partial(change, function)
+        return function
+
+
+def exchanged(rules: Rules, changes: Changes) -> Rules:
+    """Return a copy of `rules` with the replacements in `changes` applied."""
+    found: dict[str, Any] = {"around": rules.around}
+    for name, change in changes.items():
+        if name in COMPOSITE:
+            found["around"] += ((name, change),)
+        else:
+            found[name] = wrapping(change, getattr(rules, name)) if callable(change) else change
+    return replace(rules, **found)
+
+
+def wrapping(change: Function, original: Function | None) -> Function:
+    """Return a function that is called like `original`, and runs `change` in its place."""
+
+    @wraps(change)
+    def function(*given: object) -> Any:  # noqa: ANN401 # whatever the original returns
+        return change(original, *given)
+
+    return function
+
+
+def in_raft(rules: Rules) -> Rules:
+    """Return the same rules in the mode `raft`."""
+    decide = command_in_raft if rules.command is command else rules.command
+    return replace(rules, command=decide, bring=bring_own, is_raft=True)
+
+
+REFERENCE = Rules()
+"""The documented protocol in the mode `authoritative`."""
+RAFT = in_raft(REFERENCE)
+"""The documented protocol in the mode `raft`, which production runs."""
+
+
+class Delivery(Enum):
+    """Whether a command reaches the control plane, and whether its reply comes back."""
+
+    ANSWERED = "answered"
+    LOST = "lost"
+    """The command never arrives."""
+    UNANSWERED = "unanswered"
+    """The command is applied, but its reply is lost."""

@@ -1,0 +1,166 @@
+"""Validates, reads and writes the JSON values (terms) in recordings and messages.
+
+A value is validated when it is read as a particular type, and every error names the field.
+"""
+
+import json
+import re
+from codecs import BOM_UTF8
+from typing import TypeAlias
+
+import orjson
+
+from malachi_model.checker.support.inputs import STRICT, UnreadableError, is_deep, value_of
+from malachi_model.checker.support.wording import printable
+
+Term: TypeAlias = "bool | int | str | list[Term] | dict[str, Term] | None"
+"""A JSON value without floats. A float in a file is rejected where a number is expected."""
+
+SHOWN = 60
+"""The maximum number of characters of an invalid value that an error message quotes."""
+BITS = 128
+
+
+class MalformedError(Exception):
+    """The input violates its format. The message says how, but not in which file or line."""
+
+
+def whole(term: Term, name: str) -> int:
+    """Return a JSON value if it is an integer of at most `BITS` bits; else raise an error."""
+    if isinstance(term, int) and not isinstance(term, bool):
+        if term.bit_length() <= BITS:
+            return term
+        raise wrong(name, f"an integer of at most {BITS} bits", term)
+    raise wrong(name, "an integer", term)
+
+
+def count(term: Term, name: str) -> int:
+    """Return a JSON value if it is a non-negative integer; else raise MalformedError."""
+    if isinstance(term, int) and whole(term, name) >= 0:
+        return term
+    raise wrong(name, "an integer of 0 or more", term)
+
+
+def text(term: Term, name: str) -> str:
+    """Return a JSON value if it is a string that UTF-8 can encode; else raise an error."""
+    if not isinstance(term, str):
+        raise wrong(name, "a string", term)
+    if term.isascii():
+        return term
+    try:
+        term.encode()
+    except UnicodeEncodeError:
+        raise MalformedError(f"{name} holds half a surrogate pair") from None
+    return term
+
+
+def flag(term: Term, name: str) -> bool:
+    """Return a JSON value if it is a boolean; else raise MalformedError."""
+    if isinstance(term, bool):
+        return term
+    raise wrong(name, "true or false", term)
+
+
+def items(term: Term, name: str, size: int | None = None) -> list[Term]:
+    """Return a JSON value if it is a list (of length `size`, if given); else raise an error."""
+    if isinstance(term, list) and (size is None or size == len(term)):
+        return term
+    raise wrong(name, "a list" if size is None else f"a list of {size}", term)
+
+
+def fields(term: Term, name: str) -> dict[str, Term]:
+    """Return a JSON value if it is an object; else raise MalformedError."""
+    if isinstance(term, dict):
+        return term
+    raise wrong(name, "an object", term)
+
+
+def field(term: dict[str, Term], key: str, name: str) -> Term:
+    """Return a required field of an object, or raise MalformedError."""
+    if key not in term:
+        raise MalformedError(f"{name}.{key} is missing" if name else f"{key} is missing")
+    return term[key]
+
+
+def only(term: dict[str, Term], names: frozenset[str], name: str) -> None:
+    """Raise MalformedError if the object has a field that is not in `names`."""
+    unknown = term.keys() - names
+    if unknown:
+        raise MalformedError(f"{name} has the unknown field {shown(min(unknown))}")
+
+
+def wrong(name: str, wanted: str, term: Term) -> MalformedError:
+    """Return the error for a field whose value is not the `wanted` kind of value."""
+    return MalformedError(f"{name} is {shown(term)}, not {wanted}")
+
+
+def shown(term: Term) -> str:
+    """Describe a JSON value briefly for an error message, such as `a list of 3`."""
+    match term:
+        case list():
+            return f"a list of {len(term)}"
+        case dict():
+            return f"an object of {len(term)}"
+        case str():
+            return f'"{term}"' if len(term) <= SHOWN else f'"{term[:SHOWN]}..."'
+        case True | False | None:
+            return {True: "true", False: "false", None: "null"}[term]
+        case _:
+            return number(term)
+
+
+def number(value: int) -> str:
+    """Format an integer, or only its length in bits if it is very large."""
+    is_short = abs(value) < 1 << SHOWN * 3
+    return str(value) if is_short else f"a number of {int(value).bit_length()} bits"
+
+
+LINE_BYTES = 16 * 2**20
+VALUES = 1_000_000
+"""The maximum number of JSON values in one line, which limits the memory for parsing."""
+EXCERPT = 80
+MANY_DIGITS = 400
+DIGITS = re.compile(rb"[0-9]{%d}" % MANY_DIGITS)
+"""Matches numbers too long for the protocol, which would take quadratic time to parse."""
+PATIENT_ENCODER = json.JSONEncoder(separators=(",", ":"), check_circular=False)
+"""The fallback encoder for what orjson rejects: lone surrogates and very large integers."""
+
+
+def text_of(term: Term) -> bytes:
+    """Serialize a JSON value to bytes, without spaces."""
+    try:
+        return orjson.dumps(term)
+    except TypeError:
+        return PATIENT_ENCODER.encode(term).encode()
+
+
+def write_line(message: dict[str, Term]) -> bytes:
+    """Serialize a message as one line of JSON."""
+    return text_of(message) + b"\n"
+
+
+def read_line(line: bytes) -> dict[str, Term]:
+    """Parse a line as a JSON message. Raises MalformedError for anything else."""
+    if line.startswith(BOM_UTF8):
+        raise MalformedError("begins with a byte order mark")
+    if len(line) > VALUES and marks(line) > VALUES and not is_deep(line):
+        raise MalformedError(f"holds more than {VALUES:,} values")
+    if len(line) > MANY_DIGITS and DIGITS.search(line):
+        raise MalformedError(f"holds a number of more than {MANY_DIGITS} digits")
+    try:
+        return fields(value_of(line, STRICT), "the message")
+    except UnicodeDecodeError as error:
+        raise MalformedError(f"not UTF-8 at byte {error.start}") from None
+    except UnreadableError as error:
+        raise MalformedError(str(error)) from None
+
+
+def marks(line: bytes) -> int:
+    """Return an upper bound on the values in a line, by counting commas and opening brackets."""
+    return line.count(b",") + line.count(b"[") + line.count(b"{")
+
+
+def quoted(line: bytes) -> str:
+    """Return the start of a line, escaped so that it is safe to print on a terminal."""
+    text = line[:EXCERPT].decode(errors="replace").rstrip("\r\n")
+    return printable(text) + ("..." if len(line) > EXCERPT else "")

@@ -1,0 +1,115 @@
+"""The rules that the current Malachi follows: the documented ones, plus its own fixes.
+
+They use the mode `raft`. `checker/model/cluster/leading.py` adds the rest of the current behaviour:
+which node a client reaches.
+"""
+
+from collections.abc import Collection
+from dataclasses import replace as with_fields
+from typing import Any
+
+from malachi_model.checker.model.calls.repairs import READS, REPAIRS, repaired
+from malachi_model.checker.model.calls.rules import Changes, Function, Rules, exchanged
+from malachi_model.reference import repairs
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.commands import (
+    Command,
+    CommitOffset,
+    ReplaceSegmentReplicas,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.replies import CommandReply, Refusal
+from malachi_model.spec.values import replace
+
+ADOPTED = ("any-replica", "listed-replicas", "enough-fences", "orphan-sweep")
+"""The names of the repairs that today's Malachi already implements completely."""
+SEATING = ("forget_sealed", "record_fence", "record_seal", "apply_heal", "apply_heal_reply")
+"""The calls that may set a range's offset counter to the end of a sealed segment.
+
+`drop_stale_active_segments` may do so too, and is handled separately.
+"""
+
+
+def leave_out_refusals(
+    bring: Function, newest: View, held: View, request: Command, reply: CommandReply
+) -> View:
+    """Return a frontend's view after a command's reply, as today's Malachi updates it.
+
+    A refused offset commit or replica replacement leaves the view unchanged. For any other reply,
+    the original rule `bring` decides.
+    """
+    if isinstance(reply, Refusal) and isinstance(request, CommitOffset | ReplaceSegmentReplicas):
+        return held
+    came: View = bring(newest, held, request, reply)
+    return came
+
+
+def compare_the_set(
+    decide: repairs.Deciding, view: View, request: Command
+) -> tuple[View, CommandReply]:
+    """Apply a command at the control plane, as today's Malachi does.
+
+    A segment's replicas are replaced only if they equal the set that the command expects. Unlike
+    the repair `expected-replicas`, this does not count how often they have changed.
+    """
+    if not isinstance(request, ReplaceSegmentReplicas):
+        return decide(view, request)
+    listed = metadata_of(view, request.segment_id.range_id.topic).segments.get(request.segment_id)
+    if listed is not None and listed.replica_set != request.expected:
+        return view, repairs.SET_CHANGED
+    return decide(view, SetSegmentReplicas(request.segment_id, request.replica_set))
+
+
+def follow_the_listed_replicas(drop_stale: Function, front: Frontend) -> Frontend:
+    """Drop a frontend's stale head segments, and update the replicas of the remaining heads.
+
+    Each gets the replicas that the frontend's view lists for it.
+    """
+    return repairs.heal_to_the_listed_replicas(lambda one: (drop_stale(one), None), front)[0]
+
+
+def mark_the_edge(call: Function, front: Frontend, *given: object) -> Any:  # noqa: ANN401 - as `call`
+    """Make a call, and copy each offset counter that it changed to the range's durable offset.
+
+    The durable offset is how far the frontend knows a majority to hold the range. Here it follows
+    the counter even downward.
+    """
+    result = call(front, *given)
+    after: Frontend = result if isinstance(result, Frontend) else result[0]
+    seated = {each: end for each, end in after.offsets.items() if end != front.offsets.get(each)}
+    if not seated:
+        return result
+    after = replace(after, durable=after.durable.update(seated))
+    return after if isinstance(result, Frontend) else (after, *result[1:])
+
+
+HORIZON: Changes = {
+    **{
+        name: REPAIRS["read-horizon"].changes[name]
+        for name in ("adopt_offsets", "produce", "seed_unrecovered_range", *READS)
+    },
+    **dict.fromkeys((*SEATING, "drop_stale_active_segments"), mark_the_edge),
+}
+"""Malachi's own version of the repair `read-horizon`, which serves only durable records.
+
+It differs from the repair in two ways. A recovery raises the offset counter to the primary's end,
+without asking a majority. A seal sets the range's durable offset.
+"""
+FIXES: Changes = {
+    "bring": leave_out_refusals,
+    "command": compare_the_set,
+    "apply_heal_reply": repairs.heal_naming_the_old_set,
+    "drop_stale_active_segments": follow_the_listed_replicas,
+}
+
+
+def as_today(rules: Rules, added: Collection[str] = ()) -> Rules:
+    """Return `rules`, which must be in the mode `raft`, changed to behave like today's Malachi.
+
+    This applies Malachi's own fixes, and the further repairs named in `added`.
+    """
+    rules = exchanged(rules, FIXES)
+    if {"read-horizon", "steady-horizon"}.isdisjoint(added):
+        rules = with_fields(exchanged(rules, HORIZON), repairs=rules.repairs | {"read-horizon"})
+    return repaired(rules, {*ADOPTED, "read-horizon", *added})

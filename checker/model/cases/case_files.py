@@ -1,0 +1,479 @@
+"""Parses and writes case files.
+
+Writing a case and parsing it again gives the same case. The format is TOML, which has no null, so
+None is written `{none = true}`. Each error message is one line, and names the step if there is one.
+"""
+
+import json
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    Term,
+    count,
+    field,
+    fields,
+    flag,
+    items,
+    text,
+    whole,
+    wrong,
+)
+from malachi_model.checker.model.cases import case_types
+from malachi_model.checker.model.cases import recordings as trace
+from malachi_model.checker.model.cases.case_types import (
+    FORMAT,
+    AnyStep,
+    Breaks,
+    CallCase,
+    CallStep,
+    Case,
+    Heading,
+    MessageStep,
+    ReplicaStep,
+    WorldCase,
+    WorldStep,
+)
+from malachi_model.checker.model.cases.machine import CALLS
+from malachi_model.checker.support.inputs import UnreadableError, read_text, toml_of
+from malachi_model.checker.support.wording import unknown
+from malachi_model.spec.clauses import clauses
+
+NONE: Term = {"none": True}
+"""The TOML table that represents None."""
+STEPS = re.compile(r"^[ \t]*\[\[[ \t]*steps[ \t]*\]\]", re.MULTILINE)
+
+CASE = ("format", "name", "about", "clauses", "world", "plane", "breaks", "steps")
+WORLD = ("scope", "defect", "finding", "remedy")
+PLANE = ("mode", "vnodes", "policies")
+BREAKS = ("law", "step", "loop")
+WORLD_STEP = ("step", "outcome", "state")
+BY_PATH = ("reply_at", "state", "plane", "store")
+EXPECTED = ("reply", "effects", *BY_PATH)
+CALL_STEP = ("frontend", "call", "args", "answers", "keep", *EXPECTED)
+SHARED = ("plane", "store")
+MESSAGE_STEP = (*case_types.VERBS, "item", "now", "again", "keep", "answers", *EXPECTED)
+REPLICA_STEP = ("replica", "segment", "fenced", "holds", "keep", "reply", "reply_at", *SHARED)
+
+
+class CaseError(Exception):
+    """A case cannot be run. The one-line message says why, and where in the file."""
+
+
+class LineError(MalformedError):
+    """An error at one line of a case file."""
+
+    def __init__(self, error: UnreadableError) -> None:
+        super().__init__(str(error))
+        self.line = error.line
+
+
+class StepError(MalformedError):
+    """An error in one step of a case, with the step's number."""
+
+    def __init__(self, number: int, message: str) -> None:
+        super().__init__(f"step {number}: {message}")
+        self.number = number
+
+
+def load(path: Path) -> Case:
+    """Load a case from a file. Raises CaseError, naming the path, if it is not a valid case."""
+    try:
+        written = read(path)
+    except MalformedError as error:
+        raise CaseError(located(path, "", error)) from None
+    try:
+        return parse(written)
+    except MalformedError as error:
+        raise CaseError(located(path, written, error)) from None
+
+
+def located(path: Path, written: str, error: MalformedError) -> str:
+    """Format an error with the file's path and, if it is known, the line number."""
+    if isinstance(error, LineError) and error.line is not None:
+        return f"{path}:{error.line}: {error}"
+    if isinstance(error, StepError):
+        starts = [found.start() for found in STEPS.finditer(written)]
+        if error.number <= len(starts):
+            line = written.count("\n", 0, starts[error.number - 1]) + 1
+            return f"{path}:{line}: {error}"
+    return f"{path}: {error}"
+
+
+def read(path: Path) -> str:
+    """Return the text of a file. Raises MalformedError if it cannot be read."""
+    try:
+        if path.exists() and not path.is_file():
+            raise MalformedError("not a regular file")
+        return read_text(path)
+    except OSError as error:
+        raise MalformedError(error.strerror or str(error)) from None
+    except UnreadableError as error:
+        raise LineError(error) from None
+
+
+def parse(written: str) -> Case:
+    """Parse a case from TOML text. Raises MalformedError if it is not a valid case."""
+    return case_of(parsed(written))
+
+
+def parsed(written: str) -> dict[str, Term]:
+    """Parse the TOML text of a case file into plain JSON values."""
+    try:
+        table = toml_of(written)
+    except UnreadableError as error:
+        raise LineError(error) from None
+    return {key: as_term(value, key) for key, value in table.items()}
+
+
+def as_term(value: object, name: str) -> Term:
+    """Convert a TOML value to a JSON value. Raises MalformedError for floats and dates."""
+    match value:
+        case bool() | int() | str():
+            return value
+        case list():
+            return [as_term(each, f"{name}[{at}]") for at, each in enumerate(value)]
+        case dict():
+            return {key: as_term(each, f"{name}.{key}") for key, each in value.items()}
+        case _:
+            raise MalformedError(f"{name} is {value}: a case cannot contain floats or dates")
+
+
+def plain(term: Term) -> Term:
+    """Return a parsed TOML value with each `{none = true}` in it replaced by None."""
+    match term:
+        case list():
+            return [plain(each) for each in term]
+        case dict():
+            return None if term == NONE else {key: plain(each) for key, each in term.items()}
+        case _:
+            return term
+
+
+def case_of(term: dict[str, Term]) -> Case:
+    """Validate the parsed TOML of a case file, and return the case."""
+    only(term, CASE, "the case")
+    if field(term, "format", "") != case_types.FORMAT:
+        raise wrong("format", f'"{case_types.FORMAT}"', term["format"])
+    if ("world" in term) == ("plane" in term):
+        raise MalformedError(
+            "a case has either a [plane], for calls, or a [world], for the steps of a scope:"
+            ' to write down an incident, add [plane] with mode = "raft"'
+        )
+    heading = heading_of(term)
+    steps = [fields(each, "a step") for each in items(field(term, "steps", ""), "steps")]
+    if not steps:
+        raise MalformedError("steps is empty: a case needs at least one step")
+    breaks = breaks_of(fields(term["breaks"], "breaks"), len(steps)) if "breaks" in term else None
+    if "world" in term:
+        world = world_of(fields(term["world"], "world"))
+        taken = tuple(world_step(number, step) for number, step in enumerate(steps, 1))
+        return WorldCase(heading, world, taken, breaks)
+    said = fields(term["plane"], "plane")
+    only(said, PLANE, "plane")
+    plane = trace.plane_of(
+        {"mode": None, **said, "policies": plain(said.get("policies", {}))}, "plane"
+    )
+    called = tuple(call_step(number, step) for number, step in enumerate(steps, 1))
+    return CallCase(heading, plane, called, breaks)
+
+
+def heading_of(term: dict[str, Term]) -> Heading:
+    """Parse the name, the description and the cited clauses of a case."""
+    cited = tuple(text(each, "clauses") for each in items(term.get("clauses", []), "clauses"))
+    known = {clause.id for clause in clauses()}
+    for each in cited:
+        if each not in known:
+            raise MalformedError(unknown("clause", each, sorted(known)))
+    return Heading(
+        name=text(field(term, "name", ""), "name"),
+        about=text(term.get("about", ""), "about"),
+        clauses=cited,
+    )
+
+
+def world_of(term: dict[str, Term]) -> case_types.World:
+    """Parse a case's `[world]` table: a scope, and at most one defect, finding or remedy."""
+    only(term, WORLD, "world")
+    named = {key: text(value, f"world.{key}") for key, value in term.items()}
+    if "scope" not in named:
+        raise MalformedError("world.scope is missing")
+    if len(named) > len(("scope", "change")):
+        raise MalformedError("[world] may have only one of defect, finding and remedy")
+    return case_types.World(**named)
+
+
+def breaks_of(term: dict[str, Term], steps: int) -> Breaks:
+    """Parse a case's `[breaks]` table: which invariant must break, and at which step."""
+    only(term, BREAKS, "breaks")
+    at = count(field(term, "step", "breaks"), "breaks.step")
+    if at == 0:
+        raise MalformedError("breaks.step is 0, and the first step is 1")
+    if at > steps:
+        raise MalformedError(f"breaks.step is {at}, and the last step is {steps}")
+    loop = count(term["loop"], "breaks.loop") if "loop" in term else None
+    if loop is not None and loop > steps:
+        raise MalformedError(f"breaks.loop is {loop}, and the last step is {steps}")
+    return Breaks(text(field(term, "law", "breaks"), "breaks.law"), at, loop)
+
+
+def world_step(number: int, term: dict[str, Term]) -> case_types.WorldStep:
+    """Parse one step of a case that runs in a scope. Raises StepError."""
+    try:
+        only(term, WORLD_STEP, "the step")
+        expected = fields(term.get("state", {}), "state")
+        return case_types.WorldStep(
+            step=text(field(term, "step", ""), "step"),
+            outcome=text(term["outcome"], "outcome") if "outcome" in term else None,
+            state={path: plain(value) for path, value in expected.items()},
+        )
+    except MalformedError as error:
+        raise StepError(number, str(error)) from None
+
+
+def call_step(number: int, term: dict[str, Term]) -> AnyStep:
+    """Parse one step of a case that lists calls.
+
+    The step calls a frontend, delivers or loses a message, or changes one replica directly.
+    """
+    try:
+        if "replica" in term:
+            return replica(term)
+        verbs = [verb for verb in case_types.VERBS if verb in term]
+        return message(term, verbs[0]) if verbs else called(term)
+    except MalformedError as error:
+        raise StepError(number, str(error)) from None
+
+
+def message(term: dict[str, Term], verb: case_types.Verb) -> MessageStep:
+    """Parse a step that delivers or loses a message, or delivers its answer."""
+    only(term, MESSAGE_STEP, "the step")
+    twice = [key for key in (*case_types.VERBS, "call") if key in term and key != verb]
+    if twice:
+        raise MalformedError(
+            f"a step may have only one action, but this one has {verb} and {twice[0]}"
+        )
+    again = flag(term.get("again", False), "again")
+    if again and verb != "deliver":
+        raise MalformedError(f"`again` is allowed only with deliver, but this step has {verb}")
+    return MessageStep(
+        verb=verb,
+        message=text(term[verb], verb),
+        item=count(term.get("item", 0), "item"),
+        now=whole(term.get("now", 0), "now"),
+        again=again,
+        keep=text(term["keep"], "keep") if "keep" in term else None,
+        answers=answers_of(term),
+        expected=expected_of(term),
+    )
+
+
+def replica(term: dict[str, Term]) -> ReplicaStep:
+    """Parse a step that fences one replica or changes its records."""
+    only(term, REPLICA_STEP, "the step")
+    fenced, holds = flag(term.get("fenced", False), "fenced"), plain(term.get("holds"))
+    if fenced == ("holds" in term):
+        raise MalformedError("a replica step needs exactly one of `fenced = true` and `holds`")
+    if not isinstance(holds, list) and "holds" in term:
+        count(holds, "holds")
+    return ReplicaStep(
+        replica=text(term["replica"], "replica"),
+        segment=field(term, "segment", ""),
+        fenced=fenced,
+        holds=with_keys("records", holds),
+        keep=text(term["keep"], "keep") if "keep" in term else None,
+        expected=expected_of(term),
+    )
+
+
+def called(term: dict[str, Term]) -> CallStep:
+    """Parse a step that calls a frontend, and validate the names of its arguments."""
+    only(term, CALL_STEP, "the step")
+    name = text(field(term, "call", ""), "call")
+    if name not in CALLS:
+        raise MalformedError(unknown("call", name, sorted(CALLS)))
+    args = fields(plain(term.get("args", {})), "args")
+    known = CALLS[name].known - {"fault"}
+    for key in args:
+        if key not in known:
+            raise MalformedError(unknown(f"argument of {name} called", key, sorted(known)))
+    missing = sorted(CALLS[name].required - args.keys())
+    if missing:
+        raise MalformedError(f"args.{missing[0]} is missing")
+    if name == "open" and "reply" not in term and not isinstance(args["brokers"], list):
+        said = (
+            'a list; where that is meant, say what comes of it: reply = {raise = "ArgumentError"}'
+        )
+        raise wrong("args.brokers", said, args["brokers"])
+    frontend = text(field(term, "frontend", ""), "frontend")
+    if frontend in SHARED:
+        raise MalformedError(f"a frontend cannot be called {frontend}: the name is reserved")
+    return CallStep(
+        frontend=frontend,
+        call=name,
+        args={key: with_keys(key, value) for key, value in args.items()},
+        answers=answers_of(term),
+        keep=text(term["keep"], "keep") if "keep" in term else None,
+        expected=expected_of(term),
+    )
+
+
+def with_keys(name: str, term: Term) -> Term:
+    """Return an argument, adding `key: None` to each record in `records` that has no key."""
+    if name != "records" or not isinstance(term, list):
+        return term
+    return [{"key": None, **each} if isinstance(each, dict) else each for each in term]
+
+
+def answers_of(term: dict[str, Term]) -> dict[str, Term]:
+    """Return a step's `answers` table, which overrides the answers to the call's requests."""
+    return fields(plain(term.get("answers", {})), "answers")
+
+
+def expected_of(term: dict[str, Term]) -> dict[str, Term]:
+    """Return what a step expects: the call's reply, its requests and the state after it."""
+    found = {key: plain(term[key]) for key in EXPECTED if key in term}
+    for key in BY_PATH:
+        if key in found:
+            fields(found[key], key)
+    for each in items(found.get("effects", []), "effects"):
+        only(fields(each, "an effect"), ("kind", "request", "reply"), "an effect")
+    return found
+
+
+def only(term: dict[str, Term], known: Iterable[str], name: str) -> None:
+    """Raise MalformedError for an unknown key, and suggest the closest known one."""
+    allowed = list(known)
+    for key in term:
+        if key not in allowed:
+            raise MalformedError(unknown(f"key of {name} called", key, allowed))
+
+
+BARE = re.compile(r"[A-Za-z0-9_-]+")
+
+
+def written(case: Case) -> str:
+    """Serialize a case as the TOML text of a case file."""
+    return "\n".join(_lines(case)) + "\n"
+
+
+def _lines(case: Case) -> Iterator[str]:
+    heading = case.heading
+    yield f"format = {inline(FORMAT)}"
+    yield f"name = {inline(heading.name)}"
+    if heading.about:
+        yield f"about = {inline(heading.about)}"
+    if heading.clauses:
+        yield f"clauses = {inline(list(heading.clauses))}"
+    yield ""
+    yield from _table("world" if isinstance(case, WorldCase) else "plane", _setting(case))
+    if case.breaks is not None:
+        said: dict[str, Term] = {"law": case.breaks.law, "step": case.breaks.step}
+        if case.breaks.loop is not None:
+            said["loop"] = case.breaks.loop
+        yield ""
+        yield from _table("breaks", said)
+    if not case.steps:
+        yield ""
+        yield "steps = []"
+    for step in case.steps:
+        yield ""
+        yield from _step(step)
+
+
+def _setting(case: Case) -> dict[str, Term]:
+    if isinstance(case, WorldCase):
+        world = case.world
+        named: dict[str, Term] = {
+            "scope": world.scope,
+            "defect": world.defect,
+            "finding": world.finding,
+            "remedy": world.remedy,
+        }
+        return {key: value for key, value in named.items() if value is not None}
+    return trace.written_plane(case.plane)
+
+
+def _table(name: str, content: Mapping[str, Term]) -> Iterator[str]:
+    yield f"[{name}]"
+    for key, value in content.items():
+        yield f"{as_key(key)} = {inline(value)}"
+
+
+def _step(step: WorldStep | AnyStep) -> Iterator[str]:
+    yield "[[steps]]"
+    if isinstance(step, WorldStep):
+        yield f"step = {inline(step.step)}"
+        if step.outcome is not None:
+            yield f"outcome = {inline(step.outcome)}"
+        if step.state:
+            yield from _table("steps.state", step.state)
+        return
+    yield from _done(step)
+    if step.keep is not None:
+        yield f"keep = {inline(step.keep)}"
+    if not isinstance(step, ReplicaStep) and step.answers:
+        yield f"answers = {inline(dict(step.answers))}"
+    yield from _expected(step.expected)
+
+
+def _done(step: AnyStep) -> Iterator[str]:
+    match step:
+        case CallStep():
+            yield f"frontend = {inline(step.frontend)}"
+            yield f"call = {inline(step.call)}"
+            if step.args:
+                yield f"args = {inline(dict(step.args))}"
+        case MessageStep():
+            yield f"{step.verb} = {inline(step.message)}"
+            if step.item:
+                yield f"item = {step.item}"
+            if step.now:
+                yield f"now = {step.now}"
+            if step.again:
+                yield "again = true"
+        case ReplicaStep():
+            yield f"replica = {inline(step.replica)}"
+            yield f"segment = {inline(step.segment)}"
+            yield "fenced = true" if step.fenced else f"holds = {inline(step.holds)}"
+
+
+def _expected(expected: Mapping[str, Term]) -> Iterator[str]:
+    tables = [key for key in ("reply_at", "state", "plane", "store") if expected.get(key)]
+    for key, value in expected.items():
+        if key not in tables:
+            yield f"{key} = {inline(value)}"
+    for key in tables:
+        value = expected[key]
+        assert isinstance(value, dict), "a state is expected by path"
+        yield from _table(f"steps.{key}", value)
+
+
+def inline(term: Term) -> str:
+    """Format a JSON value as a TOML value on one line."""
+    match term:
+        case None:
+            return "{none = true}"
+        case bool():
+            return "true" if term else "false"
+        case int():
+            return str(term)
+        case str():
+            return quoted(term)
+        case list():
+            return f"[{', '.join(map(inline, term))}]"
+        case dict():
+            pairs = (f"{as_key(key)} = {inline(value)}" for key, value in term.items())
+            return "{" + ", ".join(pairs) + "}"
+
+
+def quoted(text: str) -> str:
+    """Quote a string for TOML: as JSON does, but also escaping the DEL character."""
+    return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007F")
+
+
+def as_key(name: str) -> str:
+    """Format a TOML key, quoting it only if needed."""
+    return name if BARE.fullmatch(name) else quoted(name)

@@ -1,0 +1,295 @@
+"""The data types of a case (a list of steps with expected results) and of its result."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Literal
+
+from malachi_model.checker.model.calls.environment import Mode
+from malachi_model.checker.model.calls.terms import Term
+from malachi_model.spec.clauses import sentence_of
+from malachi_model.spec.vocabulary import PolicyName, TopicPolicy, VnodeId
+
+FORMAT = "malachi-case/1"
+
+
+@dataclass(frozen=True, slots=True)
+class Heading:
+    """The name, description and cited clauses of a case."""
+
+    name: str
+    about: str = ""
+    """One sentence that says what the case shows."""
+    clauses: tuple[str, ...] = ()
+    """The ids of the specification's clauses that the case is about."""
+
+
+@dataclass(frozen=True, slots=True)
+class World:
+    """The scope in which a case's steps are taken, with an optional defect, finding or remedy."""
+
+    scope: str
+    defect: str | None = None
+    """The name of the defect that is seeded into the scope."""
+    finding: str | None = None
+    """The name of the finding that the case reproduces; that finding's invariant is checked."""
+    remedy: str | None = None
+    """The name of the finding whose remedy is applied to the scope."""
+
+
+@dataclass(frozen=True, slots=True)
+class Breaks:
+    """The invariant that a case expects to break, and the step at which it must break."""
+
+    law: str
+    step: int
+    """The number of the step that must break the invariant, counted from 1."""
+    loop: int | None = None
+    """For a liveness violation, the number of steps before the cycle that repeats forever."""
+
+
+@dataclass(frozen=True, slots=True)
+class WorldStep:
+    """One step of a case that runs in a scope."""
+
+    step: str
+    outcome: str | None = None
+    """The label of the outcome to take; needed if the step has more than one outcome."""
+    state: Mapping[str, Term] = field(default_factory=dict)
+    """The values that the state must have after the step, keyed by their paths."""
+
+
+@dataclass(frozen=True, slots=True)
+class WorldCase:
+    """A case whose steps are those of a named scope."""
+
+    heading: Heading
+    world: World
+    steps: tuple[WorldStep, ...]
+    breaks: Breaks | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Plane:
+    """The initial setup of the control plane: its mode, vnodes and storage policies."""
+
+    mode: Mode
+    vnodes: tuple[tuple[VnodeId, int], ...] | None = None
+    """Each vnode with its position on the hash ring; None if one vnode owns everything."""
+    policies: Mapping[PolicyName, TopicPolicy] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class CallStep:
+    """A step of a case that calls a function, by the name that Malachi's source uses."""
+
+    frontend: str
+    call: str
+    args: Mapping[str, Term] = field(default_factory=dict)
+    answers: Mapping[str, Term] = field(default_factory=dict)
+    """Answers to inject instead of the real ones, keyed by `command`, `replicate` or `read`."""
+    keep: str | None = None
+    """A name under which the reply is saved, so that later steps can use or deliver it."""
+    expected: Mapping[str, Term] = field(default_factory=dict)
+    """The values that the step expects, by key.
+
+    `reply` and `effects` hold a whole value. `reply_at`, `state`, `plane` and `store` map paths to
+    the values expected there.
+    """
+
+
+Verb = Literal["deliver", "lose", "hear"]
+VERBS: tuple[Verb, ...] = ("deliver", "lose", "hear")
+
+
+@dataclass(frozen=True, slots=True)
+class MessageStep:
+    """A step that delivers or loses a batch, a fence, or the store's answer to either."""
+
+    verb: Verb
+    """What the step does with the batch or fence.
+
+    `deliver` takes it to its store, `hear` takes the store's answer to the frontend, and `lose`
+    drops the message or its answer.
+    """
+    message: str
+    item: int = 0
+    """The index of the message among those saved under the name `message`."""
+    now: int = 0
+    """The current time to pass to the frontend when it records the answer to a fence."""
+    again: bool = False
+    """Whether to deliver the message again, even if it was already delivered or lost."""
+    keep: str | None = None
+    """A name under which to save the answer, so that later steps can refer to it."""
+    answers: Mapping[str, Term] = field(default_factory=dict)
+    expected: Mapping[str, Term] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicaStep:
+    """A step that changes one broker's copy of a segment, and no other copy."""
+
+    replica: str
+    segment: Term
+    fenced: bool = False
+    """Whether the step fences the copy."""
+    holds: Term = None
+    """The number of records to truncate the copy to, or its new records; None for no change."""
+    keep: str | None = None
+    expected: Mapping[str, Term] = field(default_factory=dict)
+
+
+AnyStep = CallStep | MessageStep | ReplicaStep
+
+
+@dataclass(frozen=True, slots=True)
+class CallCase:
+    """A case whose steps are calls of frontends that share a control plane and stores."""
+
+    heading: Heading
+    plane: Plane
+    steps: tuple[AnyStep, ...]
+    breaks: Breaks | None = None
+
+
+Case = WorldCase | CallCase
+
+
+Verdict = Literal["as expected", "departs", "broken", "unbroken", "undecided"]
+"""The verdict of a case.
+
+`as expected`: all expectations hold. `departs`: a value differs from the expected one. `broken`: an
+invariant breaks unexpectedly. `unbroken`: an invariant that should break holds. `undecided`: the
+case expects nothing, and nothing succeeded.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Departure:
+    """A mismatch between a run and an expectation of its case."""
+
+    step: int
+    taken: str
+    """A short description of the step."""
+    path: str
+    expected: str
+    got: str
+    clause: str | None = None
+    """The clause that specifies the value, if it is known."""
+
+    def text(self) -> str:
+        """Return the message to print for this failure, quoting its clause if there is one."""
+        said = f"step {self.step}, {self.taken}: {self.path} is {self.got}, not {self.expected}"
+        return said if self.clause is None else f"{said}\n  {quoted(self.clause)}"
+
+
+@dataclass(frozen=True, slots=True)
+class Broken:
+    """An invariant that a step breaks."""
+
+    step: int
+    law: str
+    clause: str
+    sentence: str
+    finding: str | None = None
+    """The known finding of the documented protocol that this violation shows, if any."""
+
+    def text(self) -> str:
+        """Return the message to print for this failure, quoting its clause if there is one."""
+        where = f"step {self.step} breaks" if self.step else "the initial state breaks"
+        said = f"{where} {self.law} [{self.clause}]: {self.sentence}\n  {quoted(self.clause)}"
+        if self.finding is None:
+            return said
+        name = self.finding.partition(" ")[0]
+        return f"{said}\n  known finding {self.finding}: `malachi-model findings {name}` tells it"
+
+
+@dataclass(frozen=True, slots=True)
+class Taken:
+    """The description of a step that was run, with the state changes that it made."""
+
+    said: str
+    """A short description of the step."""
+    changes: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """A summary of a case's run: how many writes succeeded, and where writes still fail."""
+
+    writes: int
+    """How many batches were sent."""
+    succeeded: int
+    """How many batches were acknowledged as stored."""
+    is_empty: bool
+    """Whether the run did nothing: it sent no batch, and ends with no topic and no log."""
+    notes: tuple[str, ...]
+    """Notes on the topics and ranges that refuse writes at the end. No invariant forbids that."""
+
+
+@dataclass(frozen=True, slots=True)
+class CaseResult:
+    """The result of running one case."""
+
+    case: Case
+    taken: tuple[Taken, ...]
+    departures: tuple[Departure, ...]
+    broken: tuple[Broken, ...]
+    """The broken invariants, each with the step that first breaks it.
+
+    A case that runs in a scope lists only the invariants of the earliest such step.
+    """
+    outcome: Outcome | None = None
+    """The summary of the run's writes; None for a case that runs in a scope."""
+
+    @property
+    def expectations(self) -> int:
+        """The number of replies, outcomes, values and violations that the case expects."""
+        found = int(self.breaks is not None)
+        for step in self.case.steps:
+            if isinstance(step, WorldStep):
+                found += len(step.state) + (step.outcome is not None)
+                continue
+            for key, value in step.expected.items():
+                found += len(value) if isinstance(value, dict) and key != "reply" else 1
+        return found
+
+    @property
+    def doubt(self) -> str:
+        """Why the run is inconclusive; empty if it is conclusive."""
+        outcome = self.outcome
+        if outcome is None or outcome.succeeded or self.expectations:
+            return ""
+        if outcome.writes:
+            return "no write succeeded, and no step says what it expects"
+        return "nothing was created, and no step says what it expects" if outcome.is_empty else ""
+
+    @property
+    def breaks(self) -> Breaks | None:
+        """The invariant violation that the case expects, if any."""
+        return self.case.breaks
+
+    @property
+    def is_broken_as_said(self) -> bool:
+        """Whether the run breaks invariants as the case expects.
+
+        The expected invariant must first break at the expected step. If the case expects no
+        violation, there must be none.
+        """
+        if self.breaks is None:
+            return not self.broken
+        said = (self.breaks.step, self.breaks.law)
+        return said in {(each.step, each.law) for each in self.broken}
+
+    @property
+    def verdict(self) -> Verdict:
+        """The overall verdict of the case."""
+        if not self.is_broken_as_said:
+            return "broken" if self.broken else "unbroken"
+        if self.departures:
+            return "departs"
+        return "undecided" if self.doubt else "as expected"
+
+
+def quoted(clause: str) -> str:
+    """Return a clause's id followed by its sentence from the specification."""
+    return f"{clause}: {sentence_of(clause)}"

@@ -1,0 +1,104 @@
+"""Converts a trace found by the search into calls that can be replayed on a broker.
+
+The answers come from running these calls on the unchanged reference. So for the trace of a defect,
+the recording shows what a correct broker would answer.
+"""
+
+from collections.abc import Iterator
+from itertools import pairwise
+
+from malachi_model.checker.model.calls.environment import Mode
+from malachi_model.checker.model.cases.case_types import Plane
+from malachi_model.checker.model.cases.renaming import brokers_like, renamer
+from malachi_model.checker.model.cases.transcripts import Played, RecordingError, Transcript
+from malachi_model.checker.model.cluster import model as system
+from malachi_model.checker.model.invariants.subjects import heard_in
+from malachi_model.checker.model.mechanisms.stepping import events_in
+from malachi_model.checker.model.scopes.naming import is_scripted, mode_of
+from malachi_model.checker.search.model import Model, Parts
+from malachi_model.checker.search.report import Trace
+from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import RegisterSegment
+
+MODES: tuple[Mode, ...] = ("authoritative", "raft")
+
+
+def transcript_of(
+    model: Model, trace: Trace, name: str, *, has_replicas: bool = False
+) -> Transcript:
+    """Convert a model's trace into a case that lists the calls of frontends.
+
+    Two modes of the control plane are tried. The result uses the mode in which the reference
+    reproduces more of the trace. Raises RecordingError if no calls can reach the trace's initial
+    state.
+    """
+    if not _fronts(trace.initial) or not isinstance(trace.initial.get("control"), View):
+        raise RecordingError("this scope has no frontends that could be called")
+    first, *played = _with_real_names([*_played(model, trace)])
+    modes = MODES[::-1] if mode_of(model.name) == "raft" else MODES  # the first wins a tie
+    ring = first.plane.ring
+    tokens = None if ring == vnodes.single().ring else tuple((each, at) for at, each in ring)
+    policies = {
+        made.asked[0]: made.answer
+        for step in played
+        for event in step.events
+        for made in getattr(event, "effects", ())
+        if made.kind == "policy" and made.answer is not None
+    }
+    best = None
+    for mode in modes:
+        plane, is_exact = Plane(mode, tokens, policies), is_scripted(model.name)
+        made = Transcript(name, plane, has_replicas=has_replicas, is_exact=is_exact)
+        if made.write(first, played).departs_at is None:
+            return made
+        best = max(best or made, made, key=lambda each: each.departs_at or 0)
+    assert best is not None, "there are modes"
+    return best
+
+
+def has_new_vnode(trace: Trace, steps: int) -> bool:
+    """Return whether the control plane's ring of vnodes changed in the first `steps` steps.
+
+    A case cannot express such a change.
+    """
+    planes = (each["control"] for each in (trace.initial, trace.moves[steps - 1].parts))
+    return len({each.ring for each in planes if isinstance(each, View)}) > 1
+
+
+def _fronts(state: Parts) -> dict[str, Frontend]:
+    return {name: value for name, value in state.items() if isinstance(value, Frontend)}
+
+
+def _played(model: Model, trace: Trace) -> Iterator[Played]:
+    """Yield the trace's initial state, then each step with the calls made in it."""
+    steps, states = {each.name: each for each in model.steps}, [trace.initial]
+    states += [move.parts for move in trace.moves]
+    events = [
+        [each.event for each in system.events_in(steps[move.step], before, move.label)]
+        if is_scripted(model.name)
+        else events_in(steps[move.step], before, after)
+        for move, (before, after) in zip(trace.moves, pairwise(states), strict=True)
+    ]
+    for made, state in zip([(), *events], states, strict=True):
+        plane = state["control"]
+        assert isinstance(plane, View), "it was one at first"
+        yield Played(made, plane, _fronts(state))
+
+
+def _with_real_names(played: list[Played]) -> list[Played]:
+    """Rename a run's keys and brokers, so that real hashing places them as the model does."""
+    options = next(iter(played[0].fronts.values())).options
+    topics = vnodes.merged(played[0].plane).topics.values()
+    placed = {
+        command.segment_id
+        for step in played
+        for event in step.events
+        for command, _ in heard_in(event)
+        if isinstance(command, RegisterSegment)
+    }
+    fronts = (front for step in played for front in step.fronts.values())
+    names = brokers_like(options, {it for front in fronts for it in front.options.brokers}, placed)
+    keyspace_size = min((each.keyspace_size for each in topics), default=1)
+    return [*map(renamer(options, keyspace_size, names), played)]

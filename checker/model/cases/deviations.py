@@ -1,0 +1,213 @@
+"""The table of the known ways in which a recorded broker differs from the reference.
+
+Each entry (a deviation) names the violated clause, the call, the first field that differs, and the
+rule that the broker follows instead. An entry explains a mismatch if the reference, run with that
+rule, gives the recorded result. Any other mismatch stays unexplained.
+
+The table also lists the recordings that it was derived from, with their numbers of calls.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import MISSING, dataclass, replace
+from functools import cache
+from importlib.resources import files
+from typing import Any
+
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    Term,
+    count,
+    field,
+    fields,
+    items,
+    only,
+    shown,
+    text,
+    wrong,
+)
+from malachi_model.checker.model.calls.wire_values import INVALID_ARGUMENT
+from malachi_model.checker.model.cases.machine import CALLS, Run, Turn, run_with
+from malachi_model.checker.model.defects.reading import empty_seal_hides_a_loss
+from malachi_model.checker.support.inputs import STRICT, UnreadableError, value_of
+from malachi_model.checker.support.wording import printable
+from malachi_model.reference.controlplane import active_segment
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec.clauses import clause_of
+
+
+class Undiminished(int):
+    """An integer that subtraction does not change.
+
+    It imitates a broker that does not reduce a page's record limit while it fills the page.
+    """
+
+    def __sub__(self, _used: int) -> "Undiminished":
+        return self
+
+
+def whole_budget(turn: Turn, args: Mapping[str, Any]) -> object:
+    """Run `read_consume`, asking each store for as many records as the whole page may hold."""
+    return CALLS["read_consume"].run(turn, {**args, "max": Undiminished(args["max"])})
+
+
+def inert_zero(turn: Turn, args: Mapping[str, Any]) -> object:
+    """Run `read_consume` like a broker that does not wait for ancestor ranges to recover.
+
+    That broker assumes that an unrecovered ancestor ends at the ancestor's offset counter.
+    """
+    front = turn.front
+    turn.front = replace(front, unrecovered=front.unrecovered & {args["range"]})
+    try:
+        return CALLS["read_consume"].run(turn, args)
+    finally:
+        turn.front = front
+
+
+def no_replicas(turn: Turn, args: Mapping[str, Any]) -> object:
+    """Run `active_roll`, but return `InvalidArgument` if the listed head has no replicas."""
+    head = active_segment(metadata_of(turn.front.view, args["range"].topic), args["range"])
+    if head is not None and not head[1].replica_set:
+        return INVALID_ARGUMENT
+    return CALLS["active_roll"].run(turn, args)
+
+
+RULES: Mapping[tuple[str, str], Run] = {
+    ("read_consume", "each store is asked for the whole budget of the page"): whole_budget,
+    ("read_consume", "a counter of 0 counts as the end of an ancestor"): inert_zero,
+    ("read_consume", "a loss is counted from the edge of an empty segment"): run_with(
+        "read_consume", empty_seal_hides_a_loss
+    ),
+    ("active_roll", "a head without replicas raises"): no_replicas,
+}
+"""The code that imitates each known wrong behaviour, keyed by (call, name of the rule)."""
+
+
+class DeviationsError(MalformedError):
+    """The bundled table of deviations cannot be read. The one-line message names the file."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deviation:
+    """One known way in which a broker deviates from the reference."""
+
+    name: str
+    clause: str
+    call: str
+    path: str
+    """The path of the first value in which the call differs, without indices in brackets."""
+    rule: str
+    """The rule that the broker follows instead of the clause. `RULES` has code for it."""
+    reason: str
+    """Why the broker is wrong here, and not the reference."""
+    seen_in: str = ""
+    """Where this behaviour was observed, if none of the table's recordings shows it."""
+    shared_by: str = ""
+    """The name of another implementation that is known to have the same wrong behaviour."""
+
+    @property
+    def run(self) -> Run:
+        """The function that runs the call with the broker's wrong behaviour."""
+        return RULES[self.call, self.rule]
+
+
+@dataclass(frozen=True, slots=True)
+class Deviations:
+    """The table of the known ways in which one implementation differs from the reference."""
+
+    implementation: str
+    """The broker's name, as in the headers of the recordings that the table was derived from."""
+    recordings: Mapping[str, int]
+    """The recordings that the table was derived from, with the number of calls in each."""
+    kinds: tuple[Deviation, ...]
+
+    def of(self, implementation: str) -> tuple[Deviation, ...]:
+        """Return the table's entries that apply to an implementation, in any of its versions."""
+        broker = self.implementation.partition(",")[0]
+        name = implementation.partition(",")[0]
+        return tuple(each for each in self.kinds if name in {broker, each.shared_by or broker})
+
+    def unseen(self, recordings: set[str], seen: set[str]) -> Iterator[tuple[str, str]]:
+        """Yield the name of each known deviation that no recording showed, with a message.
+
+        Yields nothing unless all recordings that the table was derived from were replayed.
+        """
+        if self.recordings and self.recordings.keys() <= recordings:
+            for kind in self.kinds:
+                if kind.name not in seen and not kind.seen_in:
+                    yield kind.name, "no recording shows this deviation"
+
+
+@cache
+def known_deviations() -> Deviations:
+    """Load the table of known deviations that ships with the checker."""
+    file = files("malachi_model.checker.model.cases").joinpath("deviations.json")
+    try:
+        return load(file.read_bytes())
+    except OSError as error:
+        raise DeviationsError(printable(f"{file}: {error.strerror or error}")) from None
+    except MalformedError as error:
+        raise DeviationsError(printable(f"{file}: {error}")) from None
+
+
+def load(document: bytes) -> Deviations:
+    """Parse a table of known deviations from JSON. Raises MalformedError if it is invalid."""
+    if not document.strip():
+        raise MalformedError("the table of known deviations is empty")
+    try:
+        table = fields(value_of(document, STRICT), "the table")
+    except (UnicodeDecodeError, UnreadableError) as error:
+        raise MalformedError(str(error)) from None
+    only(table, frozenset({"implementation", "recordings", "deviations"}), "the table")
+    return Deviations(
+        implementation=text(field(table, "implementation", ""), "implementation"),
+        recordings={
+            name: count(calls, f"recordings.{name}")
+            for name, calls in fields(field(table, "recordings", ""), "recordings").items()
+        },
+        kinds=kinds(field(table, "deviations", "")),
+    )
+
+
+def kinds(term: Term) -> tuple[Deviation, ...]:
+    """Decode the entries of `deviations.json`. Raises MalformedError for a repeated name."""
+    found: dict[str, Deviation] = {}
+    for at, one in enumerate(items(term, "deviations")):
+        kind = deviation(one, f"deviations[{at}]")
+        if kind.name in found:
+            raise MalformedError(f"deviations[{at}] repeats the name {shown(kind.name)}")
+        found[kind.name] = kind
+    return tuple(found.values())
+
+
+def deviation(term: Term, name: str) -> Deviation:
+    """Decode one entry of `deviations.json`, the table of a broker's known mismatches."""
+    found = fields(term, name)
+    only(found, frozenset(Deviation.__dataclass_fields__), name)
+    words = {
+        key: said(found, key, name)
+        for key, each in Deviation.__dataclass_fields__.items()
+        if key in found or each.default is MISSING
+    }
+    if (words["call"], words["rule"]) not in RULES:
+        raise wrong(f"{name}.rule", f"a rule of {words['call']}", words["rule"])
+    return Deviation(**{**words, "clause": clause(found, name)})
+
+
+def said(found: dict[str, Term], key: str, name: str) -> str:
+    """Return a string field of a known deviation. Raises MalformedError if it is blank."""
+    words = text(field(found, key, name), f"{name}.{key}")
+    if not words.strip():
+        raise MalformedError(f"{name}.{key} is blank")
+    return words
+
+
+def clause(found: dict[str, Term], name: str) -> str:
+    """Return the clause id of a known deviation.
+
+    Raises MalformedError if the specification has no such clause.
+    """
+    named = said(found, "clause", name)
+    try:
+        return clause_of(named).id
+    except KeyError:
+        raise wrong(f"{name}.clause", "a clause of the specification", named) from None

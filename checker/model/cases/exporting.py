@@ -1,0 +1,202 @@
+"""Exports a run for other tools: as a trace of states (ITF), a recording and a case."""
+
+from collections.abc import Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from contextlib import suppress
+from dataclasses import dataclass, fields, is_dataclass, replace
+from enum import Enum
+from json import dumps
+
+from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.cases import case_files
+from malachi_model.checker.model.cases.call_cases import begun, run_calls
+from malachi_model.checker.model.cases.case_types import Breaks, CallCase, Case, Heading
+from malachi_model.checker.model.cases.counterexample_calls import has_new_vnode, transcript_of
+from malachi_model.checker.model.cases.machine import Called, written
+from malachi_model.checker.model.cases.recordings import Header
+from malachi_model.checker.model.cases.scope_cases import run_of
+from malachi_model.checker.model.scopes.naming import is_scripted
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
+
+FORMAT_PAGE = "https://apalache-mc.org/docs/adr/015adr-trace.html"
+UNIT: Term = {"#tup": []}
+
+State = Mapping[str, object]
+
+
+def trace_in_itf(
+    states: Sequence[State],
+    phrases: Sequence[str],
+    source: str,
+    description: str,
+    loop: int | None = None,
+) -> dict[str, Term]:
+    """Return a trace in the Informal Trace Format, labelling each state with its step.
+
+    An instance of a class becomes a variant: the class name is the tag, and the fields are a
+    record.
+    """
+    names = list(states[0])
+    said = ["the initial state", *phrases]
+    told: list[Term] = [
+        {"#meta": {"index": index, "label": said[index]}, **_written(state, names)}
+        for index, state in enumerate(states)
+    ]
+    written: dict[str, Term] = {
+        "#meta": {
+            "format": "ITF",
+            "format-description": FORMAT_PAGE,
+            "source": source,
+            "description": description,
+        },
+        "vars": list[Term](names),
+    }
+    if loop is not None:
+        written["loop"] = loop
+    return written | {"states": told}
+
+
+def _written(state: State, names: Sequence[str]) -> dict[str, Term]:
+    return {name: expression(state[name]) for name in names}
+
+
+def lines(trace: Mapping[str, Term]) -> str:
+    """Serialize a trace as JSON, with one line for each state."""
+    states = trace["states"]
+    assert isinstance(states, list), "a trace has states"
+    head = dumps({**trace, "states": []}).removesuffix("]}")
+    return head + "\n" + ",\n".join(map(dumps, states)) + "\n]}\n"
+
+
+def expression(value: object) -> Term:  # noqa: C901, PLR0911 - one case for each kind of value
+    """Encode a value in the Informal Trace Format. Equal values get the same encoding."""
+    match value:
+        case bool() | str():
+            return value.value if isinstance(value, Enum) else value
+        case Enum():
+            return {"tag": value.name, "value": UNIT}
+        case int():
+            return {"#bigint": str(value)}
+        case None:
+            return {"tag": "None", "value": UNIT}
+        case bytes():
+            return _bytes(value)
+        case Mapping():
+            pairs = [[expression(key), expression(each)] for key, each in value.items()]
+            return {"#map": sorted(pairs, key=dumps)}
+        case AbstractSet():
+            return {"#set": sorted(map(expression, value), key=dumps)}
+        case tuple() if hasattr(value, "_fields"):
+            return variant(value, value._fields)
+        case tuple() | list():
+            return [expression(each) for each in value]
+        case _ if is_dataclass(value):
+            return variant(value, tuple(each.name for each in fields(value)))
+        case _:
+            name = getattr(value, "__qualname__", type(value).__qualname__)
+            return {"#unserializable": str(name)}
+
+
+def variant(value: object, names: Sequence[str]) -> Term:
+    """Encode an instance as a variant, with its class name as tag and its fields as a record."""
+    record: dict[str, Term] = {name: expression(getattr(value, name)) for name in names}
+    return {"tag": type(value).__name__, "value": record}
+
+
+def _bytes(value: bytes) -> Term:
+    """Encode bytes as a string if they are valid UTF-8, and otherwise in hexadecimal."""
+    try:
+        return {"tag": "Text", "value": value.decode()}
+    except UnicodeDecodeError:
+        return {"tag": "Bytes", "value": value.hex()}
+
+
+SOURCE = "malachi-model"
+
+
+@dataclass(frozen=True, slots=True)
+class Exported:
+    """One run, exported as a trace of states, a recording and possibly a case file."""
+
+    states: str
+    """The run's states in the Informal Trace Format."""
+    calls: str | None
+    """The run's calls as a recording in JSON Lines; None if they cannot be recorded."""
+    why_not: str = ""
+    """Why the run cannot be exported as a recording; empty if it can."""
+    departs_at: int | None = None
+    """The first step after which the recorded calls no longer reproduce the run, or None."""
+    case: str | None = None
+    """The text of a case file with the run's calls; None unless the scope is scripted.
+
+    The case tracks each replica separately. It ends early if the calls stop reproducing the run.
+    """
+
+
+def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
+    """Export a trace, such as a counterexample, in every format that can express it."""
+    breaks = f"breaks {trace.law.name} [{trace.law.clause}]"
+    said = f"{about}; {breaks}" if trace.law.verdict == "broken" else about
+    content = trace_in_itf(
+        [trace.initial, *(move.parts for move in trace.moves)],
+        [move.label for move in trace.moves],
+        f"{SOURCE} {model.name}",
+        f"{name}: {said}",
+        trace.loop,
+    )
+    try:
+        recorded = transcript_of(model, trace, name)
+        calls = recording(recorded.caller.header, recorded.caller.called)
+        exported = Exported(lines(content), calls, departs_at=recorded.departs_at)
+    except MalformedError as error:
+        exported = Exported(lines(content), None, str(error))
+    if not is_scripted(model.name):
+        return exported
+    with suppress(MalformedError):  # then no calls bring the run about, as `why_not` says
+        made = transcript_of(model, trace, name, has_replicas=True)
+        if made.departs_at is not None:  # later steps would script answers that no longer fit
+            taken = trace.moves[: made.departs_at - has_new_vnode(trace, made.departs_at)]
+            made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
+        return replace(
+            exported, case=case_files.written(expecting(made.case(Heading(name, about))))
+        )
+    return exported
+
+
+def expecting(case: CallCase) -> CallCase:
+    """Cut a case after the first step that breaks an invariant, and make it expect that.
+
+    A case that breaks no invariant is returned unchanged.
+    """
+    broken = run_calls(case).broken
+    if not broken:
+        return case
+    return replace(
+        case, steps=case.steps[: broken[0].step], breaks=Breaks(broken[0].law, broken[0].step)
+    )
+
+
+def export_case(case: Case) -> Exported:
+    """Run a case and export the run. Raises MalformedError if the case cannot be run."""
+    heading = case.heading
+    if not isinstance(case, CallCase):
+        run = run_of(case)
+        run.result()
+        return export_trace(run.model, run.trace(), heading.name, heading.about)
+    made = begun(case)
+    result = made.result()
+    states: Sequence[State] = made.states
+    phrases = [taken.said for taken in result.taken]
+    content = trace_in_itf(states, phrases, SOURCE, f"{heading.name}: {heading.about}")
+    if made.caller.unrecorded:
+        return Exported(lines(content), None, made.caller.unrecorded)
+    try:
+        return Exported(lines(content), recording(made.caller.header, made.caller.called))
+    except MalformedError as error:
+        return Exported(lines(content), None, str(error))
+
+
+def recording(header: Header, called: Sequence[Called]) -> str:
+    """Serialize a header and calls as a recording in JSON Lines."""
+    return "".join(dumps(line) + "\n" for line in written(header, called))

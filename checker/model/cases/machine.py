@@ -1,0 +1,579 @@
+"""The simulated cluster on which recordings and cases run, and the calls that it accepts.
+
+The calls are the functions of a frontend, the coordinators' decisions, and outside actions:
+opening, restarting or refreshing a frontend, and a third party's requests to the control plane or
+the stores. The arguments of each call follow from the signature of its function.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property, partial
+from typing import Any, Literal, get_type_hints
+
+from malachi_model.checker.model.calls.calls import CALLS as FUNCTIONS
+from malachi_model.checker.model.calls.calls import Answered, Call, Effects, Passing, opened_with
+from malachi_model.checker.model.calls.environment import (
+    KINDS,
+    Environment,
+    Exchange,
+    World,
+    append_at,
+    drop_at,
+    fence_at,
+    tell,
+    world_of,
+)
+from malachi_model.checker.model.calls.events import Effected, Functions
+from malachi_model.checker.model.calls.operations import ALIKE, OPERATIONS, with_changes
+from malachi_model.checker.model.calls.recorded_calls import (
+    ARGUMENTS,
+    Arguments,
+    answer,
+    arguments_of,
+    read_args,
+    reply_writer,
+    written_effect,
+)
+from malachi_model.checker.model.calls.recording_codecs import PLANE, STATE, STORE, form_of
+from malachi_model.checker.model.calls.repairs import OF_PLANE, rules_with
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.calls.terms import MalformedError, Term, only, shown
+from malachi_model.checker.model.calls.wire_values import without_vnodes
+from malachi_model.checker.model.cases.recordings import FORMAT, Header, footer, written_plane
+from malachi_model.checker.model.cases.request_faults import Faults, as_recorded, script_of
+from malachi_model.reference import coordinating, frontend, placing, refreshing
+from malachi_model.reference.calling import PendingRead
+from malachi_model.reference.frontend import Frontend, Options
+from malachi_model.reference.store import Latch
+from malachi_model.reference.vnodes import View, merged
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import CommandReply, Ok, Refusal, ReplicateReply
+from malachi_model.spec.vocabulary import (
+    Attributes,
+    Broker,
+    ByteSize,
+    Count,
+    Offset,
+    Record,
+    SegmentId,
+    TopicName,
+    VnodeId,
+)
+
+FAULT = frozenset({"fault"})
+"""The name of the extra argument that injects faults into the requests of a recorded call."""
+FIRST = Offset(0)
+POLICIES = {None, "hard", "soft"}
+REFUSED: Term = {"raise": "ArgumentError"}
+"""The reply that a recording shows when a frontend is opened with invalid options."""
+
+
+@dataclass(slots=True)
+class Machine:
+    """The simulated cluster of one recording or case: frontends, control plane and stores."""
+
+    world: World
+    repairs: frozenset[str] = frozenset()
+    frontends: dict[str, Frontend] = field(default_factory=dict)
+    opened: dict[str, tuple[Options, bool]] = field(default_factory=dict)
+    """The options that each frontend was last opened with, and whether it keeps a journal."""
+    snapshots: dict[str, View] = field(default_factory=dict)
+    """Saved snapshots of the control plane, by name."""
+    empty: View = field(init=False)
+    """The control plane before anything happened."""
+
+    def __post_init__(self) -> None:
+        """Keep the initial control plane, which each frontend starts from in the mode `memory`."""
+        self.empty = self.world.authority
+
+    @property
+    def rules(self) -> Rules:
+        """The rules of the protocol, with the repairs."""
+        return rules_with(self.repairs)
+
+    def front(self, name: str) -> Frontend:
+        """Return the named frontend. Raises MalformedError if it is not open."""
+        if name not in self.frontends:
+            raise MalformedError(f'frontend "{name}" is not open')
+        return self.frontends[name]
+
+    def options(self, name: str) -> Options:
+        """Return the options given to a frontend's `open` call, even if that call failed."""
+        if name not in self.opened:
+            raise MalformedError(f'frontend "{name}" is not open')
+        return self.opened[name][0]
+
+    def snapshot(self, name: str) -> View:
+        """Return the named snapshot of the control plane, or raise MalformedError."""
+        if name not in self.snapshots:
+            raise MalformedError(f'no snapshot is named "{name}"')
+        return self.snapshots[name]
+
+    def shown(self, name: str, *, has_store: bool = True) -> tuple[Term, Term, Term]:
+        """Return a frontend, the control plane and the store, encoded as in a recording."""
+        front = self.frontends.get(name)
+        return (
+            None if front is None else STATE.encode(front),
+            PLANE.encode(self.world.authority),
+            STORE.encode(self.world.logs) if has_store else None,
+        )
+
+
+def machine(header: Header) -> Machine:
+    """Return the simulated cluster in the initial state that a recording's header describes."""
+    world = world_of(header.plane.mode, header.plane.vnodes, Map(header.plane.policies))
+    return Machine(replace(world, repairs=header.repairs & OF_PLANE), header.repairs)
+
+
+@dataclass(slots=True)
+class Turn:
+    """The context of one call: the simulated cluster, the called frontend and its environment."""
+
+    machine: Machine
+    name: str
+    environment: Environment
+    args: Mapping[str, Any] = field(default_factory=dict)
+    reply: object = None
+    other: Callable[..., Any] | None = None
+    """A function to run in place of the reference's, such as a defect; None for the reference.
+
+    In a refresh, it replaces only `drop_stale_active_segments`.
+    """
+    effects: Effects | None = None
+    """An optional wrapper around the environment that records the call's requests and answers."""
+
+    @property
+    def front(self) -> Frontend:
+        """The frontend that is called."""
+        return self.machine.front(self.name)
+
+    @front.setter
+    def front(self, front: Frontend) -> None:
+        self.machine.frontends[self.name] = front
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether the mode is `memory`, in which each frontend is its own control plane."""
+        return self.machine.world.mode == "memory"
+
+    @property
+    def authority(self) -> View:
+        """The current state of the control plane."""
+        return self.environment.world.authority
+
+    def command(self, held: View, command: Command) -> tuple[View, CommandReply]:
+        """Send a command, and return the reply and the view that the repairs make of it."""
+        view, reply = (self.effects or self.environment).command(held, command)
+        is_applied = getattr(self.environment.exchanges[-1].answer, "view", "") == "apply"
+        if is_applied and not self.is_alone:
+            view = self.machine.rules.bring(self.authority, held, command, reply)
+        return view, reply
+
+
+Run = Callable[[Turn, Mapping[str, Any]], object]
+"""A function that makes a call with the given arguments, and returns its reply."""
+
+
+@dataclass(frozen=True)
+class Entry:
+    """Describes one call that recordings and cases may contain.
+
+    It holds the function that makes the call, the call's arguments, and the encoder of its reply.
+    """
+
+    function: Callable[..., object]
+    """The function that implements the call. Its docstring names the call's clause."""
+    run: Run
+    arguments: Arguments
+    write: Callable[[Any], Term]
+    has_effects: bool = False
+
+    @cached_property
+    def required(self) -> frozenset[str]:
+        """The names of the call's required arguments."""
+        return frozenset(each.said_as for each in self.arguments.values() if each.is_needed)
+
+    @cached_property
+    def known(self) -> frozenset[str]:
+        """The names of all arguments that the call accepts."""
+        own = frozenset(each.said_as for each in self.arguments.values())
+        return own | FAULT if self.has_effects else own
+
+    def check(self, args: dict[str, Term]) -> None:
+        """Raise MalformedError if an argument is unknown, or a required one is missing."""
+        if not self.required <= args.keys() <= self.known:
+            only(args, self.known, "args")
+            raise MalformedError(f"args.{min(self.required - args.keys())} is missing")
+
+
+def make(turn: Turn, entry: Entry, terms: dict[str, Term], way: Run | None = None) -> Term:
+    """Make a call with encoded arguments, and return its reply encoded as in a recording.
+
+    `way`, if given, runs the call in place of the reference. The reference should never raise, so
+    an exception is returned as a reply, which then shows as a mismatch.
+    """
+    try:
+        turn.args = read_args(entry.arguments, terms)
+        turn.reply = (way or entry.run)(turn, turn.args)
+    except MalformedError:
+        raise
+    except Exception as error:  # noqa: BLE001 # whatever it is, the other calls are still judged
+        return {"raise": f"{type(error).__name__} in the reference: {error}"}
+    finally:
+        turn.machine.world = turn.environment.world
+    return answer(turn.reply) if isinstance(turn.reply, Refusal) else entry.write(turn.reply)
+
+
+def options_of(
+    brokers: Any,  # noqa: ANN401 # what is no list is refused, and not malformed
+    replication_factor: int | None = None,
+    segment_max_bytes: ByteSize | None = None,
+    spread_by: str | None = None,
+    broker_attributes: Map[Broker, Attributes] | None = None,
+    min_domains: int | None = None,
+    placement_policy: str | None = None,
+    journal: bool | None = None,
+) -> tuple[Options, bool]:
+    """Return the options to open a frontend with, and whether it should keep a journal.
+
+    [PLC-13] Any placement policy other than `soft` counts as `hard`.
+    """
+    is_list = isinstance(brokers, list)
+    given: dict[str, Any] = {
+        "replication_factor": replication_factor,
+        "segment_max_bytes": segment_max_bytes,
+        "spread_by": spread_by,
+        "broker_attributes": broker_attributes,
+        "min_domains": min_domains,
+    }
+    return Options(
+        form_of(tuple[Broker, ...]).decode(brokers, "args.brokers") if is_list else (),
+        placement_policy="soft" if placement_policy == "soft" else "hard",
+        **{name: value for name, value in given.items() if value is not None},
+    ), bool(journal)
+
+
+def opened(turn: Turn, args: Mapping[str, Any]) -> Term:
+    """[PLC-2] Open a frontend on the control plane, or refuse if its options are invalid."""
+    running, (asked, keeps_journal) = turn.machine, options_of(**args)
+    running.opened.setdefault(turn.name, (asked, keeps_journal))
+    if not isinstance(args["brokers"], list) or args["placement_policy"] not in POLICIES:
+        return REFUSED
+    try:
+        view = running.empty if turn.is_alone else turn.authority
+        front = frontend.open(**opened_with(asked), view=view)
+    except ValueError:
+        return REFUSED
+    running.opened[turn.name] = front.options, keeps_journal
+    turn.front = refreshing.journal(front) if keeps_journal else front
+    return "ok"
+
+
+def restart(turn: Turn) -> Ok:
+    """[RFR-28] Restart a frontend, which loses everything but the options it was opened with."""
+    held = turn.front
+    options, keeps_journal = turn.machine.opened[turn.name]
+    front = Frontend(options, held.view if turn.is_alone else turn.authority)
+    turn.front = refreshing.journal(front) if keeps_journal else front
+    return Ok()
+
+
+def refresh(
+    turn: Turn, snapshot: str | None = None, unreachable: tuple[VnodeId, ...] = ()
+) -> Map[str, tuple[Command, ...]]:
+    """[RFR-3] Install the current control plane or a snapshot; return the replayed commands."""
+    view = turn.authority if snapshot is None else turn.machine.snapshot(snapshot)
+    rules, taken = turn.machine.rules, refreshing.take_journal(turn.front)[0]
+    if turn.other is not None:
+        drop = partial(turn.other, rules.drop_stale_active_segments)
+        rules = replace(rules, drop_stale_active_segments=drop)
+    since = () if snapshot is None else taken
+    read = PendingRead(without_vnodes(view, unreachable), frozenset(unreachable), since)
+    turn.front = rules.install(turn.front, read)
+    return Map({"replayed": taken})
+
+
+def put_cache(
+    turn: Turn, blank: tuple[VnodeId, ...] = (), unreachable: tuple[VnodeId, ...] = ()
+) -> Ok:
+    """[RFR-1] Install the control plane's state, with unreadable vnodes left empty."""
+    turn.front = turn.machine.rules.put_cache(
+        turn.front, without_vnodes(turn.authority, blank), unreachable
+    )
+    return Ok()
+
+
+def snapshot(turn: Turn, name: str) -> Ok:
+    """[RFR-3] Save a snapshot of the control plane under a name."""
+    turn.machine.snapshots[name] = turn.authority
+    return Ok()
+
+
+def authority_command(turn: Turn, command: Command) -> CommandReply:
+    """[RNG-4] Send a command straight to the control plane, as a third party would."""
+    turn.environment.world, reply = tell(turn.environment.world, command)
+    return reply
+
+
+def store_fence(turn: Turn, segment: SegmentId, start_offset: Offset = FIRST) -> Latch | Refusal:
+    """[ROL-1] Fence a log permanently, and return its end offset and size in bytes."""
+    turn.environment.world, end, size = fence_at(turn.environment.world, segment, start_offset)
+    return Latch(end, size)
+
+
+def store_append(
+    turn: Turn, segment: SegmentId, records: tuple[Record, ...], base_offset: Offset = FIRST
+) -> ReplicateReply:
+    """[ROL-2] Append a batch, unless the log is closed."""
+    world = turn.environment.world
+    turn.environment.world, reply = append_at(world, segment, base_offset, records)
+    return reply
+
+
+def store_force(
+    turn: Turn, segment: SegmentId, records: tuple[Record, ...], base_offset: Offset = FIRST
+) -> ReplicateReply:
+    """[ROL-31] Append a batch even if the log is fenced. The fence keeps its old end offset."""
+    world = turn.environment.world
+    turn.environment.world, reply = append_at(world, segment, base_offset, records, is_forced=True)
+    return reply
+
+
+def store_drop(turn: Turn, segment: SegmentId) -> Ok:
+    """[ROL-34] Delete a segment's log from the store, together with any fence on it."""
+    turn.environment.world = drop_at(turn.environment.world, segment)
+    return Ok()
+
+
+def domain_violations(
+    turn: Turn, over: Literal["authority"] | None = None
+) -> Map[TopicName, Count]:
+    """[PLC-18] Count each topic's segments that span too few failure domains.
+
+    Uses the frontend's own view, or the control plane if `over` is given.
+    """
+    return placing.domain_violations(turn.front, None if over is None else merged(turn.authority))
+
+
+def of_frontend(call: Call) -> Entry:
+    """Return the table entry with which recordings and cases call a frontend's function."""
+
+    def run(turn: Turn, args: Mapping[str, Any]) -> object:
+        made: Callable[..., Answered]
+        made = call.run if turn.other is None else partial(call.run_with, turn.other)
+        effects = turn.effects or turn.environment
+        if repairs := turn.machine.repairs:
+            plain = replace(OPERATIONS[call.name], run=made)
+            made, args = with_changes(plain, repairs).run, {**call.later, **args}
+            effects = Passing(effects, command=turn.command)
+        after, reply = made(turn.front, args, effects)
+        if not call.is_query:
+            turn.front = after
+        return reply
+
+    return Entry(
+        call.function, run, ARGUMENTS[call.name], reply_writer(call.reply), bool(call.effects)
+    )
+
+
+def around(function: Callable[..., object]) -> Entry:
+    """Return the table entry for an outside action, such as a restart or a store's fence."""
+    return Entry(
+        function,
+        lambda turn, args: function(turn, **args),
+        arguments_of(function),
+        reply_writer(get_type_hints(function)["return"]),
+    )
+
+
+def of_coordinator(function: Callable[..., object], **said_as: str) -> Entry:
+    """Return the table entry with which recordings and cases call a coordinator's function.
+
+    The function is given the control plane's current metadata.
+    """
+    taken = {
+        name: each._replace(said_as=said_as.get(name, name))
+        for name, each in arguments_of(function).items()
+    }
+
+    def run(turn: Turn, args: Mapping[str, Any]) -> object:
+        rule = getattr(turn.machine.rules, function.__name__, function)
+        return rule(merged(turn.authority), *(args[each] for each in taken if each in args))
+
+    return Entry(function, run, taken, reply_writer(get_type_hints(function)["return"]))
+
+
+AROUND = (
+    restart,
+    refresh,
+    put_cache,
+    snapshot,
+    authority_command,
+    store_fence,
+    store_append,
+    store_force,
+    store_drop,
+    domain_violations,
+)
+CALLS: Mapping[str, Entry] = {
+    name: of_frontend(call)
+    for name, call in FUNCTIONS.items()
+    if View not in call.arguments.values()
+} | {
+    "open": Entry(opened, opened, arguments_of(options_of, first=0), lambda reply: reply),
+    **{each.__name__: around(each) for each in AROUND},
+    "failover_candidates": of_coordinator(coordinating.failover_candidates),
+    "failover_plan": of_coordinator(coordinating.failover_plan, answers="probes"),
+    "orphaned_fence_candidates": of_coordinator(coordinating.orphaned_fence_candidates),
+    "orphaned_fence_plan": of_coordinator(coordinating.orphaned_fence_plan),
+    "retention_expired": of_coordinator(coordinating.retention_expired),
+}
+"""Every call that a recording or a case may contain, by name."""
+
+
+def run_with(name: str, other: Callable[..., Any]) -> Run:
+    """Return a function that makes the named call with `other`, such as a seeded defect.
+
+    `other` runs in place of the reference's function.
+    """
+    if name in ALIKE:
+        return run_with(ALIKE[name], lambda *given: (other(*given)[0], Ok()))
+    return lambda turn, args: CALLS[name].run(replace(turn, other=other), args)
+
+
+def entry_of(name: str) -> Entry:
+    """Return the `Entry` of the named call. Raises MalformedError for an unknown name."""
+    if name not in CALLS:
+        raise MalformedError(f"call is {shown(name)}, which the format does not have")
+    return CALLS[name]
+
+
+def written_args(name: str, args: Mapping[str, Any]) -> dict[str, Term]:
+    """Encode the given arguments of a call for a recording, keeping their order."""
+    known = CALLS[name].arguments
+    return {known[each].said_as: known[each].form.encode(value) for each, value in args.items()}
+
+
+IMPLEMENTATION = "malachi-model reference"
+
+
+@dataclass(frozen=True, slots=True)
+class Called:
+    """A call that was made, with its reply, the requests it sent and the state after it."""
+
+    frontend: str
+    call: str
+    terms: dict[str, Term]
+    """The call's arguments, encoded as in a recording."""
+    faults: Faults
+    shown: Term
+    """The call's reply, encoded as in a recording."""
+    effects: list[Term] = field(default_factory=list)
+    state: Term = None
+    """The encoded frontend after the call; None if it was never opened."""
+    plane: Term = None
+    store: Term = None
+    args: Mapping[str, Any] = field(default_factory=dict)
+    reply: object = None
+    exchanges: tuple[Exchange, ...] = ()
+    made: tuple[Effected, ...] = ()
+    """The call's requests with their answers, including policy lookups, for the invariants."""
+
+
+class Caller:
+    """Makes calls on the reference, and keeps the data needed to write a recording of them."""
+
+    def __init__(self, header: Header) -> None:
+        self.header = header
+        self.machine = machine(header)
+        self.called: list[Called] = []
+        self.unrecorded = ""
+        """Why the run cannot be written as a recording; empty if it can."""
+        self.is_shown = True
+        """Whether to encode and keep the state after each call.
+
+        Conformance scenarios for brokers do not need it.
+        """
+
+    def call(
+        self, frontend: str, name: str, terms: Mapping[str, Term], faults: Faults = ()
+    ) -> Called:
+        """Make one call with encoded arguments. Raises MalformedError if they are invalid."""
+        given, entry = dict(terms), CALLS[name]
+        entry.check({**given, "fault": {}} if faults else given)
+        environment = Environment(self.machine.world, faults)
+        effects = Functions({kind: getattr(environment, kind) for kind in KINDS.values()})
+        turn = Turn(self.machine, frontend, environment, effects=effects)
+        shown, exchanges = make(turn, entry, given), tuple(environment.exchanges)
+        made = Called(
+            frontend,
+            name,
+            given,
+            as_recorded(faults, exchanges),
+            shown,
+            [
+                written_effect(KINDS[type(each.effect)], each.effect, each.reply)
+                for each in exchanges
+            ],
+            *(self.machine.shown(frontend) if self.is_shown else (None, None, None)),
+            turn.args,
+            turn.reply,
+            exchanges,
+            tuple(effects.made),
+        )
+        self.called.append(made)
+        return made
+
+    def call_with(
+        self, frontend: str, name: str, args: Mapping[str, Any], faults: Faults = ()
+    ) -> Called:
+        """Encode the arguments, and make one call with them."""
+        return self.call(frontend, name, written_args(name, args), faults)
+
+    def note(
+        self,
+        frontend: str,
+        call: str,
+        args: Mapping[str, Any],
+        reply: object,
+        terms: dict[str, Term] | None = None,
+    ) -> Called:
+        """Build a `Called` for an action that was run directly, such as an append at a store."""
+        said = written_args(call, args) if terms is None else terms
+        shown = self.machine.shown(frontend) if self.is_shown else (None, None, None)
+        return Called(frontend, call, said, (), answer(reply), [], *shown, args, reply)
+
+
+def written(header: Header, called: Sequence[Called]) -> list[dict[str, Term]]:
+    """Return the lines of a recording of these calls.
+
+    A line includes the control plane and the store only if they changed.
+    """
+    lines: list[dict[str, Term]] = [
+        {
+            "format": FORMAT,
+            "name": header.name,
+            "implementation": header.implementation,
+            "options": written_plane(header.plane),
+            "footer": True,
+        }
+    ]
+    plane: Term = None
+    store: Term = None
+    for n, one in enumerate(called):
+        line: dict[str, Term] = {
+            "n": n,
+            "frontend": one.frontend,
+            "call": one.call,
+            "args": one.terms | ({"fault": script_of(one.faults)} if one.faults else {}),
+            "reply": one.shown,
+            "effects": one.effects,
+            "state": one.state,
+        }
+        if one.plane != plane:
+            line["authority"] = plane = one.plane
+        if one.store != store:
+            line["store"] = store = one.store
+        lines.append(line)
+    return [*lines, footer(len(called))]

@@ -1,0 +1,178 @@
+"""The JSON Schema of a recording's lines, for users who record their own frontend."""
+
+from collections.abc import Mapping
+
+from malachi_model.checker.model.calls.environment import MODES
+from malachi_model.checker.model.calls.json_schemas import (
+    COUNT,
+    FLAG,
+    WHOLE,
+    WORD,
+    array,
+    by_name,
+    line,
+    one_of,
+    or_null,
+    record,
+    ref,
+    row,
+    said,
+)
+from malachi_model.checker.model.calls.recording_codecs import NOUNS, STATE, STORE
+from malachi_model.checker.model.calls.wire_codecs import Schema
+from malachi_model.checker.model.cases.machine import CALLS
+from malachi_model.checker.model.cases.recordings import FORMAT
+from malachi_model.checker.model.cases.request_faults import KINDS
+from malachi_model.reference.vnodes import RING_BITS
+
+NAMES = array(WORD)
+RANGE, SEGMENT, RECORDS = ref("range"), ref("segment"), array(ref("record"))
+
+ANSWERS: Mapping[str, Schema] = {
+    "error": said("A reason: a word, or a word with its facts.", {"type": ["string", "array"]}),
+    "reply": said("Any other answer.", {}),
+    "eof": {"const": True},
+    "empty": {"const": True},
+}
+FAULT = said(
+    "What the effects of a kind were made to answer. A reason alone is an error.",
+    one_of(
+        WORD,
+        {
+            **record(
+                {},
+                **ANSWERS,
+                at=said("Only the effect of this number, from 0 among those of its kind.", COUNT),
+                tag=said("Only commands of this word.", WORD),
+                applied=said("It was done all the same, and only its answer was lost.", FLAG),
+            ),
+            "oneOf": [{"required": [name]} for name in ANSWERS],
+        },
+    ),
+)
+REFUSED = record({"error": {}})
+LAST = record({"ok": WHOLE})
+EFFECT = said(
+    "What the call asked of the world around it, and what it was answered.",
+    one_of(
+        record({"kind": {"const": "command"}, "request": ref("command"), "reply": {}}),
+        record(
+            {
+                "kind": {"const": "replicate"},
+                "request": record(
+                    {
+                        "primary": or_null(WORD),
+                        "segment": SEGMENT,
+                        "replica_set": NAMES,
+                        "base_offset": WHOLE,
+                        "records": RECORDS,
+                    }
+                ),
+                "reply": one_of(LAST, REFUSED),
+            }
+        ),
+        record(
+            {
+                "kind": {"const": "read"},
+                "request": record(
+                    {
+                        "primary": or_null(WORD),
+                        "segment": SEGMENT,
+                        "offset": WHOLE,
+                        "max": WHOLE,
+                    }
+                ),
+                "reply": one_of({"const": "eof"}, record({"ok": RECORDS}), REFUSED),
+            }
+        ),
+    ),
+)
+
+OWN: Mapping[tuple[str, str], Schema] = {
+    ("open", "brokers"): said("Names of brokers. What is no list is refused.", {}),
+    ("domain_violations", "over"): {"enum": ["authority", None]},
+}
+"""Handwritten schemas for the arguments that accept more values than their type allows."""
+
+HEADER = line(
+    {
+        "format": {"const": FORMAT},
+        "name": WORD,
+        "implementation": said("Who was recorded, with its version.", WORD),
+        "options": record(
+            {"mode": said("How commands reach the control plane.", {"enum": list(MODES)})},
+            vnodes=said(
+                "Each vnode with its token; left out where one vnode owns everything.",
+                array(row(WORD, {**COUNT, "exclusiveMaximum": 1 << RING_BITS})),
+            ),
+            policies=said(
+                "Storage policies by name.",
+                by_name({"type": "object", "properties": {"spread_by": or_null(WORD)}}),
+            ),
+            seed=WHOLE,
+        ),
+    },
+    repairs=said("The repairs that the implementation has.", array(WORD)),
+    footer=said("A footer ends the recording: without one it was cut off.", {"const": True}),
+)
+FOOTER = line({"footer": record({"calls": said("How many calls stand before it.", COUNT)})})
+CALL = {
+    **line(
+        {
+            "n": said("The number of the call, from 0.", COUNT),
+            "frontend": said("Who was called, by any name.", WORD),
+            "call": {"enum": list(CALLS)},
+            "args": {"type": "object"},
+            "reply": said("What it answered.", {}),
+            "effects": array(ref("effect")),
+            "state": said(
+                "What the frontend held afterwards; null where it was never opened.",
+                or_null(ref("state")),
+            ),
+        },
+        authority=said("The control plane, in the first call and after a change.", ref("metadata")),
+        store=said("All logs, in the first call and after a change.", ref("store")),
+    ),
+    "allOf": [
+        {
+            "if": {"properties": {"call": {"const": name}}},
+            "then": {"properties": {"args": ref(f"arguments.{name}")}},
+        }
+        for name in CALLS
+    ],
+}
+
+
+def recording_schema() -> Schema:
+    """Return the JSON Schema of one line of a recording."""
+    return {
+        "$schema": "https://json-schema.org/draft/2020-12/schema",
+        "title": "A line of a recording, as malachi-model replay reads it",
+        "if": {"required": ["format"]},
+        "then": ref("header"),
+        "else": {"if": {"required": ["footer"]}, "then": ref("footer"), "else": ref("call")},
+        "$defs": {
+            "header": HEADER,
+            "call": CALL,
+            "footer": FOOTER,
+            **NOUNS,
+            "state": STATE.schema,
+            "store": STORE.schema,
+            "fault": FAULT,
+            "effect": EFFECT,
+            **{f"arguments.{name}": arguments(name) for name in CALLS},
+        },
+    }
+
+
+def arguments(name: str) -> Schema:
+    """Return the schema of the named call's arguments."""
+    entry = CALLS[name]
+    taken = {
+        each.said_as: OWN.get((name, each.said_as)) or each.form.used()
+        for each in entry.arguments.values()
+    }
+    if entry.has_effects:
+        taken["fault"] = record({}, **dict.fromkeys(KINDS, ref("fault")))
+    required = {each: taken.pop(each) for each in sorted(entry.required)}
+    return record(required, **dict(sorted(taken.items())))

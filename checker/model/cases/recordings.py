@@ -1,0 +1,442 @@
+"""Reads a recording: a header with the implementation and mode, a line for each call, a footer.
+
+The header says whether a footer follows; older recordings have none. Unknown fields of a line, such
+as the time of a call, are ignored.
+"""
+
+import os
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from malachi_model.checker.model.calls.environment import MODES
+from malachi_model.checker.model.calls.recording_codecs import HELD, LISTED
+from malachi_model.checker.model.calls.repairs import repairs_in
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    Term,
+    count,
+    field,
+    fields,
+    items,
+    only,
+    shown,
+    text,
+    whole,
+    wrong,
+)
+from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
+from malachi_model.checker.model.cases.request_faults import KINDS
+from malachi_model.checker.support.inputs import UnreadableError, read_values
+from malachi_model.checker.support.wording import printable
+from malachi_model.reference.vnodes import RING_BITS
+from malachi_model.spec.vocabulary import PolicyName, TopicPolicy, VnodeId
+
+FORMAT = "malachi-trace/1"
+
+CALL_FIELDS = frozenset({"n", "frontend", "call", "args", "reply", "effects", "state"})
+EFFECT_FIELDS = frozenset({"kind", "request", "reply"})
+OPTIONS = frozenset({"mode", "vnodes", "policies", "seed"})
+
+
+@dataclass(frozen=True, slots=True)
+class Header:
+    """The first line of a recording: its name, the implementation and the initial setup."""
+
+    name: str
+    implementation: str
+    plane: Plane
+    has_footer: bool = False
+    """Whether the header promises a footer. If so, a file without one was cut off."""
+    repairs: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """One recorded call, with its reply, the requests it sent and the state after it."""
+
+    line: int
+    n: int
+    frontend: str
+    call: str
+    args: dict[str, Term]
+    reply: Term
+    effects: list[dict[str, Term]]
+    state: dict[str, Term] | None = None
+    authority: Term = None
+    """The control plane after the call; None if it is unchanged."""
+    store: Term = None
+    """The store after the call; None if it is unchanged."""
+    has_flags: bool = False
+    """Whether the line may hold booleans outside the call's arguments.
+
+    If so, it needs a stricter comparison, because in Python True equals 1 and False equals 0.
+    """
+
+
+class Trace:
+    """A recording file that is read lazily. `line` is the number of the current line."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.line: int | None = 1
+        self.is_ended = False
+        """Whether a footer was read."""
+        self._has_footer = False
+        self._terms = self._read()
+
+    def header(self) -> Header:
+        """Read and return the header. Raises MalformedError if the file is empty."""
+        for _, term, _ in self._terms:
+            found = header(fields(term, "the header"))
+            self._has_footer = found.has_footer
+            return found
+        raise MalformedError("the file is empty")
+
+    def calls(self) -> Iterator[Call]:
+        """Yield each recorded call. Raises MalformedError if an announced footer is missing."""
+        for calls, (number, term, flags) in enumerate(self._terms):
+            found = fields(term, "the line")
+            if "footer" in found:
+                self._end(found, calls)
+                return
+            yield call(found, calls, number, flags)
+        if self._has_footer:
+            raise MalformedError("the recording was cut off: it has no footer")
+
+    def _end(self, found: dict[str, Term], calls: int) -> None:
+        """Check that the footer has the right number of calls, and that nothing follows it."""
+        told = fields(found["footer"], "footer")
+        counted = count(field(told, "calls", "footer"), "footer.calls")
+        if counted != calls:
+            raise MalformedError(f"the footer counts {counted} calls, but the file has {calls}")
+        if next(self._terms, None) is not None:
+            raise MalformedError("something follows the footer")
+        self.is_ended = True
+
+    def _read(self) -> Iterator[tuple[int, Term, int]]:
+        """Yield (line number, parsed JSON, an upper bound on its booleans) for each line.
+
+        In Python 1 equals True, so a line with booleans needs a stricter comparison.
+        """
+        try:
+            for number, term, text in read_values(self.path):
+                self.line = number
+                yield number, term, text.count(b"true") + text.count(b"false")
+        except UnreadableError as error:
+            self.line = error.line
+            raise MalformedError(str(error)) from None
+
+
+def footer(calls: int) -> dict[str, Term]:
+    """Return the footer of a recording with this number of calls."""
+    return {"footer": {"calls": calls}}
+
+
+def header(term: dict[str, Term]) -> Header:
+    """Parse and validate the header of a recording."""
+    named = field(term, "format", "")
+    if named != FORMAT:
+        raise wrong("format", f'"{FORMAT}"', named)
+    options = fields(field(term, "options", ""), "options")
+    only(options, OPTIONS, "options")
+    if "seed" in options:
+        whole(options["seed"], "options.seed")
+    if term.get("footer", True) is not True:
+        raise wrong("footer", "true", term["footer"])
+    return Header(
+        name=text(field(term, "name", ""), "name"),
+        implementation=text(field(term, "implementation", ""), "implementation"),
+        plane=plane_of(options, "options"),
+        has_footer="footer" in term,
+        repairs=repairs_in(term),
+    )
+
+
+def plane_of(term: dict[str, Term], name: str) -> Plane:
+    """Parse the control plane's initial setup, from a recording or a case."""
+    mode = next((each for each in MODES if each == field(term, "mode", name)), None)
+    if mode is None:
+        raise wrong(f"{name}.mode", "memory, authoritative or raft", term["mode"])
+    return Plane(
+        mode=mode,
+        vnodes=vnodes(term["vnodes"]) if "vnodes" in term else None,
+        policies=policies(term.get("policies", {})),
+    )
+
+
+def written_plane(plane: Plane) -> dict[str, Term]:
+    """Encode the control plane's initial setup for a recording or a case."""
+    found: dict[str, Term] = {"mode": plane.mode}
+    if plane.vnodes is not None:
+        found["vnodes"] = [list(pair) for pair in plane.vnodes]
+    if plane.policies:
+        found["policies"] = {
+            name: {"spread_by": policy.spread_by} for name, policy in plane.policies.items()
+        }
+    return found
+
+
+def vnodes(term: Term) -> tuple[tuple[VnodeId, int], ...]:
+    """Parse a list of vnodes, each with its token (its position on the hash ring)."""
+    found: dict[VnodeId, int] = {}
+    for at, pair in enumerate(items(term, "options.vnodes")):
+        where = f"options.vnodes[{at}]"
+        first, token = items(pair, where, 2)
+        vnode = VnodeId(text(first, where))
+        if vnode in found:
+            raise MalformedError(f"{where} names {shown(vnode)} a second time")
+        if count(token, where) >> RING_BITS:
+            raise wrong(where, f"a token below 2^{RING_BITS}", token)
+        found[vnode] = count(token, where)
+    return tuple(found.items())
+
+
+def policies(term: Term) -> dict[PolicyName, TopicPolicy]:
+    """Parse the storage policies by name, keeping only those that have `spread_by`."""
+    found = {}
+    for name, policy in fields(term, "options.policies").items():
+        where = f"options.policies.{name}"
+        if "spread_by" in fields(policy, where):
+            spread_by = fields(policy, where)["spread_by"]
+            found[PolicyName(name)] = TopicPolicy(
+                None if spread_by is None else text(spread_by, f"{where}.spread_by")
+            )
+    return found
+
+
+def call(term: dict[str, Term], due: int, line: int, flags: int) -> Call:
+    """Parse the line of one call, whose sequence number must be `due`.
+
+    `flags` is an upper bound on the number of booleans in the line.
+    """
+    if not term.keys() >= CALL_FIELDS:
+        raise MalformedError(f"{min(CALL_FIELDS - term.keys())} is missing")
+    n = count(term["n"], "n")
+    if n != due:
+        raise MalformedError(f"n is {shown(n)}, not {due}: a line is missing or repeated")
+    state = term["state"]
+    args = fields(term["args"], "args")
+    return Call(
+        line=line,
+        n=n,
+        frontend=text(term["frontend"], "frontend"),
+        call=text(term["call"], "call"),
+        args=args,
+        reply=term["reply"],
+        effects=[effect(one, at) for at, one in enumerate(items(term["effects"], "effects"))],
+        state=None if state is None else whole_object(state, frozenset(HELD), "state"),
+        authority=whole_object(term["authority"], frozenset(LISTED), "authority")
+        if "authority" in term
+        else None,
+        store=items(term["store"], "store") if "store" in term else None,
+        has_flags=flags > 0 and flags > flags_in(args),
+    )
+
+
+def flags_in(term: Term) -> int:
+    """Count the booleans in a JSON value, at any depth."""
+    match term:
+        case bool():
+            return 1
+        case list():
+            return sum(flags_in(one) for one in term)
+        case dict():
+            return sum(flags_in(one) for one in term.values())
+        case _:
+            return 0
+
+
+def effect(term: Term, at: int) -> dict[str, Term]:
+    """Validate and return request number `at` (a command, append or read) of a recorded call."""
+    found = whole_object(term, EFFECT_FIELDS, f"effects[{at}]")
+    if found["kind"] not in KINDS:
+        raise wrong(f"effects[{at}].kind", "command, replicate or read", found["kind"])
+    return found
+
+
+def whole_object(term: Term, names: frozenset[str], name: str) -> dict[str, Term]:
+    """Return a JSON value if it is an object with exactly these fields.
+
+    Otherwise raise MalformedError.
+    """
+    found = fields(term, name)
+    if found.keys() != names:
+        only(found, names, name)
+        raise MalformedError(f"{name}.{min(names - found.keys())} is missing")
+    return found
+
+
+def case_of_recording(path: Path) -> CallCase:
+    """Return a case that makes the calls of a recording.
+
+    Raises MalformedError if the file is not a recording, and OSError if it cannot be read.
+    """
+    trace = Trace(path)
+    header = trace.header()
+    steps = (
+        CallStep(
+            call.frontend,
+            call.call,
+            {key: value for key, value in call.args.items() if key != "fault"},
+            answers_of(call),
+        )
+        for call in trace.calls()
+    )
+    heading = Heading(path.stem, header.name or f"recorded of {header.implementation}")
+    return CallCase(heading, header.plane, tuple(steps))
+
+
+def answers_of(call: Call) -> dict[str, Term]:
+    """Convert the faults of a recorded call into the `answers` of a case's step."""
+    script = fields(call.args.get("fault", {}), "fault")
+    return {kind: _answers(fault) for kind, fault in script.items()}
+
+
+def _answers(fault: Term) -> Term:
+    if not isinstance(fault, dict):
+        return {"error": fault}
+    answer: dict[str, Term] = {key: fault[key] for key in ("error", "reply", "tag") if key in fault}
+    if "eof" in fault or "empty" in fault:
+        answer["reply"] = "eof" if "eof" in fault else {"ok": []}
+    if fault.get("applied"):
+        answer["done"] = True
+    if "at" not in fault:
+        return answer
+    truths: list[Term] = ["ok"] * count(fault["at"], "fault.at")
+    return [*truths, answer]
+
+
+SUFFIX = ".jsonl"
+NO_PATH = '""'
+"""How an empty path is shown in messages."""
+
+Paths = str | Path | Iterable[str | Path]
+"""One path or several."""
+
+
+@dataclass(frozen=True, slots=True)
+class Complaint:
+    """A problem with an input: its file, line and reason. `line` is None for a whole file."""
+
+    file: str
+    line: int | None
+    reason: str
+
+    def text(self) -> str:
+        """Format the problem as one line: `file:line: reason`."""
+        where = self.file if self.line is None else f"{self.file}:{self.line}"
+        return printable(f"{where}: {self.reason}")
+
+
+@dataclass(slots=True)
+class Found:
+    """The recording files found under the given paths, and the problems with those paths."""
+
+    files: list[Path]
+    """The files, without duplicates. Those of one folder are sorted."""
+    malformed: list[Complaint]
+    """The paths that cannot be accessed."""
+    unselected: list[Complaint]
+    """Folders that hold no recording."""
+
+
+def recordings(paths: Paths) -> Found:
+    """Find the given files, and all `.jsonl` files below the given folders.
+
+    Symbolic links are followed. Raises TypeError for an argument that is not a path.
+    """
+    found = Found([], [], [])
+    reached: dict[str, Path] = {}
+    for path in given(paths):
+        reason = unusable(path)
+        if reason is not None:
+            found.malformed.append(Complaint(path or NO_PATH, None, reason))
+            continue
+        complaints = len(found.malformed)
+        files = list(below(Path(path), found.malformed))
+        if not files and len(found.malformed) == complaints:
+            reason = f"no {SUFFIX} file in this folder: nothing to replay"
+            found.unselected.append(Complaint(path, None, reason))
+        for file in files:
+            reached.setdefault(os.path.realpath(file), file)
+    found.files = list(reached.values())
+    return found
+
+
+def given(paths: Paths) -> list[str]:
+    """Return one path or several as a list of strings. Raises TypeError for anything else."""
+    several = [paths] if isinstance(paths, str | bytes | Path) else paths
+    if not isinstance(several, Iterable):
+        raise no_path(paths)
+    return [as_text(path) for path in several]
+
+
+def as_text(path: object) -> str:
+    """Return a path as a string. Raises TypeError if it is not a path."""
+    if not isinstance(path, str | Path):
+        raise no_path(path)
+    return str(path)
+
+
+def no_path(what: object) -> TypeError:
+    """Return the TypeError for an argument that is not a path."""
+    return TypeError(f"a recording is given as str or Path, not as {type(what).__name__}")
+
+
+def unusable(path: str) -> str | None:
+    """Return why a string is not a valid file path, or None if it is valid."""
+    if not path:
+        return "an empty path names no file"
+    if "\0" in path:
+        return "a path holds no NUL character"
+    try:
+        os.fsencode(path)
+    except UnicodeEncodeError:
+        return "a path with half a surrogate pair names no file"
+    return None
+
+
+def below(path: Path, malformed: list[Complaint]) -> Iterator[Path]:
+    """Yield the path itself if it is not a folder, else the recordings below it, sorted."""
+    try:
+        is_folder = path.is_dir()
+    except OSError as error:
+        malformed.append(Complaint(str(path), None, why(error)))
+        return
+    if is_folder:
+        yield from sorted(walked(path, malformed))
+    else:
+        yield path
+
+
+def walked(top: Path, malformed: list[Complaint]) -> Iterator[Path]:
+    """Yield the recordings below a folder. Each folder is entered once, even through links."""
+    entered: set[str] = set()
+    folders = [top]
+    while folders:
+        folder = folders.pop()
+        real = os.path.realpath(folder)
+        if real in entered:
+            continue
+        entered.add(real)
+        try:
+            entries = sorted(folder.iterdir())
+        except OSError as error:
+            malformed.append(Complaint(str(folder), None, why(error)))
+            continue
+        for entry in reversed(entries):
+            try:
+                is_folder = entry.is_dir()
+            except OSError as error:
+                malformed.append(Complaint(str(entry), None, why(error)))
+                continue
+            if is_folder:
+                folders.append(entry)
+            elif entry.suffix == SUFFIX:
+                yield entry
+
+
+def why(error: OSError) -> str:
+    """Return the message of an OSError, without its number or path."""
+    return error.strerror or str(error)

@@ -1,0 +1,530 @@
+"""Replays recordings on the reference, and reports where they differ from it.
+
+Each mismatch is compared with the table of known deviations (`deviations.json`).
+"""
+
+import json
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field, fields, replace
+from pathlib import Path
+from typing import Any, Literal
+
+from malachi_model.checker.model.calls import recorded_calls as shown
+from malachi_model.checker.model.calls.calls import Kind
+from malachi_model.checker.model.calls.environment import (
+    Answer,
+    CommandAnswer,
+    Effect,
+    Environment,
+    World,
+)
+from malachi_model.checker.model.calls.recorded_calls import ANSWERS, written_effect
+from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.cases.broken_clauses import clause_of
+from malachi_model.checker.model.cases.deviations import Deviation, Deviations, known_deviations
+from malachi_model.checker.model.cases.machine import (
+    Machine,
+    Run,
+    Turn,
+    entry_of,
+    machine,
+    make,
+    run_with,
+)
+from malachi_model.checker.model.cases.recordings import (
+    Call,
+    Complaint,
+    Header,
+    Paths,
+    Trace,
+    recordings,
+    why,
+)
+from malachi_model.checker.model.cases.request_faults import recorded_faults
+from malachi_model.checker.model.cases.value_paths import (
+    MISSING,
+    Difference,
+    differences,
+    unnumbered,
+)
+from malachi_model.checker.model.findings.freedoms import choices, together
+from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.support.wording import printable
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.clauses import sentence_of
+
+
+@dataclass(slots=True)
+class Seen:
+    """The latest state of the control plane and the store that a recording has shown."""
+
+    authority: Term = None
+    store: Term = None
+    agreed: tuple[Term, Term] = (None, None)
+    """The reference's control plane and store, encoded, when they last matched the recording."""
+
+    def update(self, call: Call) -> None:
+        """Remember the control plane and the store that a recorded call shows, if it shows them.
+
+        The first call of a recording must show both.
+        """
+        if call.authority is not None:
+            self.authority, self.agreed = call.authority, (None, None)
+        if call.store is not None:
+            self.store, self.agreed = call.store, (None, None)
+        if self.authority is None:
+            raise MalformedError("authority is missing in the first call")
+        if self.store is None:
+            raise MalformedError("store is missing in the first call")
+
+    def is_as_shown(self, authority: Term, store: Term) -> bool:
+        """Return whether the control plane and the store equal the recorded ones.
+
+        Objects that have already matched are not compared again.
+        """
+        if authority is self.agreed[0] and store is self.agreed[1]:
+            return True
+        if authority != self.authority or store != self.store:
+            return False
+        self.agreed = authority, store
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class Judged:
+    """The result of replaying one call."""
+
+    places: tuple[Difference, ...] = ()
+    """Every difference between the recorded call and the reference."""
+    known: Deviation | None = None
+    """The known deviation that explains all the differences, if any."""
+
+
+AGREES = Judged()
+
+
+def judge(machine: Machine, call: Call, seen: Seen, known: Iterable[Deviation] = ()) -> Judged:
+    """Replay one recorded call on the reference, and return how the two differ.
+
+    After a difference, the replay continues from the recorded state.
+    """
+    entry = entry_of(call.call)
+    entry.check(call.args)
+    seen.update(call)
+    world, front = machine.world, machine.frontends.get(call.frontend)
+    places = compared(machine, call, seen)
+    if not places or (front is not None and is_free(machine, call, seen, world, front)):
+        return AGREES
+    kinds = (each for each in known if explains(each, machine, call, seen, places[0]))
+    explaining = next(kinds, None)
+    go_on_as_recorded(machine, call, seen)
+    return Judged(places, explaining)
+
+
+def is_free(machine: Machine, call: Call, seen: Seen, world: World, front: Frontend) -> bool:
+    """Return whether a recorded call matches an allowed alternative to the reference.
+
+    Malachi's documentation can be read in several ways for some calls, and each is tried. If one
+    matches, the replay continues from its result. `world` and `front` are the state before the
+    call.
+    """
+    after = machine.world, machine.frontends[call.frontend]
+    for chosen in choices(
+        "drop_stale_active_segments" if call.call == "refresh" else call.call, front
+    ):
+        machine.world, machine.frontends[call.frontend] = world, front
+        if not compared(machine, call, seen, run_with(call.call, together(chosen))):
+            return True
+    machine.world, machine.frontends[call.frontend] = after
+    return False
+
+
+def explains(kind: Deviation, machine: Machine, call: Call, seen: Seen, first: Difference) -> bool:
+    """Return whether a known deviation accounts for all the differences of a call."""
+    return (
+        kind.call == call.call
+        and kind.path == unnumbered(first.path)
+        and kind.clause == clause_of(call, first, machine.world.mode)
+        and not compared(machine, call, seen, kind.run)
+    )
+
+
+def compared(
+    machine: Machine, call: Call, seen: Seen, way: Run | None = None
+) -> tuple[Difference, ...]:
+    """Replay a recorded call, and return how the result differs from the recording.
+
+    `way`, if given, runs the call in place of the reference's function.
+    """
+    environment = Recorded(machine.world, call)
+    turn = Turn(machine, call.frontend, environment)
+    reply = make(turn, entry_of(call.call), call.args, way)
+    state, authority, store = machine.shown(call.frontend)
+    found = [*environment.differences, *environment.left_over()]
+    if (
+        not found
+        and not call.has_flags
+        and type(reply) is type(call.reply)
+        and reply == call.reply
+        and state == call.state
+        and seen.is_as_shown(authority, store)
+    ):
+        return ()
+    found += differences("reply", reply, call.reply)
+    found += differences("state", state, call.state)
+    found += differences("authority", authority, seen.authority)
+    found += differences("store", store, seen.store)
+    return tuple(found)
+
+
+class Recorded(Environment):
+    """Answers the commands, appends and reads of a replayed call as the recording does.
+
+    A request that is not in the recording, or differs from the recorded one, is answered by the
+    simulated control plane and stores. If the request matches but the simulated answer differs,
+    that is noted as a difference, and the call continues with the recorded answer.
+    """
+
+    def __init__(self, world: World, call: Call) -> None:
+        super().__init__(world, recorded_faults(call.args))
+        self.differences: list[Difference] = []
+        self._call = call
+
+    def heard(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
+        """Compare a request and its answer with the recorded ones, and return the answer to use."""
+        at, recorded = len(self.exchanges), self._call.effects
+        path, theirs = f"effects[{at}]", recorded[at] if at < len(recorded) else None
+        reply = answer.reply if isinstance(answer, CommandAnswer) else answer
+        ours = written_effect(kind, effect, reply)
+        if theirs == ours and not self._call.has_flags:
+            return answer
+        if theirs is None or theirs["kind"] != kind:
+            self.differences.append(Difference(path, ours, MISSING if theirs is None else theirs))
+            return answer
+        self.differences.extend(differences(path, ours, theirs))
+        if theirs["request"] != ours["request"]:
+            # What another question was answered is no answer to this one.
+            return answer
+        found: Any = ANSWERS[kind](theirs["reply"], f"{path}.reply")
+        return replace(answer, reply=found) if isinstance(answer, CommandAnswer) else found
+
+    def left_over(self) -> Iterator[Difference]:
+        """Yield a difference for each recorded request that the reference did not send."""
+        for at in range(len(self.exchanges), len(self._call.effects)):
+            yield Difference(f"effects[{at}]", MISSING, dict(self._call.effects[at]))
+
+
+def go_on_as_recorded(machine: Machine, call: Call, seen: Seen) -> None:
+    """Overwrite the replay's state with the recorded state, wherever the two differ."""
+    world = machine.world
+    state, authority, store = machine.shown(call.frontend)
+    # A frontend whose state is not shown goes on with its own.
+    if call.state is not None and (state != call.state or call.has_flags):
+        held = machine.frontends.get(call.frontend)
+        running = held or Frontend(machine.options(call.frontend), machine.empty)
+        machine.frontends[call.frontend] = shown.frontend(call.state, running)
+    if authority != seen.authority or call.has_flags:
+        world = replace(world, authority=shown.view(seen.authority, world.authority, "authority"))
+    if store != seen.store or call.has_flags:
+        world = replace(world, logs=shown.store(seen.store, world.logs))
+    machine.world = world
+
+
+SCHEMA = "malachi-model/replay/1"
+
+Verdict = Literal["agrees", "differs", "malformed", "unfinished", "empty"]
+"""The verdict of a replay.
+
+`agrees`: nothing is wrong. `differs`: a call differs, or a known deviation no longer occurs.
+`malformed`: some input could not be read. `unfinished`: the replay was interrupted. `empty`: there
+was no call at all, or a folder or a file held none. If several apply, the first in this order
+counts.
+"""
+
+EXIT_CODES: dict[Verdict, int] = {
+    "agrees": 0,
+    "differs": 1,
+    "malformed": 2,
+    "unfinished": 4,
+    "empty": 5,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class CallDifference:
+    """A recorded call that differs from the reference."""
+
+    file: str
+    line: int
+    n: int
+    frontend: str
+    call: str
+    clause: str
+    """The clause that the first difference is about."""
+    places: tuple[Difference, ...]
+    """Every difference of the call, in order."""
+
+    @property
+    def first(self) -> Difference:
+        """The first difference, which the report shows."""
+        return self.places[0]
+
+    def text(self) -> str:
+        """Format the mismatch: its location, the expected and observed values, and the clause."""
+        first = self.first
+        more = len(self.places) - 1
+        who = f"{self.call} of {self.frontend} (call {self.n})"
+        lines = [
+            f"{self.file}:{self.line}: {who} differs at {first.path}",
+            f"  expected {abridged(first.expected)}",
+            f"  observed {abridged(first.observed)}",
+            f"  {self.clause}: {sentence_of(self.clause)}",
+        ]
+        lines += (
+            [f"  and at {more} more {'place' if more == 1 else 'places'} below it"] if more else []
+        )
+        return "\n".join(map(printable, lines))
+
+
+@dataclass(frozen=True, slots=True)
+class KnownDeviation:
+    """A recorded call whose mismatch is explained by the table of known deviations."""
+
+    file: str
+    n: int
+    deviation: str
+    """The name of the deviation in the table."""
+    clause: str
+    """The clause that the recorded broker violates."""
+
+
+ROWS = ("known", "stale", "malformed", "unselected", "without_footer")
+"""The names of a replay report's list fields, except `differences`."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayResult:
+    """The result of replaying recordings."""
+
+    files: int
+    """Files that were read, malformed ones included."""
+    calls: int
+    agree: int
+    known_deviations: int
+    """Calls that differ exactly as the table of known deviations says."""
+    unexplained: int
+    """The number of calls whose differences no known deviation explains."""
+    differences: tuple[CallDifference, ...] = ()
+    """The calls whose differences no known deviation explains."""
+    known: tuple[KnownDeviation, ...] = ()
+    stale: tuple[Complaint, ...] = ()
+    """Entries of the table of known deviations that its own recordings no longer show."""
+    malformed: tuple[Complaint, ...] = ()
+    unselected: tuple[Complaint, ...] = ()
+    """Folders that hold no recording, and recordings that hold no call."""
+    without_footer: tuple[Complaint, ...] = ()
+    """Recordings that may be truncated, because they have no footer."""
+    interrupted: bool = False
+    """Whether the user interrupted the replay, so that the result is partial."""
+
+    @property
+    def verdict(self) -> Verdict:
+        """The overall verdict of the replay."""
+        if self.unexplained or self.stale:
+            return "differs"
+        if self.malformed:
+            return "malformed"
+        if self.interrupted:
+            return "unfinished"
+        return "agrees" if self.calls and not self.unselected else "empty"
+
+    @property
+    def exit_code(self) -> int:
+        """The command's exit code for this verdict."""
+        return EXIT_CODES[self.verdict]
+
+    def as_json(self) -> dict[str, Term]:
+        """Return the report as one JSON object."""
+        return {
+            "schema": SCHEMA,
+            "files": self.files,
+            "calls": self.calls,
+            "agree": self.agree,
+            "known_deviations": self.known_deviations,
+            "unexplained": self.unexplained,
+            "verdict": self.verdict,
+            "interrupted": self.interrupted,
+            "differences": [
+                row(one) | row(one.first) | {"places": list(map(row, one.places))}
+                for one in self.differences
+            ],
+            **{name: list(map(row, getattr(self, name))) for name in ROWS},
+        }
+
+
+def row(one: CallDifference | KnownDeviation | Complaint | Difference) -> dict[str, Term]:
+    """Return one listed item of a replay report, such as a mismatch, as a JSON object.
+
+    All of its fields are included except `places`.
+    """
+    return {each.name: getattr(one, each.name) for each in fields(one) if each.name != "places"}
+
+
+def abridged(term: Term, longest: int = 400) -> str:
+    """Format a term as JSON, truncated to `longest` characters."""
+    text = json.dumps(term)
+    return text if len(text) <= longest else f"{text[:longest]}... ({len(text)} characters)"
+
+
+Progress = Callable[[int, int], None]
+"""A callback that is given, after each file, the number of files done and the total."""
+
+
+WITHOUT_FOOTER = (
+    "nothing shows that the recording is whole: a footer would (malachi-model schema recording)"
+)
+
+
+@dataclass(slots=True)
+class Tally:
+    """The counts and results that a replay has collected so far."""
+
+    deviations: Deviations
+    repairs: frozenset[str] = frozenset()
+    files: int = 0
+    calls: int = 0
+    agree: int = 0
+    differences: list[CallDifference] = field(default_factory=list)
+    known: list[KnownDeviation] = field(default_factory=list)
+    stale: list[Complaint] = field(default_factory=list)
+    malformed: list[Complaint] = field(default_factory=list)
+    unselected: list[Complaint] = field(default_factory=list)
+    without_footer: list[Complaint] = field(default_factory=list)
+    pinned: set[str] = field(default_factory=set)
+    """The names of the replayed recordings that are listed in `deviations.json`."""
+    interrupted: bool = False
+
+    def result(self) -> ReplayResult:
+        """Return everything that was collected as a `ReplayResult`."""
+        counts = self.files, self.calls, self.agree, len(self.known), len(self.differences)
+        found: dict[str, Any] = {name: tuple(getattr(self, name)) for name in ROWS}
+        return ReplayResult(*counts, tuple(self.differences), interrupted=self.interrupted, **found)
+
+
+def replay_paths(
+    paths: Paths,
+    progress: Progress | None = None,
+    deviations: Deviations | None = None,
+    repairs: Iterable[str] = (),
+) -> ReplayResult:
+    """Replay recordings: the given files, and all `.jsonl` files below the given folders.
+
+    Unreadable input is listed in `malformed`, and the other files are still judged. A keyboard
+    interrupt returns the partial result, with `interrupted` set. `deviations` is the table of known
+    deviations, by default the bundled one. `repairs` are added to those that a header names.
+
+    Raises TypeError for an argument that is not a path, and DeviationsError if the table cannot be
+    read.
+    """
+    tally = Tally(known_deviations() if deviations is None else deviations, frozenset(repairs))
+    try:
+        with collector_paused():
+            found = recordings(paths)
+            tally.malformed += found.malformed
+            tally.unselected += found.unselected
+            replay_all(found.files, tally, progress)
+        unseen = tally.deviations.unseen(tally.pinned, {each.deviation for each in tally.known})
+        tally.stale += [Complaint(name, None, reason) for name, reason in unseen]
+    except KeyboardInterrupt:
+        tally.interrupted = True
+    return tally.result()
+
+
+def replay_all(found: list[Path], tally: Tally, progress: Progress | None) -> None:
+    """Replay each file in turn, and report progress after each."""
+    for done, path in enumerate(found, 1):
+        replay_file(path, tally)
+        if progress is not None:
+            progress(done, len(found))
+
+
+def replay_file(path: Path, tally: Tally) -> None:
+    """Replay one recording, up to the first line that cannot be read."""
+    tally.files += 1
+    trace = Trace(path)
+    try:
+        if path.exists() and not path.is_file():
+            tally.malformed.append(Complaint(str(path), None, "not a regular file"))
+            return
+        replay_trace(trace, tally)
+    except MalformedError as error:
+        tally.malformed.append(Complaint(str(path), trace.line, str(error)))
+    except OSError as error:
+        tally.malformed.append(Complaint(str(path), None, why(error)))
+
+
+def replay_trace(trace: Trace, tally: Tally) -> None:
+    """Replay each call of a recording, and add the results to the tally.
+
+    If the table of known deviations lists the recording, its number of calls must match.
+    """
+    header = trace.header()
+    running, seen = machine(replace(header, repairs=header.repairs | tally.repairs)), Seen()
+    stem = trace.path.stem
+    is_pinned = is_covered(header, stem, tally.deviations)
+    known = tally.deviations.of(header.implementation)
+    calls = 0
+    for call in trace.calls():
+        judged = judge(running, call, seen, known)
+        calls += 1
+        tally.calls += 1
+        count_call(trace, call, tally, header, judged)
+    pinned = tally.deviations.recordings[stem] if is_pinned else calls
+    if is_pinned:
+        tally.pinned.add(stem)
+    if calls != pinned:
+        tally.malformed.append(Complaint(str(trace.path), None, wrong_length(calls, pinned)))
+    if not calls:
+        tally.unselected.append(
+            Complaint(str(trace.path), None, "holds no call: nothing to replay")
+        )
+    elif not trace.is_ended and not is_pinned:
+        tally.without_footer.append(Complaint(str(trace.path), None, WITHOUT_FOOTER))
+
+
+def count_call(trace: Trace, call: Call, tally: Tally, header: Header, judged: Judged) -> None:
+    """Count a replayed call as matching, as a known deviation, or as unexplained."""
+    if not judged.places:
+        tally.agree += 1
+    elif judged.known is not None:
+        kind = judged.known
+        tally.known.append(KnownDeviation(str(trace.path), call.n, kind.name, kind.clause))
+    else:
+        tally.differences.append(differing(trace, header, call, judged.places))
+
+
+def wrong_length(calls: int, pinned: int) -> str:
+    """Return the error for a recording whose length differs from that in the deviations table."""
+    if calls < pinned:
+        return f"ends after {calls} of {pinned} calls"
+    return f"has {calls} calls, and the table of known deviations knows {pinned} of it"
+
+
+def is_covered(header: Header, stem: str, deviations: Deviations) -> bool:
+    """Return whether the table of known deviations lists this recording."""
+    return header.implementation == deviations.implementation and stem in deviations.recordings
+
+
+def differing(
+    trace: Trace, header: Header, call: Call, places: tuple[Difference, ...]
+) -> CallDifference:
+    """Describe a recorded call's mismatch, with the clause that its first difference breaks."""
+    return CallDifference(
+        file=str(trace.path),
+        line=call.line,
+        n=call.n,
+        frontend=call.frontend,
+        call=call.call,
+        clause=clause_of(call, places[0], header.plane.mode),
+        places=places,
+    )

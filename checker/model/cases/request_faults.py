@@ -1,0 +1,193 @@
+"""Reads and writes the faults that recordings and cases inject into a call's requests.
+
+A fault replaces the answer to a command, a batch or a read. A case gives either one answer for all
+requests of a kind, or a list with one answer for each in turn.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+
+from malachi_model.checker.model.calls.calls import Kind
+from malachi_model.checker.model.calls.environment import Exchange, Fault, ReplicateEffect
+from malachi_model.checker.model.calls.recorded_calls import ANSWERS, answer
+from malachi_model.checker.model.calls.recording_codecs import form_of
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    Term,
+    count,
+    field,
+    fields,
+    flag,
+    shown,
+    text,
+    whole,
+    wrong,
+)
+from malachi_model.checker.support.wording import unknown
+from malachi_model.spec.replies import Failed
+from malachi_model.spec.vocabulary import Broker
+
+Faults = tuple[Fault, ...]
+KINDS: tuple[Kind, ...] = tuple(ANSWERS)
+RECORDED = ("error", "reply", "eof", "empty")
+"""The JSON keys under which a recording gives the answer that a fault injects."""
+WHEN = ("at", "tag", "applied")
+LOST: Term = {"error": "timeout"}
+WORDS: Mapping[str, tuple[Term, bool] | None] = {
+    "ok": None,
+    "lost": (LOST, False),
+    "unanswered": (LOST, True),
+    "eof": ("eof", False),
+    "empty": ({"ok": []}, False),
+}
+"""The short names of the answers that a case can inject into a request.
+
+Each maps to the reply, and to whether the request takes effect. With `ok` it takes effect and is
+answered. With `lost` it has no effect, and no answer comes. With `unanswered` it takes effect, but
+no answer comes.
+"""
+SHAPES = ("error", "sealed", "offset", "reply", "reaches")
+BESIDES = ("done", "tag")
+"""The optional keys of an injected answer.
+
+`done` means that the request still takes effect. `tag` limits the answer to commands with this tag.
+"""
+
+
+def recorded_faults(args: Mapping[str, Term]) -> Faults:
+    """Decode the faults in the `fault` argument of a recorded call."""
+    script = fields(args.get("fault", {}), "args.fault")
+    for key in script:
+        if key not in KINDS:
+            raise MalformedError(f"args.fault names {shown(key)}, not command, replicate or read")
+    return tuple(_recorded(kind, script[kind]) for kind in KINDS if kind in script)
+
+
+def _recorded(kind: Kind, term: Term) -> Fault:
+    """Decode one fault of a recorded call.
+
+    The fault is an error string, or an object that names the affected request and its answer.
+    """
+    name = f"args.fault.{kind}"
+    found: dict[str, Term] = {"error": term} if isinstance(term, str) else fields(term, name)
+    unknown_ones = found.keys() - {*RECORDED, *WHEN}
+    if unknown_ones:
+        raise MalformedError(f"{name} has the unknown field {shown(min(unknown_ones))}")
+    given = [key for key in RECORDED if key in found]
+    if len(given) != 1:
+        raise MalformedError(f"{name} needs one of {', '.join(RECORDED)}")
+    [word] = given
+    if word == "error" and not isinstance(found[word], str | list):
+        raise wrong(f"{name}.error", "a reason", found[word])
+    if word in {"eof", "empty"} and found[word] is not True:
+        raise wrong(f"{name}.{word}", "true", found[word])
+    said: dict[str, Term] = {"eof": "eof", "empty": {"ok": []}, "reply": found.get("reply")}
+    return Fault(
+        kind,
+        count(field(found, "at", name), f"{name}.at") if "at" in found else None,
+        ANSWERS[kind](said.get(word, {"error": found.get("error")}), name),
+        "applied" in found and flag(found["applied"], f"{name}.applied"),
+        text(field(found, "tag", name), f"{name}.tag") if "tag" in found else None,
+    )
+
+
+def script_of(faults: Faults) -> dict[str, Term]:
+    """Encode faults for a recording. Raises MalformedError for two faults of the same kind."""
+    script: dict[str, Term] = {}
+    for one in faults:
+        if one.kind in script:
+            raise MalformedError(f"a recording can inject only one {one.kind} fault into each call")
+        match answer(one.answer):
+            case "eof":
+                written: dict[str, Term] = {"eof": True}
+            case {"error": str() | list() as reason}:
+                written = {"error": reason}
+            case other:
+                written = {"reply": other}
+        if one.at is not None:
+            written["at"] = one.at
+        if one.tag is not None:
+            written["tag"] = one.tag
+        if one.is_applied:
+            written["applied"] = True
+        script[one.kind] = written
+    return script
+
+
+def as_recorded(faults: Faults, exchanges: Iterable[Exchange]) -> Faults:
+    """Return a call's faults, adding one for each batch that did not reach its quorum.
+
+    A recording has one log for each segment and no replicas. So it can only reproduce such a
+    failure as an injected fault.
+    """
+    batches = [each for each in exchanges if isinstance(each.effect, ReplicateEffect)]
+    return (
+        *(each for each in faults if each.followers is None),
+        *(
+            Fault("replicate", at, each.answer, is_applied=True)
+            for at, each in enumerate(batches)
+            if each.is_true and isinstance(each.answer, Failed)
+        ),
+    )
+
+
+def faults_of(answers: Mapping[str, Term]) -> Faults:
+    """Decode a step's `answers` table, which overrides the answers to its requests, into faults."""
+    for key in answers:
+        if key not in KINDS:
+            raise MalformedError(unknown("kind of effect called", key, KINDS))
+    return tuple(each for kind in KINDS if kind in answers for each in _each(kind, answers[kind]))
+
+
+def _each(kind: Kind, term: Term) -> Iterator[Fault]:
+    """Yield the faults that a case injects into one kind of request, such as reads.
+
+    `term` is one answer for all these requests, or a list with one answer for each.
+    """
+    for at, one in enumerate(term if isinstance(term, list) else [term]):
+        found = _answered(kind, one)
+        if found is not None:
+            yield replace(found, at=at) if isinstance(term, list) else found
+
+
+def _answered(kind: Kind, term: Term) -> Fault | None:
+    """Decode one injected answer into a fault. Return None for `ok`, the real answer."""
+    name = f"answers.{kind}"
+    if isinstance(term, str):
+        if term not in WORDS:
+            raise MalformedError(unknown(f"answer to {kind} called", term, (*WORDS, *SHAPES)))
+        word = WORDS[term]
+        return None if word is None else Fault(kind, None, ANSWERS[kind](word[0], name), word[1])
+    given = fields(term, name)
+    for key in given:
+        if key not in {*SHAPES, *BESIDES}:
+            raise MalformedError(unknown(f"answer to {kind} called", key, (*SHAPES, *BESIDES)))
+    shapes = [key for key in SHAPES if key in given]
+    if len(shapes) != 1:
+        raise MalformedError(f"{name} needs one of {', '.join(SHAPES)}")
+    [shape] = shapes
+    if shape == "reaches":
+        if kind != "replicate" or len(given) > 1:
+            raise MalformedError(f"{name}.reaches must be the only key of a replicate answer")
+        reached = form_of(tuple[Broker, ...]).decode(given["reaches"], f"{name}.reaches")
+        return Fault(kind, None, Failed(""), followers=frozenset(reached))
+    return Fault(
+        kind,
+        None,
+        ANSWERS[kind](_said(shape, given[shape], name), name),
+        flag(given.get("done", shape == "offset"), f"{name}.done"),
+        text(given["tag"], f"{name}.tag") if "tag" in given else None,
+    )
+
+
+def _said(shape: str, value: Term, name: str) -> Term:
+    """Convert an injected answer from the notation of cases to that of recordings."""
+    match shape:
+        case "error":
+            return {"error": value}
+        case "sealed":
+            return {"error": ["sealed", whole(value, name)]}
+        case "offset":
+            return {"ok": whole(value, name)}
+        case _:
+            return value

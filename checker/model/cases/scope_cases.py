@@ -1,0 +1,381 @@
+"""Runs a case whose steps are those of a scope's model."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from typing import Any
+
+from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.cases.case_files import StepError
+from malachi_model.checker.model.cases.case_types import (
+    Breaks,
+    Broken,
+    CaseResult,
+    Departure,
+    Heading,
+    Taken,
+    World,
+    WorldCase,
+    WorldStep,
+)
+from malachi_model.checker.model.cases.old_labels import is_same_value, wordings
+from malachi_model.checker.model.cases.value_paths import expected_text, said_at
+from malachi_model.checker.model.defects.defects import CORRECTED, DEFECTS, defect_named
+from malachi_model.checker.model.defects.seeding import judged_by, judging
+from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
+from malachi_model.checker.model.scopes.naming import findings_in, is_scripted, model_named
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
+from malachi_model.checker.search.contract import call
+from malachi_model.checker.search.model import (
+    Law,
+    Model,
+    Outcome,
+    Parts,
+    ProgressGoal,
+    Step,
+    StepLaw,
+)
+from malachi_model.checker.search.report import NO_DEAD_END, LawReport, Move, Trace
+from malachi_model.checker.search.tables import judges_step, run_rule, step_law_holds
+from malachi_model.checker.search.traces import confirm_dead_end, confirm_lasso, confirm_lost
+from malachi_model.checker.support.differences import changes, differences, shown
+from malachi_model.checker.support.errors import InternalError
+from malachi_model.checker.support.wording import unknown
+from malachi_model.spec.clauses import clauses
+
+MOST = 12
+"""The maximum number of possible steps that an error message lists."""
+
+
+def possible(steps: Sequence[str]) -> str:
+    """Return a message that lists the possible steps, shortened if there are many."""
+    if not steps:
+        return "no step can be taken"
+    listed = ", ".join(steps[:MOST])
+    more = len(steps) - MOST
+    return f"these can be taken: {listed}" + (f" and {more} more" if more > 0 else "")
+
+
+@dataclass(frozen=True, slots=True)
+class Stage:
+    """The model in which a case runs, and the function that displays its states."""
+
+    model: Model
+    show: Callable[[Parts], Parts]
+    """Converts a state to its displayed form, to which a case's paths refer."""
+
+
+def stage_of(world: World, law: str = "") -> Stage:
+    """Build the model that a case names. Raises MalformedError for an unknown name.
+
+    `law` is the invariant that the case expects to break. If the case names a defect or a finding,
+    the model checks only `law` and the invariant of that defect or finding. A violation of `law` is
+    reported even if it is a known finding.
+    """
+    scope = scope_named(world.scope)
+    if scope is None:
+        raise MalformedError(no_such_scope(world.scope))
+    model, own = whole_model(world, scope)
+    if law and not own and findings_in(scope.name):
+        strict = {each.name: each for each in judging(model_named(scope.name)) if each.name == law}
+        kinds: dict[str, Any] = {
+            kind: tuple(strict.get(each.name, each) for each in getattr(model, kind))
+            for kind in ("laws", "step_laws", "progress")
+        }
+        model = replace(model, **kinds)
+    return Stage(judged_by(model, {own, law}) if own else model, scope.show)
+
+
+def whole_model(world: World, scope: Scope) -> tuple[Model, str]:
+    """Return a case's model with all invariants, and the name of the one that should break.
+
+    That is the invariant of the case's defect or finding. The name is empty if the case has
+    neither.
+    """
+    if world.finding in CORRECTED:
+        world = replace(world, defect=world.finding, finding=None)
+    if world.remedy in CORRECTED:
+        world = replace(world, remedy=None)
+    if world.defect is not None:
+        defect = defect_named(world.defect)
+        if defect is None:
+            names = [each.name for each in DEFECTS]
+            raise MalformedError(unknown("defect", world.defect, names, "malachi-model defects"))
+        refuse_unfit(defect.name, defect.scope, scope.name)
+        return defect.put_into(scope.name), defect.caught_by
+    name = world.remedy if world.finding is None else world.finding
+    if name is None:
+        return scope.build(), ""
+    finding = found(name)
+    refuse_unfit(finding.name, finding.scope, scope.name)
+    if finding.remedy is not None:
+        build = finding.remedy.without if world.remedy is None else finding.remedy.build
+        return build(scope.name), finding.law
+    if world.remedy is not None:
+        raise MalformedError(f"there is no remedy for {finding.name}")
+    return finding.build(), finding.law
+
+
+def found(name: str) -> Finding:
+    """Return the finding with this name, or raise MalformedError."""
+    finding = finding_named(name)
+    if finding is None:
+        names = [each.name for each in FINDINGS]
+        raise MalformedError(unknown("finding", name, names, "malachi-model findings"))
+    return finding
+
+
+@lru_cache(4096)  # the explorer asks it of every defect and finding, for each screen
+def is_akin(one: str, other: str) -> bool:
+    """Return whether a defect or finding of the scope `one` can be used in the scope `other`.
+
+    It can if the states of both scopes have the same structure, or if `other` is a scope of
+    scripted clients.
+    """
+    if is_scripted(other):
+        return True
+    first, second = scope_named(one), scope_named(other)
+    return first is not None and second is not None and first.show is second.show
+
+
+def refuse_unfit(name: str, own: str, scope: str) -> None:
+    """Raise MalformedError if a defect or finding of the scope `own` does not fit `scope`."""
+    if not is_akin(own, scope):
+        raise MalformedError(f"{name} is searched in the scope {own!r}, and does not fit {scope!r}")
+
+
+NO_LAW = LawReport("no_law_is_broken", "", "No invariant is broken.", "holds")
+"""The placeholder report for a run that breaks no invariant."""
+
+
+def run_world(case: WorldCase, stage: Stage | None = None) -> CaseResult:
+    """Run the steps of a case in order, and check all invariants after each.
+
+    `stage` overrides the model that the case names. Raises MalformedError for an unknown name and
+    for a step that cannot be taken.
+    """
+    return run_of(case, stage).result()
+
+
+def run_of(case: WorldCase, stage: Stage | None = None) -> "Run":
+    """Return a new run of a case. Raises MalformedError for an unknown name."""
+    law = "" if case.breaks is None else case.breaks.law
+    found = stage_of(case.world, law) if stage is None else stage
+    known(case, found.model)
+    return Run(case, found)
+
+
+def known(case: WorldCase, model: Model) -> None:
+    """Raise MalformedError if a case names a step or an invariant that the model lacks."""
+    steps = [step.name for step in model.steps]
+    for number, taken in enumerate(case.steps, 1):
+        if taken.step not in steps:
+            raise StepError(number, unknown(f"step of {model.name} called", taken.step, steps))
+    laws = [law.name for law in lasting(model)]
+    if case.breaks is not None and case.breaks.law not in laws:
+        raise MalformedError(unknown(f"invariant of {model.name} called", case.breaks.law, laws))
+    if case.breaks is not None and case.breaks.loop is not None:
+        goals = [goal.name for goal in model.progress if goal.kind == "inevitable"]
+        if case.breaks.law not in goals:
+            raise MalformedError(
+                "breaks.loop is only for a liveness goal that must be reached in every run,"
+                f" and {case.breaks.law} is not one: remove it"
+            )
+
+
+def words_of(label: str) -> set[str]:
+    """Return the lower-case words of an outcome's label.
+
+    They are used to detect typos: a label that shares no word with any real outcome is one.
+    """
+    return set(label.lower().split())
+
+
+def lasting(model: Model) -> list[LawReport]:
+    """Return a `LawReport`, marked `broken`, for every property that a model checks.
+
+    The properties are its invariants, its liveness goals and its check for dead ends.
+    """
+    laws: list[Law | StepLaw | ProgressGoal] = [*model.laws, *model.step_laws, *model.progress]
+    judged = [LawReport(law.name, law.clause, law.sentence, "broken") for law in laws]
+    if model.accepting is not None:
+        rest = model.accepting
+        judged.append(LawReport(NO_DEAD_END, rest.clause, rest.sentence, "broken"))
+    return judged
+
+
+class Run:
+    """One execution of a case in a scope: the steps taken so far, and their results."""
+
+    def __init__(self, case: WorldCase, stage: Stage) -> None:
+        self.case, self.model, self.show = case, stage.model, stage.show
+        self.steps = {step.name: step for step in stage.model.steps}
+        self.moves: list[Move] = []
+        self.taken: list[Taken] = []
+        self.departures: list[Departure] = []
+        self.broken: tuple[Broken, ...] = ()
+
+    def result(self) -> CaseResult:
+        """Run the case's steps, and return its result.
+
+        The run stops early at a step that cannot have the outcome that the case names.
+        """
+        self.broken = tuple(self.broken_in(self.model.initial))
+        for number, taken in enumerate(self.case.steps, 1):
+            if not self.take(number, taken):
+                break
+        else:
+            self.broken = self.broken or tuple(self.never())
+        return CaseResult(self.case, tuple(self.taken), tuple(self.departures), self.broken)
+
+    def take(self, number: int, taken: WorldStep) -> bool:
+        """Run one step, and return whether the run can continue."""
+        step, before = self.steps[taken.step], self.state()
+        outcomes = run_rule(step, [before[name] for name in step.reads])
+        outcome = self.chosen(number, taken, outcomes)
+        if outcome is None:
+            return False
+        after = {**before, **dict(zip(step.writes, outcome.values, strict=True))}
+        self.moves.append(Move(step.name, outcome.label, after))
+        self.taken.append(Taken(outcome.label, changes(self.show(before), self.show(after))))
+        if not self.broken:
+            self.broken = (*self.broken_by(step, before, after), *self.broken_in(after))
+        self.compare(number, taken, after)
+        return True
+
+    def state(self) -> Parts:
+        """Return the current state of the run."""
+        return self.moves[-1].parts if self.moves else self.model.initial
+
+    def chosen(self, number: int, taken: WorldStep, outcomes: Sequence[Outcome]) -> Outcome | None:
+        """Return the outcome that the case names for a step.
+
+        If the step cannot have that outcome, record a mismatch and return None.
+        """
+        if not outcomes:
+            can = possible([repr(name) for name in self.enabled()])
+            raise StepError(number, f"{taken.step!r} cannot be taken here; {can}")
+        labels = [outcome.label for outcome in outcomes]
+        if taken.outcome is None and len(labels) > 1:
+            can = " or ".join(map(repr, labels))
+            raise StepError(number, f"{taken.step!r} needs an outcome: {can}")
+        if taken.outcome is None or taken.outcome in labels:
+            return outcomes[labels.index(taken.outcome or labels[0])]
+        for outcome in outcomes:
+            if taken.outcome in wordings(taken.step, outcome.label):
+                return outcome
+        if words_of(taken.outcome).isdisjoint(words_of(" ".join([*labels, taken.step]))):
+            said = unknown(f"outcome of {taken.step!r} called", taken.outcome, labels)
+            raise StepError(number, said)
+        got = " or ".join(labels)
+        self.departures.append(Departure(number, taken.step, "outcome", taken.outcome, got))
+        return None
+
+    def enabled(self) -> list[str]:
+        """Return the names of the steps that are enabled in the current state."""
+        now = self.state()
+        return [
+            step.name
+            for step in self.model.steps
+            if run_rule(step, [now[name] for name in step.reads])
+        ]
+
+    def compare(self, number: int, taken: WorldStep, after: Parts) -> None:
+        """Compare a state with the step's expected values, and record each mismatch."""
+        shown = self.show(after)
+        for path, value in taken.state.items():
+            try:
+                got, expected = said_at(shown, path), expected_text(value)
+            except MalformedError as error:
+                raise StepError(number, str(error)) from None
+            if not is_same_value(path, expected, got):
+                said = self.moves[-1].label
+                self.departures.append(Departure(number, said, path, expected, got))
+
+    def broken_in(self, state: Parts) -> Iterator[Broken]:
+        """Yield each state invariant that does not hold in a state."""
+        for law in self.model.laws:
+            values = (state[name] for name in law.reads)
+            if not call(f"the invariant {law.name}", law.holds, *values):
+                yield self.breach(law)
+
+    def broken_by(self, step: Step, before: Parts, after: Parts) -> Iterator[Broken]:
+        """Yield each step invariant that a transition violates."""
+        read = {name: before[name] for name in step.reads}
+        touched = {name: after[name] for name in (*step.reads, *step.writes)}
+        for law in self.model.step_laws:
+            if judges_step(law, step) and not step_law_holds(law, step, read, touched):
+                yield self.breach(law)
+
+    def breach(self, law: Law | StepLaw | LawReport) -> Broken:
+        """Return a violation of the invariant at the current step."""
+        return Broken(len(self.moves), law.name, law.clause, law.sentence)
+
+    def trace(self) -> Trace:
+        """Return the steps run so far as a `Trace`.
+
+        Its invariant is the one that the case expects to break, or else one that did break.
+        """
+        said = self.case.breaks
+        names = [said.law] if said else [each.law for each in self.broken]
+        law = next(
+            (each for each in lasting(self.model) if each.name in names),
+            NO_LAW,
+        )
+        loop = None if said is None else said.loop
+        return Trace(dict(self.model.initial), tuple(self.moves), law, loop)
+
+    def never(self) -> Iterator[Broken]:
+        """Yield the expected liveness violation or dead end, if the run really shows it."""
+        trace = self.trace()
+        goal = next((one for one in self.model.progress if one.name == trace.law.name), None)
+        rest = self.model.accepting if trace.law.name == NO_DEAD_END else None
+        try:
+            if goal is not None:
+                self.confirm(trace, goal)
+            elif rest is not None:
+                confirm_dead_end(self.model, trace, rest)
+        except InternalError:
+            return
+        if goal is not None or rest is not None:
+            yield self.breach(trace.law)
+
+    def confirm(self, trace: Trace, goal: ProgressGoal) -> None:
+        """Check that a trace really never reaches a progress goal. Raises InternalError if not."""
+        if goal.kind == "inevitable":
+            confirm_lasso(self.model, trace, goal)
+        else:
+            confirm_lost(self.model, trace, goal)
+
+
+def case_of(
+    trace: Trace, world: World, show: Callable[[Parts], Parts], name: str, about: str = ""
+) -> WorldCase:
+    """Return a case that repeats the steps of a trace, and expects the same results.
+
+    If the trace breaks no invariant, the case expects all of them to hold.
+    """
+    steps, before = [], show(trace.initial)
+    for move in trace.moves:
+        after = show(move.parts)
+        steps.append(WorldStep(move.step, move.label, changed(before, after)))
+        before = after
+    is_broken = trace.law.verdict == "broken"
+    breaks = Breaks(trace.law.name, len(steps), trace.loop) if is_broken else None
+    cited = tuple(each.id for each in clauses() if each.id == trace.law.clause)
+    return WorldCase(Heading(name, about, cited), world, tuple(steps), breaks)
+
+
+def changed(before: Parts, after: Parts) -> dict[str, Term]:
+    """Return the new value at each path that a step changed."""
+    return {
+        place.path: plain(place.after)
+        for name in before
+        for place in differences(before[name], after[name], name)
+    }
+
+
+def plain(value: object) -> Term:
+    """Return an integer unchanged, and any other value formatted as a string."""
+    return value if isinstance(value, int) and not isinstance(value, bool) else shown(value)

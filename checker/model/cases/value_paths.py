@@ -1,0 +1,181 @@
+"""Looks up paths inside nested values, and finds the paths at which two values differ."""
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.support.differences import ABSENT, content_of, shown
+from malachi_model.checker.support.wording import unknown
+
+BRACKETS = re.compile(r"\[[^\]]*\]")
+MISSING = "(absent)"
+"""The placeholder for a value that one side of a comparison lacks."""
+KEYED = frozenset(
+    {
+        "offsets",
+        "segments",
+        "segment_seq",
+        "rolling",
+        "fencing",
+        "ranges",
+        "committed_offsets",
+        "store",
+    }
+)
+"""The recorded fields that are maps, written as lists of `[key, value]` rows."""
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """One path at which a recording differs from the reference."""
+
+    path: str
+    expected: Term
+    """The value according to the reference."""
+    observed: Term
+    """The recorded value."""
+
+
+def unnumbered(path: str) -> str:
+    """Return a path without its bracketed indices, such as `effects.request.max`."""
+    return BRACKETS.sub("", path)
+
+
+def differences(path: str, expected: Term, observed: Term) -> Iterator[Difference]:
+    """Yield each difference between two JSON values, with its path prefixed by `path`."""
+    if isinstance(expected, dict) and isinstance(observed, dict):
+        yield from in_objects(path, expected, observed)
+    elif isinstance(expected, list) and isinstance(observed, list):
+        yield from in_lists(path, expected, observed)
+    elif expected != observed or isinstance(expected, bool) is not isinstance(observed, bool):
+        yield Difference(path, expected, observed)
+
+
+def in_objects(
+    path: str, expected: dict[str, Term], observed: dict[str, Term]
+) -> Iterator[Difference]:
+    """Yield the differences between two objects. Fields that only `observed` has come last."""
+    for key in [*expected, *sorted(observed.keys() - expected.keys())]:
+        below = f"{path}.{key}" if path else key
+        yield from differences(below, expected.get(key, MISSING), observed.get(key, MISSING))
+
+
+def in_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Difference]:
+    """Yield the differences between two lists.
+
+    If the lists encode maps as `[key, value]` pairs, items are matched by key, and otherwise by
+    index.
+    """
+    if path.rpartition(".")[2] in KEYED:
+        ours, theirs = by_key(expected), by_key(observed)
+        if ours is not None and theirs is not None:
+            found = list(in_rows(path, ours, theirs))
+            yield from found or in_order(path, expected, observed)
+            return
+    if len(expected) == len(observed):
+        for at, (one, other) in enumerate(zip(expected, observed, strict=True)):
+            yield from differences(f"{path}[{at}]", one, other)
+        return
+    for at in range(max(len(expected), len(observed))):
+        one = expected[at] if at < len(expected) else MISSING
+        other = observed[at] if at < len(observed) else MISSING
+        yield from differences(f"{path}[{at}]", one, other)
+
+
+def in_order(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Difference]:
+    """Yield one difference for two whole lists that hold the same items in different order."""
+    if expected != observed:
+        yield Difference(path, expected, observed)
+
+
+def in_rows(path: str, ours: dict[str, Term], theirs: dict[str, Term]) -> Iterator[Difference]:
+    """Yield the differences between two maps, comparing the values that have the same key."""
+    for key in [*ours, *(key for key in theirs if key not in ours)]:
+        yield from differences(f"{path}[{key}]", ours.get(key, MISSING), theirs.get(key, MISSING))
+
+
+def by_key(rows: Iterable[Term]) -> dict[str, Term] | None:
+    """Convert a list of `[key, value]` or `[key, key, value]` items to a dict.
+
+    Returns None if the items have another form, or their keys are not unique.
+    """
+    found: dict[str, Term] = {}
+    for row in rows:
+        if not isinstance(row, list) or len(row) not in {2, 3}:
+            return None
+        names = [named(one) for one in row[:-1]]
+        key = ".".join(name for name in names if name is not None)
+        if None in names or key in found:
+            return None
+        found[key] = row[-1]
+    return found
+
+
+def named(term: Term) -> str | None:
+    """Format an id for use in a path, such as `t.0`. Return None if the value is not an id."""
+    match term:
+        case str():
+            return term
+        case [inner, int(seq)]:
+            name = named(inner)
+            return None if name is None else f"{name}.{seq}"
+        case _:
+            return None
+
+
+def said_at(parts: Mapping[str, object], path: str) -> str:
+    """Return the value at a path of a displayed state, formatted as a string.
+
+    Raises MalformedError if the path's first name is unknown. If only a later name is missing,
+    returns the string `nothing`.
+    """
+    roots = [name for name in parts if path == name or path.startswith((f"{name}.", f"{name}["))]
+    if not roots:
+        raise MalformedError(unknown("part called", path, parts))
+    root = max(roots, key=len)
+    return shown(value_at(parts[root], path.removeprefix(root)))
+
+
+def value_at(value: object, path: str) -> object:
+    """Return the value at a path such as `.heads[t.0].end`, or `ABSENT`."""
+    while path:
+        content = content_of(value)
+        names = [] if content is None else [name for name in content.members if leads(name, path)]
+        if content is None or not names:
+            return ABSENT
+        name = max(names, key=len)
+        value, path = content.members[name], path.removeprefix(name)
+    return value
+
+
+def leads(name: str, path: str) -> bool:
+    """Return whether a path begins with `name`, followed by `.`, `[` or nothing."""
+    rest = path.removeprefix(name)
+    return path.startswith(name) and (not rest or rest[0] in ".[")
+
+
+def expected_text(term: Term) -> str:
+    """Format a value that a case expects as a string, the way a state's values are displayed."""
+    return shown(term)
+
+
+def places(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
+    """Yield a JSON value and each value inside it, with its path, such as `offsets[t.0]`."""
+    yield path, term
+    if isinstance(term, dict):
+        for key, each in term.items():
+            yield from places(each, f"{path}.{key}" if path else key)
+    elif isinstance(term, list):
+        rows = by_key(term) if path.rpartition(".")[2] in KEYED else None
+        keyed = dict(enumerate(term)) if rows is None else rows
+        for name, each in keyed.items():
+            yield from places(each, f"{path}[{name}]")
+
+
+def term_at(term: Term, path: str) -> tuple[bool, Term]:
+    """Return whether a path exists in a JSON value, and the value at that path."""
+    for name, each in places(term):
+        if name == path:
+            return True, each
+    return False, None

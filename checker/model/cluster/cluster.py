@@ -1,0 +1,511 @@
+"""The mutable cluster that one step works on, and the decorators that declare acts and messages.
+
+An act is something that a client, an operator or a timer starts, and a message is a later step
+of an act. A task is either of the two.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
+
+from malachi_model.checker.model.calls.rules import NOW, Copies, Rules
+from malachi_model.checker.model.cluster.holes import opened_in
+from malachi_model.checker.model.cluster.state import (
+    SHARED,
+    STALE,
+    Callers,
+    Disks,
+    Request,
+    Setup,
+    Surroundings,
+    Task,
+    place,
+)
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.facts import Fact
+from malachi_model.checker.model.promises.happenings import (
+    Applied,
+    Copied,
+    Happening,
+    Replied,
+    Turned,
+    Unanswered,
+)
+from malachi_model.reference import calling, vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View
+from malachi_model.spec import commands
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import CommandReply, Failed, Refusal, Unexpected
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    Millis,
+    Offset,
+    Record,
+    Segment,
+    SegmentId,
+)
+
+Given = ParamSpec("Given")
+Function = TypeVar("Function", bound=Callable[..., None])
+
+TIMEOUT = Failed("timeout")
+TASKS: dict[str, Callable[..., None]] = {}
+"""The function of every act (such as a produce) and of each of its later steps, by name."""
+PHRASES: dict[str, str] = {}
+"""For each act, the regular expression of the script lines that name it."""
+ARRIVING: set[str] = set()
+"""The messages to a store or the control plane, which arrive even if their sender restarts."""
+CONTROL, DISKS, SURROUNDINGS, CALLERS = range(-len(SHARED), 0)
+NO_COPIES: Copies = Map()
+
+
+def act(phrase: str) -> Callable[[Function], Function]:
+    """Return a decorator that makes a function run the script lines that match `phrase`.
+
+    Such a function is an act, for example a produce. It receives the groups of the regular
+    expression `phrase`, in which `F` matches a frontend.
+    """
+
+    def keep(function: Function) -> Function:
+        PHRASES[function.__name__] = re.sub(r"\bF\b", r"(?P<front>f\\d+)", phrase)
+        return message(function)
+
+    return keep
+
+
+def message(function: Function) -> Function:
+    """Register a function as a later step of an act, such as the answer to a produce.
+
+    The step is dropped if its frontend restarts first.
+    """
+    assert function.__name__ not in TASKS, "each task has a name of its own"
+    TASKS[function.__name__] = function
+    return function
+
+
+def arrival(function: Function) -> Function:
+    """Register a function as a message that arrives even if its sender has restarted."""
+    ARRIVING.add(function.__name__)
+    return message(function)
+
+
+class Cluster:
+    """A mutable copy of the cluster's state, on which one script line or message is run."""
+
+    def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
+        self.setup, self.rules = setup, rules
+        self.parts: list[Any] = list(parts)
+        """The components of the state: the frontends, and then those named in `SHARED`."""
+        self.name, self._own = "", 0
+        """The name and index of the frontend that runs the current step."""
+        self.is_whole = False
+        """Whether the script line and all the messages that it causes run as one atomic step."""
+        self.is_stale = False
+        """Whether the task's frontend has restarted since it sent this message."""
+        self.fault_at: int | None = None
+        """The number of the point in this step at which a fault is injected (from 1), or None."""
+        self.scripted: list[str] = []
+        """The faults that the script requests and that have not happened yet."""
+        self.chances = 0
+        self.possible: list[str] = []
+        self.has_failed = False
+        self._has_lost = False
+        """Whether some copy of a segment has lost a record in this step."""
+        self.following: list[Task] = []
+        self.late: list[Task] = []
+        """Messages that nobody waits for: late commands and duplicates."""
+        self.facts: list[Fact] = []
+
+    def perform(self, task: Task) -> None:
+        """Run one task (a script line, or a message that it caused) on this cluster."""
+        self.turn_to(task.front)
+        self.is_stale = task.incarnation is not None and not calling.is_heard(
+            task.incarnation, self.incarnation
+        )
+        if self.is_stale:
+            self.disturb()
+        if not self.is_stale or task.name in ARRIVING:
+            TASKS[task.name](self, *task.given)
+            if self._has_lost:
+                self.count_copies()
+            return
+        self.detail(f"{self.name} has restarted, and waits for nothing")
+        for request in task.given[:1]:
+            if isinstance(request, Request):
+                self.report(facts.Refused(request.records, "restarted", is_excused=True))
+
+    def turn_to(self, name: str) -> None:
+        """Make the named frontend run the rest of the current step."""
+        self.name, self._own = name, self.setup.frontends.index(name)
+        self.report(facts.Acting(name))
+
+    # The parts
+
+    @property
+    def front(self) -> Frontend:
+        """The frontend that runs the current step."""
+        front: Frontend = self.parts[self._own]
+        return front
+
+    @front.setter
+    def front(self, front: Frontend) -> None:
+        before = self.front
+        if front is not before:
+            self.parts[self._own] = front
+            self.happen(Turned(before, front))
+
+    @property
+    def control(self) -> View:
+        """The true state of the control plane."""
+        view: View = self.parts[CONTROL]
+        return view
+
+    @control.setter
+    def control(self, view: View) -> None:
+        self.parts[CONTROL] = view
+
+    @property
+    def disks(self) -> Disks:
+        """Every copy of every segment."""
+        disks: Disks = self.parts[DISKS]
+        return disks
+
+    @property
+    def surroundings(self) -> Surroundings:
+        """The environment: the clocks, and the current failures of nodes."""
+        surroundings: Surroundings = self.parts[SURROUNDINGS]
+        return surroundings
+
+    @property
+    def callers(self) -> Callers:
+        """The state kept outside the frontends: waiting produces, pending reads and cursors."""
+        callers: Callers = self.parts[CALLERS]
+        return callers
+
+    def surround(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+        """Update the given fields of `surroundings`, which holds the clocks and node failures."""
+        self.parts[SURROUNDINGS] = replace(self.surroundings, **changes)
+
+    def remember(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+        """Update the given fields of `callers`, the state kept outside the frontends."""
+        self.parts[CALLERS] = replace(self.callers, **changes)
+
+    @property
+    def now(self) -> Millis:
+        """The current time on the acting frontend's clock, including its skew."""
+        around = self.surroundings
+        return Millis(max(0, around.now + around.skews.get(self.name, 0)))
+
+    @property
+    def incarnation(self) -> int:
+        """How often the acting frontend has restarted."""
+        return self.surroundings.incarnations.get(self.name, 0)
+
+    def reincarnate(self) -> None:
+        """Count a restart of the acting frontend, which makes its pending messages stale."""
+        counts = self.surroundings.incarnations
+        self.surround(incarnations=counts.set(self.name, self.incarnation + 1))
+
+    # Messages, faults and reports
+
+    def then(
+        self,
+        task: Callable[Concatenate["Cluster", Given], None],
+        *given: Given.args,
+        **_: Given.kwargs,
+    ) -> None:
+        """Queue a message as the next step of this script line. Other steps may run before it."""
+        incarnation = STALE if self.is_stale else self.incarnation
+        self.following.append(Task(task.__name__, self.name, given, incarnation=incarnation))
+
+    def later(
+        self,
+        task: Callable[Concatenate["Cluster", Given], None],
+        *given: Given.args,
+        **_: Given.kwargs,
+    ) -> None:
+        """Queue a message that nobody waits for, such as a duplicate or a delayed command."""
+        incarnation = None if task.__name__ in ARRIVING else self.incarnation
+        self.late.append(Task(task.__name__, self.name, given, incarnation=incarnation))
+
+    def goes_wrong(self, kind: str, phrase: str) -> bool:
+        """Return whether a fault is injected at this point.
+
+        The search repeats the step once for each call of this method, with the fault at that call.
+        """
+        self.possible.append(phrase)
+        if phrase in self.scripted:
+            self.scripted.remove(phrase)
+        elif kind in self.setup.unreliable and self.chooses(kind):
+            self.say(phrase)
+        else:
+            return False
+        self.has_failed = True
+        self.report(facts.Faulted())
+        return True
+
+    def chooses(self, _kind: str) -> bool:
+        """Count one more place where a fault could happen; return whether one is injected here."""
+        self.chances += 1
+        return self.chances == self.fault_at
+
+    def report(self, fact: Fact) -> None:
+        """Report a fact to the observer, which tracks what clients were told."""
+        self.facts.append(fact)
+
+    def happen(self, happening: Happening) -> None:
+        """Report to the observer each known hole that an internal event triggers."""
+        unless_heard = happening.range_id if isinstance(happening, Unanswered) else None
+        for hole in opened_in(self, happening):
+            self.report(facts.HoleOpened(hole, unless_heard))
+
+    def disturb(self) -> None:
+        """Report a fault with a lasting effect; requests may fail until the cluster settles."""
+        self.report(facts.Disturbed())
+
+    def say(self, phrase: str) -> None:
+        """Add a phrase to this step's description in the trace."""
+        self.report(phrase)
+
+    def detail(self, phrase: str) -> None:
+        """Add a phrase about a single message to the trace.
+
+        The phrase is left out if the script line and all its messages run as one atomic step.
+        """
+        if not self.is_whole:
+            self.say(phrase)
+
+    def respond(self, reply: object, *, is_excused: bool = False, what: str = "it") -> bool:
+        """Report the reply to a client's request, and return whether the request succeeded."""
+        error = error_of(reply)
+        self.report(facts.Responded(what, error, is_excused))
+        if error:
+            self.say(f"{what} fails with {error}")
+        return not error
+
+    # The control plane
+
+    def was_read(self, view: View) -> View:
+        """Return `view` unchanged; this hook is called after each read of the control plane.
+
+        The simulator overrides it to record the time.
+        """
+        return view
+
+    def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
+        """Send a command to the control plane, and return the frontend's new view and the reply.
+
+        The reference calls this as its `command_fun`. A fault may hit the command or the reply.
+        """
+        tag, failure = command.tag, None
+        if self.goes_wrong("commands", f"{tag} is lost"):
+            failure = Failed("lost")
+        elif self.goes_wrong("replies", f"{tag} gets no answer"):
+            failure = Failed("unanswered")
+            self.apply(command, self.name)
+        elif self.goes_wrong("replies", f"{tag} gets a garbled answer"):
+            self.disturb()
+            self.happen(Replied(command, Unexpected("garbled"), held, held, False))
+            return held, Unexpected("garbled")
+        elif self.goes_wrong("late commands", f"{tag} is late"):
+            failure = TIMEOUT
+            self.later(command_lands, command)
+        if failure is not None:
+            self.disturb()
+            self.happen(Replied(command, failure, held, held, False))
+            return held, failure
+        reply = self.apply(command, self.name)
+        if self.goes_wrong("duplicates", f"{tag} is duplicated"):
+            self.later(command_lands, command)
+        came = self.rules.bring(self.control, held, command, reply)
+        self.happen(Replied(command, reply, held, came, True))
+        return came, reply
+
+    def apply(self, command: Command, caller: str = "") -> CommandReply:
+        """Apply a command at the control plane, report its effects, and return the reply."""
+        before = self.control
+        after, reply = self.rules.command(before, command)
+        if after is not before and isinstance(command, commands.RegisterSegment):
+            after = dated(after, command.segment_id, self.surroundings.now)
+        self.enter(Applied(command, reply, caller, before, after))
+        if after is not before and not isinstance(command, commands.CommitOffset):
+            self.report(facts.Changed(is_known=bool(caller)))
+            self._follow(command, before)
+        return reply
+
+    def enter(self, applied: Applied) -> None:
+        """Set the control plane to its state after an applied command."""
+        self.control = applied.after
+        self.happen(applied)
+
+    def _follow(self, command: Command, before: View) -> None:
+        """Report a command's effects to the observer. Deleting a topic also deletes its copies."""
+        match command:
+            case commands.RegisterSegment(_, segment_id):
+                self.report(facts.Opened(segment_id, self.surroundings.now))
+            case commands.SetSegmentReplicas(segment_id):
+                self.report(facts.Moved(segment_id))
+            case commands.DeleteSegment(segment_id):
+                self.report(facts.Expired(segment_id, self.records_of(segment_id, before)))
+            case commands.DeleteTopic(topic):
+                self.report(facts.TopicDeleted(topic))
+                listed = vnodes.metadata_of(before, topic).segments
+                for segment_id in sorted({*self.disks, *listed}):
+                    if segment_id.range_id.topic == topic:
+                        self._wipe(segment_id, listed.get(segment_id))
+            case _:
+                pass
+
+    def _wipe(self, segment_id: SegmentId, segment: Segment | None) -> None:
+        """Tell every broker that has a copy of a segment, or should have one, to delete it."""
+        self.remove(segment_id, sorted(self.copies(segment_id)))
+        left = None if segment is None else self.rules.remove(Log(segment.start_offset))
+        for broker in () if segment is None or left is None else segment.replica_set:
+            if broker not in self.copies(segment_id):
+                self.put("drop", segment_id, broker, left)
+
+    # The stores
+
+    def copies(self, segment_id: SegmentId) -> Copies:
+        """Return the copies of a segment."""
+        return self.disks.get(segment_id, NO_COPIES)
+
+    def records_of(self, segment_id: SegmentId, view: View) -> tuple[Record, ...]:
+        """Return the records in any copy of a segment, up to its sealed end in `view`."""
+        segment = listed_in(view, segment_id)
+        edge = None if segment is None else edge_of(segment)
+        held = (each for _, log in sorted(self.copies(segment_id).items()) for each in log.records)
+        return tuple(dict.fromkeys(each for each in held if edge is None or each.offset < edge))  # type: ignore[operator]
+
+    def keep(self, change: Copied) -> None:
+        """Store a change to one copy of a segment, or remove that copy."""
+        self.happen(change)
+        copies = self.copies(change.segment_id)
+        if change.log is not None:
+            copies = copies.set(change.broker, change.log)
+        elif change.broker in copies:
+            copies = copies.delete(change.broker)
+        if copies:
+            self.parts[DISKS] = self.disks.set(change.segment_id, copies)
+        elif change.segment_id in self.disks:
+            self.parts[DISKS] = self.disks.delete(change.segment_id)
+        old, new = (() if each is None else each.records for each in (change.before, change.log))
+        self._has_lost |= new[: len(old)] != old
+
+    def put(
+        self,
+        action: Literal["copy", "fence", "drop"],
+        segment_id: SegmentId,
+        broker: Broker,
+        log: Log | None,
+    ) -> None:
+        """Replace one broker's copy of a segment by `log`, or remove it if that is None."""
+        self.keep(Copied(action, broker, segment_id, self.copies(segment_id).get(broker), log))
+
+    def remove(self, segment_id: SegmentId, brokers: Iterable[Broker]) -> None:
+        """Make the given brokers delete their copies of a segment."""
+        for broker in brokers:
+            held = self.copies(segment_id).get(broker)
+            if (left := self.rules.remove(held)) != held:
+                self.put("drop", segment_id, broker, left)
+
+    def count_copies(self) -> None:
+        """Report how many copies hold each record. Called after an acknowledgement or a loss."""
+        self._has_lost = False
+        held = Counter(
+            value
+            for copies in self.disks.values()
+            for log in copies.values()
+            for value in {each.value for each in log.records}
+        )
+        self.report(facts.OnDisks(Map(held)))
+
+    def fenced_end(self, record: Record) -> Offset | None:
+        """Return where the longest fenced copy that holds a record ends; None if there is none."""
+        ends = (
+            log.end
+            for copies in self.disks.values()
+            for log in copies.values()
+            if log.fenced and any(each.value == record.value for each in log.records)
+        )
+        return max(ends, default=None)
+
+    def is_up(self, broker: Broker) -> bool:
+        """Return whether a broker answers."""
+        return broker not in self.surroundings.down
+
+    @property
+    def live(self) -> tuple[Broker, ...]:
+        """The brokers that are up."""
+        return tuple(filter(self.is_up, self.setup.options.brokers))
+
+    def close(
+        self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
+    ) -> tuple[Offset, ByteSize]:
+        """Fence one broker's copy of a segment, and return its end offset and its size in bytes."""
+        log, end, size = self.rules.fence(self.copies(segment_id).get(broker, Log(start)))
+        self.put("fence", segment_id, broker, log)
+        self.report(facts.Fenced(who, segment_id))
+        if (segment_id, broker) in self.surroundings.damaged:
+            end, size = start, ByteSize(0)
+        self.detail(f"{who}'s fence closes {place(segment_id)} at {broker}, where it ends at {end}")
+        return end, size
+
+
+@arrival
+def command_lands(cluster: Cluster, command: Command) -> None:
+    """Apply a delayed command whose sender no longer waits for the reply.
+
+    If an operator sent the command, the observer treats it as a new request without an answer.
+    """
+    reply = cluster.apply(command)
+    cluster.disturb()
+    cluster.say(f"a late {command.tag} is {'refused' if error_of(reply) else 'applied'}")
+    match command:
+        case commands.BindTopicPolicy(topic, policy) if not error_of(reply):
+            cluster.report(facts.Set((((topic, "policy"), policy),), is_confirmed=False))
+        case commands.CreateTopic(topic, bits) if not error_of(reply):
+            cluster.report(facts.Set((((topic, "keys"), 1 << bits),), is_confirmed=False))
+        case _:
+            pass
+
+
+def listed_in(view: View, segment_id: SegmentId) -> Segment | None:
+    """Return a segment as a view lists it."""
+    return vnodes.metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
+
+
+def dated(view: View, segment_id: SegmentId, now: Millis) -> View:
+    """Return the view with a new segment's opening time set to `now`.
+
+    The control plane's rules have no clock, and give every segment the time 0.
+    """
+    vnode, segment = vnodes.route(view, segment_id.range_id.topic), listed_in(view, segment_id)
+    if vnode is None or segment is None or segment.opened_at != NOW:
+        return view
+    metadata = view.vnodes[vnode]
+    segments = metadata.segments.set(segment_id, replace(segment, opened_at=now))
+    return replace(view, vnodes=view.vnodes.set(vnode, replace(metadata, segments=segments)))
+
+
+def error_of(reply: object) -> str:
+    """Return the error that a client sees for a reply, or an empty string for a success."""
+    match reply:
+        case Failed(reason) | Unexpected(reason):
+            return reason
+        case Refusal():
+            return reply.name
+        case _:
+            return ""
+
+
+def values_of(records: Iterable[Record]) -> str:
+    """Return the records' values as one string for a trace, or `nothing` if there are none."""
+    return " ".join(each.value.decode(errors="replace") for each in records) or "nothing"

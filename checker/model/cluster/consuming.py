@@ -1,0 +1,231 @@
+"""The script acts of consumers: each way to read a topic, page by page."""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import islice
+
+from malachi_model.checker.model.cluster.cluster import Cluster, act, error_of, listed_in, values_of
+from malachi_model.checker.model.cluster.leading import (
+    INVALID_POSITION,
+    is_beyond_the_end,
+    leader_of,
+)
+from malachi_model.checker.model.cluster.rolling import RANGE
+from malachi_model.checker.model.cluster.state import TOPIC, range_named
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.happenings import Paged, Served
+from malachi_model.reference import ranges, reading
+from malachi_model.reference.controlplane import segments_of
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec.replies import Failed, ReadReply, Records, Refusal
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    DONE,
+    START,
+    Broker,
+    ConsumeCursor,
+    Count,
+    HistoryCursor,
+    Offset,
+    Page,
+    RangeId,
+    SegmentId,
+    TopicName,
+)
+
+PAGE = Count(2)
+CONSUMER = "the consumer"
+
+Answers = Iterator[Page | Refusal]
+"""The replies that a consumer gets as it reads a range page by page to the end."""
+Paging = Callable[[RangeId, ConsumeCursor], Answers]
+
+
+@act(
+    rf"({CONSUMER}|consumer \d) reads( a page)?(?:(?: in pages)? of (\d+))?(?: in (\w))? through F"
+)
+def consume(
+    cluster: Cluster, consumer: str, is_once: str | None, budget: str | None, topic: str | None
+) -> None:
+    """Let a consumer continue reading from its cursors.
+
+    A range that a split or merge has newly created is read from its start.
+    """
+    most = Count(int(budget or 1))
+    asked = facts.Consuming(consumer, TopicName(topic or TOPIC), (), most, is_once=bool(is_once))
+    _read(cluster, asked, partial(_pages, cluster, most))
+
+
+@act(r"a new consumer reads(?: (\w))?(?: in pages of (\d+))? through F")
+def consume_anew(cluster: Cluster, topic: str | None, budget: str | None) -> None:
+    """Let a new consumer read every range from its start."""
+    most = Count(int(budget or PAGE))
+    asked = facts.Consuming("", TopicName(topic or TOPIC), (), most)
+    _read(cluster, asked, partial(_pages, cluster, most))
+
+
+@act(r"the history(?: of (\w))? is read through F")
+def page_history(cluster: Cluster, topic: str | None) -> None:
+    """Read every range and its ancestors page by page, from the start."""
+
+    def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
+        cursor: HistoryCursor = START
+        while True:
+            serve = partial(read_copy, cluster)
+            page = cluster.rules.stream_history(cluster.front, range_id, cursor, PAGE, serve)
+            yield page if isinstance(page, Refusal) else Page(page.records, START)
+            if isinstance(page, Refusal) or (cursor == page.cursor == DONE):
+                return
+            cursor = page.cursor
+
+    _read(cluster, facts.Consuming("", TopicName(topic or TOPIC), (), PAGE, has_skips=False), pages)
+
+
+@act("the whole history is read through F")
+def read_history(cluster: Cluster) -> None:
+    """Read all records of every range and its ancestors, with one call for each range."""
+
+    def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
+        reads = iter(range(cluster.setup.most_pages))
+
+        def serve(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
+            if next(reads, None) is None:
+                return Failed("endless")
+            return read_copy(cluster, broker, segment_id, offset, most)
+
+        reply = cluster.rules.read_history(cluster.front, range_id, serve)
+        yield reply if isinstance(reply, Refusal) else Page(reply.records, START)
+
+    # One list holds all of a history, however long that is.
+    budget = max(reading.HISTORY_PAGE, cluster.setup.most_pages)
+    _read(cluster, facts.Consuming("", TOPIC, (), budget, has_skips=False), pages)
+
+
+@act("each offset is read through F")
+def read_offsets(cluster: Cluster) -> None:
+    """Read each active range's own records by offset, without those of its ancestors."""
+
+    def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
+        offset, serve = Offset(0), partial(read_copy, cluster)
+        while isinstance(
+            reply := cluster.rules.read(cluster.front, range_id, offset, PAGE, serve), Records
+        ):
+            yield Page(reply.records, START)
+            offset = Offset(max(((each.offset or 0) + 1 for each in reply.records), default=offset))
+        if isinstance(reply, Refusal):
+            yield reply
+
+    _read(
+        cluster, facts.Consuming("", TOPIC, (), PAGE, has_skips=False, has_ancestors=False), pages
+    )
+
+
+@act(rf"{RANGE} is read at (\d+) in a page of (\d+) through F")
+def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
+    """Read records from a range at one offset, and report them."""
+    range_id, at, most = range_named(name), Offset(int(offset)), Count(int(budget))
+    reply = cluster.rules.read(cluster.front, range_id, at, most, partial(read_copy, cluster))
+    records = reply.records if isinstance(reply, Records) else ()
+    cluster.report(facts.Fetched(range_id, at, records))
+    cluster.say(f"it gives {values_of(records)}")
+
+
+@act(rf"{RANGE} is read in pages of (\d) through F")
+def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
+    """Request a first page with each kind of read call, to check that it is accepted."""
+    rules, asked = cluster.rules, (cluster.front, range_named(name))
+    most, serve = Count(int(budget)), partial(read_copy, cluster)
+    cluster.respond(rules.read_consume(*asked, START, most, serve), what="the page")
+    cluster.respond(rules.stream_history(*asked, START, most, serve), what="the history")
+    if most < 1:
+        cluster.respond(rules.read(*asked, Offset(0), most, serve), what="the read")
+
+
+def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCursor) -> Answers:
+    rules = cluster.rules
+    if cluster.setup.is_today and is_beyond_the_end(cluster.front, range_id, cursor):
+        yield INVALID_POSITION
+        return
+    while True:
+        page = rules.read_consume(
+            cluster.front, range_id, cursor, budget, partial(read_copy, cluster)
+        )
+        if rules.after_page is not None:
+            cluster.front = rules.after_page(cluster.front, range_id, page)
+        yield page
+        if isinstance(page, Refusal) or not page.records:
+            return
+        cursor = page.cursor
+
+
+def read_copy(
+    cluster: Cluster, broker: Broker, segment_id: SegmentId, offset: Offset, most: Count
+) -> ReadReply:
+    """Return a broker's reply to a read of its copy of a segment, which may fail."""
+    if not cluster.is_up(broker) or cluster.goes_wrong("reads", "a read fails"):
+        return Failed("unavailable")
+    copies, listed = cluster.copies(segment_id), listed_in(cluster.front.view, segment_id)
+    if (segment_id, broker) in cluster.surroundings.damaged and broker in copies:
+        copies = copies.set(broker, replace(copies[broker], records=()))
+    replicas = (broker,) if listed is None else listed.replica_set
+    reply = cluster.rules.serve(copies, replicas, broker, offset, most)
+    cluster.happen(Served(segment_id, offset, reply, broker in copies))
+    return reply
+
+
+def _read(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
+    """Let a consumer read a topic through the acting frontend.
+
+    In today's Malachi a node may redirect the consumer, which then reads at the other nodes too.
+    """
+    asking = [cluster.name]
+    for name in asking:
+        if name != cluster.name:
+            cluster.say(f"{cluster.name} redirects to {name}")
+            cluster.turn_to(name)
+        leaders = _read_here(cluster, asked, paging)
+        asking += [each for each in cluster.setup.frontends if each in leaders - {*asking}]
+
+
+def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[str]:
+    """Read each range that the current frontend serves, and report the pages to the observer.
+
+    The consumer's cursors advance. Returns the frontends to which the consumer is redirected for
+    the other ranges.
+    """
+    found, most, leaders = [], cluster.setup.most_pages, set[str]()
+    for range_id in ranges.active_range_ids(cluster.front, asked.topic):
+        leader = leader_of(cluster.front, range_id) if cluster.setup.is_today else None
+        is_elsewhere = leader not in {None, cluster.name}
+        if leader and is_elsewhere:
+            leaders.add(leader)
+        else:
+            cluster.happen(Paged(range_id))
+        key = (asked.consumer, range_id)
+        cursor = cluster.callers.cursors.get(key, START) if asked.consumer else START
+        wanted = 0 if is_elsewhere else 1 if asked.is_once else most
+        answers = list(islice(paging(range_id, cursor), wanted))
+        pages = tuple(each for each in answers if isinstance(each, Page))
+        if pages and asked.consumer:
+            cluster.remember(cursors=cluster.callers.cursors.set(key, pages[-1].cursor))
+        metadata = metadata_of(cluster.front.view, asked.topic)
+        block = metadata.ranges[range_id]
+        sources = (*(each for each in block.parents if segments_of(metadata, each)), range_id)
+        keys, error = range(block.key_start, block.key_end), "".join(map(error_of, answers[-1:]))
+        ending = (error, len(answers) == most, is_elsewhere)
+        found.append(facts.Pages(range_id, keys, sources, cursor, pages, *ending))
+        if not is_elsewhere:
+            cluster.say(_in_words(found[-1]))
+    cluster.report(replace(asked, ranges=tuple(found)))
+    return leaders
+
+
+def _in_words(got: facts.Pages) -> str:
+    records = values_of(each for page in got.pages for each in page.records)
+    skips = "".join(
+        f", skips {each.offsets or 'some'} of r{each.source_range_id.seq}"
+        for page in got.pages
+        for each in page.skips
+    )
+    end = ", and never ends" if got.is_endless else got.error and f", then {got.error}"
+    return f"r{got.range_id.seq} gives {records}{skips}{end}"

@@ -1,0 +1,249 @@
+"""`Traced`: a cluster that records an event for everything that happens in it.
+
+The events of a run are checked against the invariants of `invariants/table.py`, and can be saved as
+a test case.
+"""
+
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
+from malachi_model.checker.model.calls.event_recorder import OK, AnyEvent, OuterEvent
+from malachi_model.checker.model.calls.events import Effected, Event, Functions, routed, run
+from malachi_model.checker.model.calls.rules import Function, Rules, exchanged
+from malachi_model.checker.model.cluster.cluster import Cluster
+from malachi_model.checker.model.cluster.coordinating import COORDINATOR
+from malachi_model.checker.model.cluster.refreshing import ends_are_answered
+from malachi_model.checker.model.cluster.state import Setup, Task
+from malachi_model.checker.model.invariants.run_history import Moment
+from malachi_model.checker.model.invariants.subjects import heard_in, is_unanswered
+from malachi_model.checker.model.promises.happenings import Applied, Copied
+from malachi_model.reference.calling import PendingRead
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import CommandReply
+from malachi_model.spec.truth import Asking
+from malachi_model.spec.vocabulary import Broker, ByteSize, Dispatch, Offset, SegmentId
+
+ABORTED = object()
+"""The value that an event has as its reply if the call did not return."""
+
+
+class Happened(NamedTuple):
+    """One event of a run, with the control plane and the stores after it."""
+
+    event: AnyEvent
+    after: Moment
+    also: Sequence[AnyEvent] = ()
+    """Further events, for the coordinator's decisions (a failover, say) that `event` executes."""
+
+
+class Traced(Cluster):
+    """A cluster that records its events in `events`. A refresh or a restart is a single event."""
+
+    def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
+        self.plain = rules
+        """The functions of the reference, without recording. `make` calls them by default."""
+        changes = {
+            "install": self._install,
+            "restart": self._restart,
+            "give_up": self._give_up,
+            "failover_plan": self._failover_plan,
+            "orphaned_fence_plan": self._orphaned_fence_plan,
+        }
+        super().__init__(setup, exchanged(routed(rules, self._traced), changes), parts)
+        self._events: list[Happened] = []
+        self._moment = Moment(self.control, self.disks)
+        self._depth = 0
+        """The nesting depth of the calls and decisions that are under way."""
+        self._commands: list[Effected] = []
+        self._inner: list[Copied] = []
+        """The changes that stores made to their copies during the current call."""
+        self._decided: list[tuple[str, Arguments]] = []
+        self._append: OuterEvent | None = None
+        """The event of the latest append, held back while followers may still copy the batch."""
+        self._delivered: dict[int, Dispatch] = {}
+        self._who = self._task = ""
+
+    @property
+    def events(self) -> list[Happened]:
+        """The events that this cluster has recorded so far."""
+        self._flush()
+        return self._events
+
+    def perform(self, task: Task) -> None:
+        """Run a script line or a message, and remember its name for the events that it causes."""
+        self._task = task.name
+        super().perform(task)
+
+    def make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
+        """Run one call on the acting frontend, and return the new frontend and the reply."""
+        return run(self.plain, call, front, args, functions)
+
+    def _add(self, event: AnyEvent, also: Sequence[AnyEvent] = ()) -> None:
+        if self._moment.plane is not self.control or self._moment.copies is not self.disks:
+            self._moment = Moment(self.control, self.disks)
+        self._events.append(Happened(event, self._moment, also))
+
+    def _flush(self) -> None:
+        if self._append is not None:
+            self._add(self._append)
+            self._append = None
+
+    # Calls
+
+    def _traced(
+        self, call: Call, front: Frontend, args: Arguments, functions: Functions
+    ) -> Answered:
+        return self._call(
+            call.name, front, args, functions, self.make, call, front, args, functions
+        )
+
+    def _call(
+        self,
+        name: str,
+        front: Frontend,
+        args: Arguments,
+        functions: Functions | None,
+        function: Function,
+        *given: object,
+    ) -> Answered:
+        """Run a function that returns a frontend and a reply, and record the call as an event."""
+        if self._depth:
+            return function(*given)  # type: ignore[no-any-return]
+        self._flush()
+        self._depth, self._commands, self._inner = 1, [], []
+        after, reply = front, ABORTED
+        try:
+            after, reply = function(*given)
+        finally:
+            self._depth = 0
+            made = [each for each in functions.made if each.kind != "command"] if functions else []
+            if name == "produce":
+                args = {**args, "deliveries": [*self._deliveries(made)]}
+            if name == "seed_range_state" and self._task == ends_are_answered.__name__:
+                args = {**args, "is_late": True}  # the log may have grown since it was asked
+            event = Event(self.name, name, args, (*self._commands, *made), reply, front, after)
+            self._add(event, [*self._carried_out(event)] if self._decided else ())
+            for each in self._inner:
+                if each.dispatch is None:
+                    self._add(self._of_store(each))
+        return after, reply
+
+    def _deliveries(self, made: Iterable[Effected]) -> Iterator[frozenset[Broker] | None]:
+        """Yield, for each batch of a call, the followers that got it, or None if it was lost."""
+        reached = {it.segment_id: it.reached for it in self._inner if it.action == "append"}
+        return (reached.get(each.asked[0].segment_id) for each in made if each.kind == "replicate")
+
+    def _decision(
+        self, name: str, args: Arguments, original: Function, front: Frontend, *given: object
+    ) -> Frontend:
+        return self._call(name, front, args, None, lambda: (original(front, *given), OK))[0]
+
+    def _install(
+        self, original: Function, front: Frontend, read: PendingRead, *tell: object
+    ) -> Frontend:
+        return self._decision("refresh", {"read": read}, original, front, read, *tell)
+
+    def _restart(self, original: Function, front: Frontend, view: View) -> Frontend:
+        return self._decision("restart", {}, original, front, view)
+
+    def _give_up(self, original: Function, front: Frontend, *given: object) -> Frontend:
+        return self._decision("give_up", {"range": given[0]}, original, front, *given)
+
+    # The coordinator
+
+    def _failover_plan(self, original: Function, *given: Any) -> Any:  # noqa: ANN401 # see `Rules`
+        _, _, answers, _, damaged = given
+        self._decided = []
+        for segment_id, heard in sorted(answers.items()):
+            ends = tuple((each.broker, each.end_offset) for each in heard)
+            failed = tuple(broker for each, broker in damaged if each == segment_id)
+            asking = Asking(segment_id, tuple(dict(ends)), failed, ends)
+            self._decided.append(("failover_plan", {"segment": segment_id, "asking": asking}))
+        return original(*given)
+
+    def _orphaned_fence_plan(self, original: Function, *given: Any) -> Any:  # noqa: ANN401 # the same
+        plan = original(*given)
+        self._decided = [
+            ("orphaned_fence_plan", {"segment": each, "end_offset": end})
+            for each, end, _ in (given[1] if plan else ())
+        ]
+        return plan
+
+    def _carried_out(self, event: Event) -> Iterator[OuterEvent]:
+        """Yield an event for each pending decision of the coordinator, such as a failover.
+
+        `event` is the call that has just sent the commands for these decisions.
+        """
+        decided, self._decided = self._decided, []
+        reply = next((it for _, it in heard_in(event) if is_unanswered(it)), OK)
+        return (OuterEvent(call, args, reply) for call, args in decided)
+
+    # The control plane and the stores
+
+    def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
+        """Send a command to the control plane, and record it as an effect of the current call."""
+        answer = super().tell(held, command)
+        self._commands.append(Effected("command", (held, command), answer))
+        return answer
+
+    def enter(self, applied: Applied) -> None:
+        """Update the control plane after a command. Outside a frontend's call, record an event."""
+        self._flush()
+        super().enter(applied)
+        if not self._depth:
+            self._add(OuterEvent("authority_command", {"command": applied.command}, applied.reply))
+
+    def close(
+        self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
+    ) -> tuple[Offset, ByteSize]:
+        """Fence one copy of a segment, and remember the fence's sender for the event."""
+        self._who = who
+        return super().close(who, segment_id, broker, start)
+
+    def keep(self, change: Copied) -> None:
+        """Change one copy, and record the event. An append and its replication are one event."""
+        is_follower = change.action == "copy" and change.dispatch is not None
+        if not is_follower:
+            self._flush()
+        super().keep(change)
+        if self._depth:
+            self._inner.append(change)
+        elif change.action == "append":
+            self._append = self._of_store(change)
+        elif not is_follower:
+            self._add(self._of_store(change))
+
+    def _of_store(self, change: Copied) -> OuterEvent:
+        args: dict[str, Any] = {"segment": change.segment_id, "broker": change.broker}
+        sent, log = change.dispatch, change.log
+        if sent is not None:
+            is_first = id(sent) not in self._delivered  # a duplicate counts as sent once more
+            self._delivered[id(sent)] = sent
+            args |= {"records": sent.records, "base_offset": sent.base_offset}
+            args |= {"reached": change.reached, "is_planned": is_first}
+            return OuterEvent("store_append", args, change.reply, self.name)
+        if change.action == "fence" and log is not None:
+            args |= {"start_offset": log.start} | (
+                {"is_failover": True} if self._who == COORDINATOR else {}
+            )
+            return OuterEvent("store_fence", args, log.latch, self.name)
+        call = "store_copy" if change.action == "copy" else "store_cut" if log else "store_drop"
+        return OuterEvent(call, args | {"log": log, "view": self.front.view}, OK, self.name)
+
+
+def events_of_task(
+    setup: Setup, rules: Rules, parts: Sequence[Hashable], task: Task, fault_at: int | None
+) -> list[Happened]:
+    """Run a script's task exactly as one step of the search does, and return its events."""
+    cluster = Traced(setup, rules, parts)
+    cluster.is_whole, cluster.fault_at = task.is_whole, fault_at
+    cluster.scripted = task.fault.split(" and ") if task.fault else []
+    pending = [task]
+    while pending:
+        cluster.following = []
+        cluster.perform(pending.pop())
+        pending += cluster.following[::-1] if task.is_whole else ()
+    return cluster.events

@@ -1,0 +1,457 @@
+"""Detects the moment at which a run triggers a hole: a known flaw of the documented protocol.
+
+Each detector looks at one kind of internal event, and returns whether a repair would have prevented
+it. A violation is attributed to a hole only if the hole was triggered earlier in the run, and that
+repair is off.
+"""
+
+from collections.abc import Callable, Hashable, Iterator
+from functools import cache
+from typing import Any, NamedTuple, Protocol, TypeVar, get_type_hints
+
+from malachi_model.checker.model.calls.rules import Copies, Rules
+from malachi_model.checker.model.cluster.state import Callers, Setup
+from malachi_model.checker.model.promises.happenings import (
+    Applied,
+    Copied,
+    Installed,
+    Paged,
+    Passed,
+    Promised,
+    Replied,
+    Served,
+    Turned,
+    TurnedAway,
+    Unanswered,
+)
+from malachi_model.reference import vnodes
+from malachi_model.reference.controlplane import is_held_by_migration, sealed_edge, segments_of
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec import commands
+from malachi_model.spec.replies import Created, Ok, Records, Refusal, SegmentOverlap
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.vocabulary import Broker, RangeId, Segment, SegmentId, TopicName
+
+Notices = TypeVar("Notices", bound=Callable[..., bool])
+RESHAPES = (commands.SplitRange, commands.MergeRanges)
+
+
+class Cluster(Protocol):
+    """The members of `cluster.Cluster` that the detectors of holes read."""
+
+    name: str
+    setup: Setup
+    rules: Rules
+
+    @property
+    def front(self) -> Frontend:
+        """The frontend that runs the current step."""
+
+    @property
+    def control(self) -> View:
+        """The control plane."""
+
+    @property
+    def callers(self) -> Callers:
+        """The state kept outside the frontends: waiting produces, pending reads and cursors."""
+
+    def copies(self, segment_id: SegmentId) -> Copies:
+        """Return each broker's copy of a segment."""
+
+    def is_up(self, broker: Broker) -> bool:
+        """Return whether a broker is up."""
+
+
+class Opening(NamedTuple):
+    """One way to trigger a known hole of the protocol, with the function that detects it."""
+
+    hole: str
+    repair: str
+    """The repair that prevents this trigger, or makes it harmless."""
+    notices: Callable[[Any, Cluster], bool]
+
+
+OPENINGS: list[tuple[type, Opening]] = []
+"""All detectors of known holes, each with the class of internal event that it inspects."""
+
+
+def opens(hole: str, repair: str) -> Callable[[Notices], Notices]:
+    """Return a decorator that registers a detector for a trigger of `hole`.
+
+    The detector is not used if the repair `repair` is on.
+    """
+
+    def keep(function: Notices) -> Notices:
+        kind = get_type_hints(function)["it"]
+        OPENINGS.append((kind, Opening(hole, repair, function)))
+        return function
+
+    return keep
+
+
+@cache
+def _openings(repairs: frozenset[str], holes: frozenset[str] | None) -> dict[type, list[Opening]]:
+    found: dict[type, list[Opening]] = {}
+    for kind, opening in OPENINGS:
+        if opening.repair not in repairs and (holes is None or opening.hole in holes):
+            found.setdefault(kind, []).append(opening)
+    return found
+
+
+def opened_in(cluster: Cluster, happening: object) -> Iterator[str]:
+    """Yield the names of the known holes that an internal event of the cluster triggers."""
+    for opening in _openings(cluster.rules.repairs, cluster.setup.holes).get(type(happening), ()):
+        if opening.notices(happening, cluster):
+            yield opening.hole
+
+
+# Views that the log has never had
+
+
+@opens("refused-command", "fetch-topic")
+def refusal_is_believed(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a frontend has applied a refused command to its view, making it wrong.
+
+    That is, the command changed the view, and the view differs from the control plane.
+    """
+    is_applied = isinstance(it.reply, Refusal) and it.came != it.held
+    return is_applied and not _is_like(it.came, cluster.control, vnodes.topic_of(it.command))
+
+
+@opens("split-ids", "fetch-topic")
+def children_are_misnamed(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a split or merge left wrong key bounds for a range in its sender's view."""
+    return isinstance(it.command, RESHAPES) and _has_other_blocks(it.came, cluster.control)
+
+
+@opens("stale-end", "fetch-topic")
+def parent_lacks_segments(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a split or merge left a parent range's segments wrong in its sender's view.
+
+    The frontend applied the command to its view, but lists other segments than the control plane
+    does.
+    """
+    if not isinstance(it.command, RESHAPES) or it.came == it.held:
+        return False
+    listed = vnodes.merged(it.came).ranges
+    retired = {parent for block in listed.values() for parent in block.parents}
+    return any(_layout(it.came, each) != _layout(cluster.control, each) for each in retired)
+
+
+@opens("partial-view", "fetch-topic")
+def view_has_a_gap(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a registration or seal succeeded while its sender's view lacks a segment."""
+    if not isinstance(it.command, commands.RegisterSegment | commands.SealSegment):
+        return False
+    range_id = it.command.segment_id.range_id
+    own, listed = ({each for each, *_ in _layout(v, range_id)} for v in (it.came, cluster.control))
+    return it.reply == Ok() and not listed <= own
+
+
+@opens("partial-view", "fetch-topic")
+def view_lacks_the_parent(it: Replied, _cluster: Cluster) -> bool:
+    """Return whether a split or merge succeeded, but could not be applied to its sender's view."""
+    return isinstance(it.command, RESHAPES) and isinstance(it.reply, Created) and it.came == it.held
+
+
+@opens("partial-view", "fetch-topic")
+def view_is_still_held(it: Replied, _cluster: Cluster) -> bool:
+    """Return whether a command succeeded, but its sender's view refuses it as `migrating`."""
+    topic = vnodes.topic_of(it.command)
+    is_done = it.reply == Ok() or isinstance(it.reply, Created)
+    if topic is None or not is_done:
+        return False
+    return is_held_by_migration(metadata_of(it.held, topic), it.command)
+
+
+@opens("stale-replay", "no-replay")
+def replay_invents(it: Installed, cluster: Cluster) -> bool:
+    """Return whether a refresh produced metadata for a topic that matches no real state.
+
+    A refresh reads the control plane, and replays the frontend's own commands on the result. Here
+    the outcome matches neither that read nor the control plane.
+    """
+    topics = {vnodes.topic_of(each) for each in it.replayed}
+    return any(
+        not _is_like(it.view, it.read, each) and not _is_like(it.view, cluster.control, each)
+        for each in topics
+    )
+
+
+@opens("stale-replay", "no-replay")
+def command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a `bind_topic_policy` succeeded during a refresh without changing the view.
+
+    A refresh replays only the commands that changed the frontend's view, so it loses this one.
+    """
+    is_silent = isinstance(it.command, commands.BindTopicPolicy) and it.came == it.held
+    return is_silent and it.reply == Ok() and cluster.name in cluster.callers.refreshes
+
+
+@opens("stale-replay", "no-replay")
+def commit_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a commit succeeded during a refresh, for a range that is not in the view.
+
+    The view drops that position. If the commit changes nothing else in the view, the refresh does
+    not replay it.
+    """
+    if not isinstance(it.command, commands.CommitOffset) or it.came != it.held:
+        return False
+    unknown = {*it.command.positions} - {*metadata_of(it.held, it.command.topic).ranges}
+    return bool(unknown) and it.reply == Ok() and cluster.name in cluster.callers.refreshes
+
+
+@opens("older-read", "no-replay")
+def read_takes_back(it: Installed, cluster: Cluster) -> bool:
+    """Return whether a refresh replaced a topic's up-to-date metadata by an older version.
+
+    Only topics to which the frontend sent a command during the refresh count.
+    """
+    return any(
+        _is_like(it.before, cluster.control, each) and not _is_like(it.view, it.before, each)
+        for each in {vnodes.topic_of(each) for each in it.replayed}
+    )
+
+
+@opens("unread-vnode", "keep-topics")
+def topic_is_lost(it: Installed, cluster: Cluster) -> bool:
+    """Return whether a refresh dropped a topic that the control plane still has."""
+    lost = {*vnodes.merged(it.before).topics} - {*vnodes.merged(it.view).topics}
+    return any(each in vnodes.merged(cluster.control).topics for each in lost)
+
+
+# Counters and heads
+
+
+@opens("closed-head", "pass-closed")
+def refusal_is_forgotten(it: TurnedAway, cluster: Cluster) -> bool:
+    """Return whether the frontend's view still lacks the seal of a segment that refused a batch."""
+    listed = _listed(cluster.front.view, it.segment_id)
+    return listed is None or listed.length is None
+
+
+@opens("counter-off-edge", "open-at-edge")
+def registration_misses_the_edge(it: Replied, _cluster: Cluster) -> bool:
+    """Return whether a refused registration of a segment contradicts its sender's own view.
+
+    Either the new segment does not start at the sealed end of the view's last segment, or its id is
+    not higher.
+    """
+    if not isinstance(it.command, commands.RegisterSegment) or not isinstance(it.reply, Refusal):
+        return False
+    listed = segments_of(metadata_of(it.held, it.command.range_id.topic), it.command.range_id)
+    if not listed or (edge := edge_of(listed[-1][1])) is None:
+        return False
+    is_off = isinstance(it.reply, SegmentOverlap) and it.command.start_offset != edge
+    return is_off or it.command.segment_id <= listed[-1][0]
+
+
+@opens("late-message", "steady-horizon")
+def counter_falls_back(it: Turned, cluster: Cluster) -> bool:
+    """Return whether a frontend's offset counter moved back below a later segment's records."""
+    if it.after.offsets is it.before.offsets:
+        return False
+    return any(
+        end <= start and any(each.records for each in cluster.copies(segment_id).values())
+        for range_id, end in it.after.offsets.items()
+        if end < it.before.offsets.get(range_id, 0)
+        for segment_id, start, _, _ in _layout(cluster.control, range_id)
+    )
+
+
+@opens("moved-head", "listed-replicas")
+def head_moves_alone(it: Turned, cluster: Cluster) -> bool:
+    """Return whether a cached head's replicas changed to a set that the control plane lacks."""
+    return it.after.heads is not it.before.heads and any(
+        listed.replica_set != head.replica_set
+        for range_id, head in it.after.heads.items()
+        if (old := it.before.heads.get(range_id)) and old.id == head.id
+        if old.replica_set != head.replica_set and (listed := _listed(cluster.control, head.id))
+    )
+
+
+# Reads
+
+
+@opens("stale-end", "known-ends")
+def end_is_not_known(it: Paged, cluster: Cluster) -> bool:
+    """Return whether a range is served while the frontend does not know where it ends.
+
+    Either the end of the range or of an ancestor has not been recovered, or the offset counter of
+    an ancestor differs from its sealed end.
+    """
+    front = cluster.front
+    metadata = metadata_of(front.view, it.range_id.topic)
+    return it.range_id in front.unrecovered or any(
+        each in front.unrecovered or front.offsets.get(each, 0) != edge
+        for each in metadata.ranges[it.range_id].parents
+        if (edge := sealed_edge(metadata, each)) is not None
+    )
+
+
+@opens("stale-end", "steady-horizon")
+def counter_stays_behind(it: Promised, cluster: Cluster) -> bool:
+    """Return whether a frontend acknowledges a record at or above its own offset counter."""
+    return any(cluster.front.offsets.get(each.range_id, 0) <= each.last for each in it.placements)
+
+
+@opens("stale-end", "steady-horizon")
+def plan_counts_as_an_end(it: Unanswered, cluster: Cluster) -> bool:
+    """Return whether a frontend with a cached head still serves a range whose primary is mute.
+
+    The observer ignores this if an answer has told the frontend an end, which it may keep (RFR-23).
+    """
+    return it.range_id in cluster.front.heads and it.range_id not in cluster.front.unrecovered
+
+
+@opens("uncommitted-read", "read-horizon")
+def minority_is_served(it: Served, cluster: Cluster) -> bool:
+    """Return whether a broker serves a record of an active segment that no majority holds."""
+    replicas = cluster.setup.options.replication_factor
+    if not isinstance(it.reply, Records) or not it.reply.records or replicas == 1:
+        return False
+    copies = cluster.copies(it.segment_id).values()
+    return 2 * sum(it.reply.records[-1] in each.records for each in copies) <= replicas
+
+
+@opens("returning-primary", "any-replica")
+def short_copy_is_believed(it: Served, cluster: Cluster) -> bool:
+    """Return whether a broker answers `eof` below a sealed end because its copy is too short."""
+    return it.has_copy and _is_short(it, cluster)
+
+
+@opens("missing-copy", "any-replica")
+def missing_copy_is_believed(it: Served, cluster: Cluster) -> bool:
+    """Return whether a broker answers `eof` below a sealed end because it has no copy."""
+    return not it.has_copy and _is_short(it, cluster)
+
+
+@opens("missing-copy", "keep-latch")
+def missing_head_is_believed(it: Served, cluster: Cluster) -> bool:
+    """Return whether a broker answers `eof` for a deleted copy that the view lists as active."""
+    if it.has_copy or isinstance(it.reply, Refusal | Records):
+        return False
+    own, listed = (_listed(each, it.segment_id) for each in (cluster.front.view, cluster.control))
+    return own is not None and own.length is None and (listed is None or bool(listed.length))
+
+
+def _is_short(it: Served, cluster: Cluster) -> bool:
+    listed = _listed(cluster.front.view, it.segment_id)
+    is_empty = not isinstance(it.reply, Refusal | Records)
+    return is_empty and listed is not None and it.offset < (edge_of(listed) or 0)
+
+
+# The control plane
+
+
+@opens("expired-range", "keep-edge")
+def end_is_forgotten(it: Applied, _cluster: Cluster) -> bool:
+    """Return whether retention removes the last listed segment of a range."""
+    if not isinstance(it.command, commands.DeleteSegment) or it.reply != Ok():
+        return False
+    return it.command.segment_id in _layout(it.before, it.command.segment_id.range_id)[-1]
+
+
+@opens("recreated-topic", "new-range-ids")
+def ids_are_free_again(it: Applied, _cluster: Cluster) -> bool:
+    """Return whether a topic is deleted, after which nothing remembers the ids of its ranges."""
+    return isinstance(it.command, commands.DeleteTopic) and it.after != it.before
+
+
+@opens("late-message", "commit-upward")
+def group_falls_back(it: Applied, _cluster: Cluster) -> bool:
+    """Return whether a late commit, which nobody waits for, changes a group's position."""
+    return isinstance(it.command, commands.CommitOffset) and not it.caller and it.after != it.before
+
+
+@opens("moved-head", "fixed-head")
+def head_is_moved(it: Applied, _cluster: Cluster) -> bool:
+    """Return whether the replica set of an active segment is changed."""
+    if not isinstance(it.command, commands.SetSegmentReplicas) or it.after == it.before:
+        return False
+    listed = _listed(it.after, it.command.segment_id)
+    return listed is not None and listed.length is None
+
+
+@opens("late-move", "expected-replicas")
+def move_lands_late(it: Applied, _cluster: Cluster) -> bool:
+    """Return whether a late command, which nobody waits for, replaces a replica set."""
+    is_late = isinstance(it.command, commands.SetSegmentReplicas) and not it.caller
+    return is_late and it.after != it.before
+
+
+@opens("unanswered-removal", "orphan-sweep")
+def removal_is_unanswered(it: Replied, _cluster: Cluster) -> bool:
+    """Return whether the command that removes a segment gets no answer."""
+    return isinstance(it.command, commands.DeleteSegment) and not it.is_answered
+
+
+# Stores and failovers
+
+
+@opens("forgotten-fence", "keep-latch")
+def deleted_copy_is_begun_again(it: Copied, cluster: Cluster) -> bool:
+    """Return whether a primary creates a new log for a segment that is sealed or not listed."""
+    if it.action != "append" or it.before is not None:
+        return False
+    listed = _listed(cluster.control, it.segment_id)
+    return listed is None or listed.length is not None
+
+
+@opens("returning-primary", "fence-primary")
+def fenced_follower_is_overlooked(it: Passed, cluster: Cluster) -> bool:
+    """Return whether the coordinator leaves a segment open although a follower is fenced."""
+    return any(
+        broker in copies and copies[broker].fenced
+        for segment_id, segment in _heads(it.view)
+        for copies in [cluster.copies(segment_id)]
+        for broker in segment.replica_set[1:]
+    )
+
+
+@opens("no-majority", "enough-fences")
+def half_is_down(it: Passed, cluster: Cluster) -> bool:
+    """Return whether the coordinator leaves a segment open with half of its replicas down."""
+    return any(
+        2 * sum(map(cluster.is_up, segment.replica_set)) == len(segment.replica_set)
+        for _, segment in _heads(it.view)
+    )
+
+
+def _heads(view: View) -> Iterator[tuple[SegmentId, Segment]]:
+    return (pair for pair in vnodes.merged(view).segments.items() if pair[1].length is None)
+
+
+def _listed(view: View, segment_id: SegmentId) -> Segment | None:
+    return metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
+
+
+def _layout(view: View, range_id: RangeId) -> list[tuple[Any, ...]]:
+    """Return the id, start, length and replicas of each segment that a view lists for a range."""
+    listed = segments_of(metadata_of(view, range_id.topic), range_id)
+    return [(each, one.start_offset, one.length, one.replica_set) for each, one in listed]
+
+
+def _is_like(one: View, other: View, topic: TopicName | None) -> bool:
+    """Return whether two views agree on a topic, ignoring timestamps."""
+    if topic is None or metadata_of(one, topic) == metadata_of(other, topic):
+        return True
+    return _copy_of(one, topic) == _copy_of(other, topic)
+
+
+def _copy_of(view: View, topic: TopicName) -> tuple[Hashable, object, object]:
+    metadata = metadata_of(view, topic)
+    blocks = {each: block for each, block in metadata.ranges.items() if each.topic == topic}
+    ranges = {each: (block, _layout(view, each)) for each, block in blocks.items()}
+    positions = {key: each for key, each in metadata.committed.items() if key[1] == topic}
+    return metadata.topics.get(topic), ranges, positions
+
+
+def _has_other_blocks(view: View, log: View) -> bool:
+    listed = vnodes.merged(log).ranges
+    return any(
+        each not in listed
+        or (block.key_start, block.key_end) != (listed[each].key_start, listed[each].key_end)
+        for each, block in vnodes.merged(view).ranges.items()
+    )

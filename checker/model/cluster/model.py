@@ -1,0 +1,130 @@
+"""Builds a searchable model from a script: a list of acts such as `f1 produces a0`."""
+
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.cluster.events import Happened, events_of_task
+from malachi_model.checker.model.cluster.judging import JudgedRule, model_of
+from malachi_model.checker.model.cluster.open_search import OpenSpace
+from malachi_model.checker.model.cluster.scripts import actors_of
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.cluster.space import Option, Space
+from malachi_model.checker.model.cluster.state import Task
+from malachi_model.checker.model.cluster.stepping import Parts, Sent, Stepper
+from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.search.model import Guard, Model, Step
+
+STRICT = Tolerance()
+
+
+def scripted(
+    name: str, script: Script, faults: int, rules: Rules, tolerance: Tolerance = STRICT
+) -> Model:
+    """Return the model of a script, in which up to `faults` faults may happen."""
+    stepper = Stepper(replace(script.setup, holes=frozenset(dict(tolerance.holes))), rules)
+    space = (OpenSpace if script.acts else ScriptSpace)(script, faults, stepper)
+    return model_of(name, space, space.steps, script.in_words(faults), tolerance)
+
+
+class ScriptSpace(Space):
+    """The state space of a script, whose actors (lists of acts) run concurrently.
+
+    Besides the cluster, a state holds each actor's remaining tasks and the number of faults left.
+    """
+
+    def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
+        actors = actors_of(script)
+        super().__init__(stepper, {**actors, **({"faults": faults} if faults else {})})
+        self._doers: list[tuple[int, bool]] = []
+        """For each step, the index of the act list that it runs, and whether it has a fault."""
+        self.steps = tuple(self._steps(tuple(actors), faults))
+
+    def _steps(self, actors: tuple[str, ...], faults: int) -> Iterator[tuple[str, str, Guard]]:
+        """Yield the model's steps as (name, rule name, guard).
+
+        An actor is one list of acts in the script. Each actor has a step that runs its next
+        act or message. If faults are allowed, each concurrent actor has a second step that does
+        so with a fault.
+        """
+        for place, name in enumerate(actors):
+            earlier = actors[:place] if name == "last" else tuple({"first"} & {*actors[:place]})
+            self._doers.append((place, False))
+            yield f"{name} goes on", "act", Guard((name, *earlier), _may_go_on)
+            if faults and name.startswith("actor"):
+                self._doers.append((place, True))
+                guard = Guard((name, "faults", *earlier), _may_go_wrong)
+                yield f"{name} meets a fault", "act with a fault", guard
+
+    def options_of(self, parts: Parts) -> Sequence[Option]:
+        """Return what may run next: the first item of each act list that is not blocked."""
+        named = dict(zip(self.names, parts, strict=False))
+        return [
+            Option(
+                step,
+                self.stepper.work(parts[actor][0], is_faulty=is_faulty),
+                partial(_after, parts, actor, is_faulty),
+            )
+            for step, (actor, is_faulty) in enumerate(self._doers)
+            for guard in [self.steps[step][2]]
+            if guard.holds(*map(named.get, guard.reads))
+        ]
+
+
+def _may_go_on(own: tuple[Task, ...], *earlier: tuple[Task, ...]) -> bool:
+    return bool(own) and not any(earlier)
+
+
+def _may_go_wrong(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ...]) -> bool:
+    return left > 0 and _may_go_on(own, *earlier)
+
+
+def _after(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
+    """Return the remaining work and fault budget after one list of acts has taken a step.
+
+    The messages that the step sent go to the front of that list. Messages that nobody waits for go
+    to its end.
+    """
+    after: list[Any] = [sent.outdated(each) if isinstance(each, tuple) else each for each in parts]
+    after[actor] = sent.following + after[actor][1:] + sent.late
+    if is_faulty:
+        after[-1] -= 1
+    return tuple(after)
+
+
+def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Happened]:
+    """Return the events of the step's outcome that has the given label."""
+    assert isinstance(step.rule, JudgedRule), "it is a step of the cluster"
+    space, values = step.rule.space, [before[each] for each in step.reads]
+    move = next(each.move for each in step.rule.ways_from(values) if each.outcome.label == label)
+    state, stepper = space.state_of(values), space.stepper
+    node, events = state[1], list[Happened]()
+    for task, fault_at in space.doings(state, move):
+        events += events_of_task(
+            stepper.setup, stepper.rules, stepper.parts_of(node), task, fault_at
+        )
+        node = stepper.effects(node, stepper.work(task))[0][0]
+    return events
+
+
+def unmet_faults(script: Script, faults: int, rules: Rules) -> dict[Task, set[str]]:
+    """Find the script lines that ask for a fault (`..., but FAULT`) which can never happen.
+
+    Returns the parsed `Task` of each such line, with the faults that could happen there instead.
+    """
+    space = ScriptSpace(script, faults, Stepper(script.setup, rules))
+    unmet = {task: set[str]() for each in actors_of(script).values() for task in each if task.fault}
+    stack, seen = [space.first], {space.first}
+    while stack and unmet:
+        for _, after, _, option, done in space.moves(stack.pop()):
+            if option is not None and done is not None and option.work.task in unmet:
+                if done.scripted:
+                    unmet[option.work.task].update(done.possible)
+                else:
+                    del unmet[option.work.task]
+            if after not in seen:
+                seen.add(after)
+                stack.append(after)
+    return unmet

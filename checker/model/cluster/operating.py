@@ -1,0 +1,243 @@
+"""The script acts on topics, policies, group positions and brokers, and their lookups."""
+
+from collections.abc import Hashable, Iterator, Mapping
+
+from malachi_model.checker.model.cluster.cluster import Cluster, act
+from malachi_model.checker.model.cluster.state import (
+    BITS,
+    GROUPS,
+    OTHER,
+    POLICIES,
+    TOPIC,
+    racks_named,
+    range_named,
+)
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.facts import Setting
+from malachi_model.checker.model.promises.happenings import Applied
+from malachi_model.reference import hashing, ranges, vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec import commands
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import CommandReply, Ok, Refusal
+from malachi_model.spec.vocabulary import (
+    START,
+    Broker,
+    Cursor,
+    Group,
+    Offset,
+    PolicyName,
+    Position,
+    RangeId,
+    SegmentId,
+    Sequence,
+    TopicName,
+    VnodeId,
+)
+
+SEGMENT = r"(r\d+)\.s(\d+)( of \w)?"
+BROKERS = r"(b\d(?: b\d)*|nobody)"
+AT = r" at (?:start|\d+\.\d+)"
+POSITIONS = "|".join(rf"r\d+{of}{AT}(?:, r\d+{of}{AT})*" for of in ("(?: of t)?", " of u"))
+"""The regex for a commit's positions in a script line. All of them are in one topic."""
+
+
+def segment_named(name: str, seq: str, topic: str | None = None) -> SegmentId:
+    """Return the segment id for the groups that the regex `SEGMENT` matched in a script line."""
+    return SegmentId(range_named(name + (topic or "")), Sequence(int(seq)))
+
+
+def brokers_named(names: str) -> tuple[Broker, ...]:
+    """Parse a list of brokers such as `b1 b2`; `nobody` is the empty list."""
+    return tuple(Broker(each) for each in names.split() if each != "nobody")
+
+
+@act(r"F creates (\S+)(?: with (\d+) bits?)?")
+def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
+    """Create a topic."""
+    size = int(bits or BITS)
+    cluster.front, reply = cluster.rules.create_topic(cluster.front, topic, size, cluster.tell)
+    _set(cluster, reply, {(topic, "keys"): 1 << size})
+
+
+@act(r"F (seals|deletes) (\w+)")
+def end_topic(cluster: Cluster, verb: str, topic: TopicName) -> None:
+    """Seal or delete a topic, after which none of its keys is served."""
+    if verb == "seals":
+        _set(cluster, _command(cluster, commands.SealTopic(topic)), {(topic, "keys"): None})
+    else:
+        reply = _command(cluster, commands.DeleteTopic(topic))
+        _set(cluster, reply, {(topic, "keys"): None, (topic, "policy"): None})
+
+
+@act(r"F deletes (\w) and creates it again")
+def create_again(cluster: Cluster, topic: TopicName) -> None:
+    """Delete a topic, and then create one of the same name."""
+    end_topic(cluster, "deletes", topic)
+    if topic not in vnodes.metadata_of(cluster.control, topic).topics:
+        create(cluster, topic, None)
+
+
+@act(r"F binds (\w) to (\w+|an empty name)")
+def bind(cluster: Cluster, topic: TopicName, name: str) -> None:
+    """Bind a topic to a policy, or to `nothing`."""
+    policy = {"nothing": None, "an empty name": PolicyName("")}.get(name, PolicyName(name))
+    rules = cluster.rules
+    cluster.front, reply = rules.bind_topic_policy(cluster.front, topic, policy, cluster.tell)
+    _set(cluster, reply, {(topic, "policy"): policy})
+
+
+@act(f"F commits ({POSITIONS}) for ([gh])")
+def commit(cluster: Cluster, said: str, group: Group) -> None:
+    """Commit a group's positions, written as `r1 at 0.2, r2 at start` (source.offset)."""
+    positions: dict[RangeId, commands.CommittedPosition] = {}
+    for name, at in (each.split(" at ") for each in said.split(", ")):
+        source, _, offset = at.partition(".")
+        positions[range_named(name)] = Cursor(int(source), Offset(int(offset))) if offset else START
+    (topic,), rules = {each.topic for each in positions}, cluster.rules
+    cluster.front, reply = rules.commit_offset(
+        cluster.front, group, topic, Map(positions), cluster.tell
+    )
+    _set(cluster, reply, {(topic, f"{group} in r{each.seq}"): at for each, at in positions.items()})
+    if isinstance(reply, Ok) and (active := ranges.active_range_ids(cluster.front, topic)):
+        shown = rules.committed_offsets(cluster.front, group, topic)
+        cluster.report(facts.Pruned(frozenset(shown).difference(active)))
+
+
+@act(f"F deletes {SEGMENT}")
+def delete_segment(cluster: Cluster, *name: str) -> None:
+    """Ask to remove a segment from the control plane."""
+    delete = cluster.rules.delete_segment
+    cluster.front, reply = delete(cluster.front, segment_named(*name), cluster.tell)
+    cluster.respond(reply)
+
+
+@act(f"F (moves|tries to move) {SEGMENT} to {BROKERS}")
+def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
+    """Change a segment's replica set. Moving it to no broker at all counts as a fault.
+
+    If the script line says `tries to move`, the request is allowed to fail.
+    """
+    segment_id, brokers = segment_named(*given[:-1]), brokers_named(given[-1])
+    reply = _command(cluster, commands.SetSegmentReplicas(segment_id, brokers))
+    cluster.respond(reply, is_excused=verb != "moves")
+    if not brokers:
+        cluster.disturb()
+
+
+@act("F sends an unknown command")
+def send_unknown(cluster: Cluster) -> None:
+    """Send a command that the control plane does not know, as a later Malachi version might."""
+    cluster.respond(_command(cluster, commands.OtherCommand('["later"]')))
+
+
+@act(f"F hears that the brokers are {BROKERS}")
+def hear_of_brokers(cluster: Cluster, names: str) -> None:
+    """Tell the acting frontend the current list of brokers."""
+    heard = cluster.rules.set_brokers(cluster.front, brokers_named(names))
+    cluster.respond(heard)
+    if isinstance(heard, Frontend):
+        cluster.front = heard
+        cluster.report(facts.Informed(brokers=brokers_named(names)))
+
+
+@act("F hears that the racks are (.+)")
+def hear_of_racks(cluster: Cluster, names: str) -> None:
+    """Tell the acting frontend which rack each broker is in."""
+    cluster.front = cluster.rules.set_broker_attributes(cluster.front, racks_named(names))
+    cluster.report(facts.Informed(racks=racks_named(names)))
+
+
+@act("([tu]) (begins to move|moves|does not move) to a new( first)? vnode")
+def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -> None:
+    """[RNG-44] Move a topic to a new vnode (a shard of the control plane) by splitting its vnode.
+
+    Requests may fail until the cluster has settled.
+    """
+    view = cluster.control
+    new = (VnodeId("v3"), hashing.position_of(moved.encode(), 1 << view.ring_bits))
+    if is_first:
+        new = (VnodeId("v0"), Position(0))
+    if stage == "does not move":
+        for topic, holder in vnodes.topics_moving(view, *new):
+            if topic == moved:
+                mark(cluster, holder, commands.EndMigration(topic))
+    else:
+        split = vnodes.split_vnode if stage == "moves" else vnodes.begin_vnode_split
+        cluster.control = split(view, *new)
+        for topic, _ in () if stage == "moves" else vnodes.topics_moving(view, *new):
+            cluster.enter(Applied(commands.BeginMigration(topic), Ok(), "", view, cluster.control))
+    cluster.disturb()
+    cluster.report(facts.Changed(is_known=False))
+
+
+@act(r"([tu]) is (held|released) by its vnode")
+def hold_topic(cluster: Cluster, topic: TopicName, stage: str) -> None:
+    """[RNG-35] Begin or end a topic's migration, during which the topic accepts no command."""
+    command = commands.BeginMigration(topic) if stage == "held" else commands.EndMigration(topic)
+    if (holder := vnodes.route(cluster.control, topic)) is not None:
+        mark(cluster, holder, command)
+    cluster.disturb()
+    cluster.report(facts.Changed(is_known=False))
+
+
+def mark(cluster: Cluster, holder: VnodeId, command: commands.Command) -> None:
+    """Send a command about a topic's migration directly to the vnode `holder`."""
+    before = cluster.control
+    after, reply = vnodes.submit_to(before, holder, command)
+    cluster.enter(Applied(command, reply, "", before, after))
+
+
+@act("F is asked")
+def look_up(cluster: Cluster) -> None:
+    """Query the frontend for all topics, policies, positions, and segments on too few racks."""
+    cluster.report(facts.Shown(tuple(_settings(cluster))))
+    listed = sorted(vnodes.merged(cluster.control).segments.items())
+    placed = tuple((each.range_id.topic, one.replica_set) for each, one in listed)
+    cluster.report(facts.Counted(cluster.rules.domain_violations(cluster.front), placed))
+
+
+@act("F is inspected")
+def inspect(cluster: Cluster) -> None:
+    """Make the queries that only a dashboard makes. No invariant of harm checks their results."""
+    rules, front = cluster.rules, cluster.front
+    rules.due_rolls(front)
+    rules.metadata(front)
+    rules.domain_violations_over(front, cluster.was_read(cluster.control))
+    for topic in cluster.setup.topics:
+        rules.range_awaiting_fence(front, topic, cluster.now, cluster.setup.window)
+        for range_id in rules.active_range_ids(front, topic):
+            rules.is_unrecovered(front, range_id)
+
+
+def _command(cluster: Cluster, command: commands.Command) -> CommandReply:
+    cluster.front, reply = cluster.rules.apply_heal_reply(cluster.front, (command,), cluster.tell)
+    return reply
+
+
+def _set(cluster: Cluster, reply: CommandReply, values: Mapping[Setting, Hashable]) -> None:
+    """Tell the observer the reply to a request that sets a keyspace, policy or position.
+
+    The new `values` are reported too, unless the request certainly failed.
+    """
+    is_confirmed = cluster.respond(reply)
+    if not (isinstance(reply, Refusal) and reply.is_definite):
+        cluster.report(facts.Set(tuple(values.items()), is_confirmed))
+
+
+def _settings(cluster: Cluster) -> Iterator[tuple[Setting, Hashable]]:
+    """Yield each keyspace, policy and group position, as the acting frontend reports it."""
+    rules, front = cluster.rules, cluster.front
+    blocks = ranges.metadata(front).ranges
+    for topic in (TOPIC, OTHER):
+        active = ranges.active_range_ids(front, topic)
+        keys = sum(blocks[each].key_end - blocks[each].key_start for each in active)
+        yield (topic, "keys"), keys or None
+        name = rules.topic_policy_name(front, topic)
+        names = (*sorted(POLICIES), name) if isinstance(name, str) else ()
+        bound = {each for each in names if topic in rules.topics_bound_to(front, each)}
+        yield (topic, "policy"), " and ".join(sorted(bound)) or None
+        for group in GROUPS:
+            positions = rules.committed_offsets(front, group, topic)
+            for each in active:
+                yield (topic, f"{group} in r{each.seq}"), positions.get(each)

@@ -1,0 +1,315 @@
+"""The script acts of producers, with `produce_plan` and messages or the blocking `produce`."""
+
+from collections.abc import Iterator
+
+from malachi_model.checker.model.calls.rules import Appending
+from malachi_model.checker.model.cluster.cluster import (
+    TIMEOUT,
+    Cluster,
+    act,
+    arrival,
+    error_of,
+    listed_in,
+    message,
+    values_of,
+)
+from malachi_model.checker.model.cluster.leading import NOT_PRIMARY, reach_the_leader
+from malachi_model.checker.model.cluster.state import POLICIES, TOPIC, Request, place, record_named
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.happenings import Copied, Promised, TurnedAway
+from malachi_model.reference import calling
+from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
+from malachi_model.reference.rolling import is_sealed
+from malachi_model.reference.store import Log
+from malachi_model.spec.replies import Appended, Failed, Refusal, ReplicateReply, Sealed
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Broker,
+    Dispatch,
+    Offset,
+    Placement,
+    Record,
+    SegmentId,
+    TopicName,
+)
+
+RECORDS = r"([a-z]+[0-9_-](?: [a-z]+[0-9_-])*)(?: to (\w+))?"
+"""The regex for records and their topic in a script line, such as `a0 b3 to u`.
+
+`record_named` explains the names of records.
+"""
+
+
+@act(f"F produces {RECORDS}")
+def produce(cluster: Cluster, names: str, topic: str | None) -> None:
+    """Begin a produce: reserve offsets for the records, and send a batch to each range."""
+    for request in _requests(cluster, names, topic):
+        plan(cluster, request)
+
+
+@act(f"F produces {RECORDS} and waits")
+def produce_and_wait(cluster: Cluster, names: str, topic: str | None) -> None:
+    """[PRD-20] Produce records with the blocking call `produce`, which sends each batch itself."""
+    for request in _requests(cluster, names, topic):
+        _send_and_wait(cluster, request)
+
+
+def _send_and_wait(cluster: Cluster, request: Request) -> None:
+    rules = cluster.rules
+    tried: list[tuple[Dispatch, ReplicateReply]] = []
+
+    def replicate(sent: Dispatch) -> ReplicateReply:
+        cluster.report(facts.Aimed(sent.segment_id))
+        tried.append((sent, _store(cluster, sent)))
+        if isinstance(tried[-1][1], Appended):
+            _count(cluster, sent)
+        return tried[-1][1]
+
+    cluster.front, reply = rules.produce(
+        cluster.front, request.topic, request.records, replicate, cluster.tell, POLICIES.get
+    )
+    if not isinstance(reply, Refusal):
+        _acknowledge(cluster, request.records, reply.placements)
+        return
+    if isinstance(reply, Sealed) and tried:
+        _turn_away(cluster, tried[-1][0].segment_id)
+    window = cluster.setup.window
+    is_awaited = rules.range_awaiting_fence(cluster.front, request.topic, cluster.now, window)
+    is_own = isinstance(reply, Sealed) and is_awaited is not None
+    if is_own and len(tried) == 1:
+        _hold(cluster, tried[0][0].segment_id, request)
+    else:  # a produce of which a part is stored is not repeated, even after an own fence
+        _fail(cluster, request, reply, is_excused=is_own, what="it")
+
+
+@message
+def plan(cluster: Cluster, request: Request) -> None:
+    """Call `produce_plan` to reserve offsets for a request, and send the planned batches.
+
+    If the call succeeds but puts some records in no batch, these records are acknowledged at once.
+    """
+    cluster.front, reply = cluster.rules.produce_plan(
+        cluster.front, request.topic, request.records, cluster.tell, POLICIES.get
+    )
+    if isinstance(reply, Refusal):
+        _fail(cluster, request, reply)
+        return
+    for sent in reply.dispatches:
+        where = place(sent.segment_id)
+        cluster.detail(f"{cluster.name} sends {values_of(sent.records)} to {where}")
+        cluster.report(facts.Aimed(sent.segment_id))
+        _count(cluster, sent)
+        cluster.then(batch_arrives, request._replace(records=sent.records), sent)
+    planned = {record for sent in reply.dispatches for record in sent.records}
+    if unsent := tuple(each for each in request.records if each not in planned):
+        _acknowledge(cluster, unsent, ())
+
+
+@message
+def plan_at_the_leader(cluster: Cluster, request: Request) -> None:
+    """Retry a produce that waited for a fence, at the node that now leads its range.
+
+    The next segment may have another primary than the sealed one.
+    """
+    if _is_taken(cluster, request):
+        plan(cluster, request)
+
+
+@arrival
+def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
+    """Deliver a batch to its primary, which stores or refuses it, and queue the reply."""
+    reply = _store(cluster, sent)
+    if cluster.goes_wrong("duplicates", "the batch is duplicated"):
+        cluster.later(batch_arrives_again, request, sent)
+    cluster.then(batch_is_answered, request, sent, reply)
+
+
+@arrival
+def batch_arrives_again(cluster: Cluster, _request: Request, sent: Dispatch) -> None:
+    """Deliver a duplicate of a batch to its primary, which cannot tell it from a new batch."""
+    cluster.detail(f"{values_of(sent.records)} comes again")
+    if cluster.is_up(sent.primary):
+        _append(cluster, sent, is_duplicate=True)
+
+
+@message
+def batch_is_answered(
+    cluster: Cluster, request: Request, sent: Dispatch, reply: ReplicateReply
+) -> None:
+    """[PRD-29, PRD-34] Hand the primary's answer to the frontend, and then to the client."""
+    rules, segment_id = cluster.rules, sent.segment_id
+    match reply:
+        case Appended(last):
+            cluster.front, is_safe = rules.adopt_answer(cluster.front, sent, last)
+            if is_safe:
+                placed = Placement(sent.range_id, Offset(last - sent.count + 1), last)
+                _acknowledge(cluster, sent.records, (placed,))
+            else:
+                _fail(cluster, request, Failed("another offset"))
+        case Sealed(end):
+            _turn_away(cluster, segment_id)
+            window = cluster.setup.window
+            is_own = calling.is_own_fence(cluster.front, segment_id, cluster.now, window, rules)
+            cluster.front = rules.forget_sealed(cluster.front, sent.range_id, segment_id, end)
+            if rules.is_planned_again(is_own, request.is_again):
+                _hold(cluster, segment_id, request)
+            else:
+                _fail(cluster, request, reply, is_excused=request.is_again)
+        case _:
+            cluster.front = rules.give_up(cluster.front, sent.range_id, sent.count)
+            _fail(cluster, request, reply)
+
+
+def _turn_away(cluster: Cluster, segment_id: SegmentId) -> None:
+    segment = listed_in(cluster.control, segment_id)
+    if segment is not None and segment.length is not None:
+        cluster.report(facts.TurnedAway(segment_id))
+        cluster.happen(TurnedAway(segment_id))
+
+
+def _hold(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
+    cluster.say(f"{cluster.name} hears that {values_of(request.records)} was refused")
+    held = (cluster.name, segment_id, request._replace(is_again=True))
+    cluster.remember(held=(*cluster.callers.held, held))
+    release(cluster)
+
+
+@message
+def release(cluster: Cluster) -> None:
+    """[ROL-42] Retry or fail each produce whose wait for the frontend's own fence is over."""
+    rules = cluster.rules
+    for held in cluster.callers.held:
+        name, segment_id, request = held
+        if name != cluster.name:
+            continue
+        front, window = cluster.front, cluster.setup.window
+        is_waiting = rules.is_awaiting_fence(
+            front, segment_id.range_id, segment_id, cluster.now, window
+        )
+        is_recorded = is_sealed(front, segment_id)
+        if rules.is_released(is_waiting, is_recorded):
+            cluster.then(plan_at_the_leader if cluster.setup.is_today else plan, request)
+        elif rules.is_let_go(is_waiting, is_recorded):
+            _fail(cluster, request, Failed("sealed"))
+        else:
+            continue
+        cluster.remember(held=tuple(each for each in cluster.callers.held if each != held))
+
+
+def _requests(cluster: Cluster, names: str, topic: str | None) -> Iterator[Request]:
+    """Yield the produce requests for the named records, for the caller to run one by one.
+
+    Normally there is one request. Clients of today's Malachi send one for each key, to the node
+    that leads the key's range. That node becomes the cluster's current frontend before its request
+    is yielded.
+    """
+    request = Request(TopicName(topic or TOPIC), tuple(map(record_named, names.split())))
+    if not cluster.setup.is_today:
+        cluster.report(facts.Requested(request.topic, request.records))
+        yield request
+        return
+    asked = cluster.name
+    for key in dict.fromkeys(each.key for each in request.records):
+        cluster.turn_to(asked)
+        part = request._replace(records=tuple(each for each in request.records if each.key == key))
+        if _is_taken(cluster, part):
+            yield part
+
+
+def _is_taken(cluster: Cluster, request: Request) -> bool:
+    """Route a produce to the node that leads its range; return whether that node accepts it.
+
+    If no node does, the produce is failed.
+    """
+    refusal = reach_the_leader(cluster, request)
+    cluster.report(facts.Requested(request.topic, request.records))
+    if refusal is not None:
+        _fail(cluster, request, refusal, is_excused=refusal == NOT_PRIMARY)
+    return refusal is None
+
+
+def _store(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
+    """Deliver a batch to its primary, and return the reply that reaches the frontend."""
+    if not cluster.is_up(sent.primary):
+        cluster.say(f"{values_of(sent.records)} finds {sent.primary} down")
+        return TIMEOUT
+    if cluster.goes_wrong("batches", "the batch is lost"):
+        return TIMEOUT
+    reply = _append(cluster, sent)
+    is_lost = not isinstance(reply, Sealed) and cluster.goes_wrong("batches", "the answer is lost")
+    return TIMEOUT if is_lost else reply
+
+
+def _append(cluster: Cluster, sent: Dispatch, *, is_duplicate: bool = False) -> ReplicateReply:
+    """Store a batch at its primary, copy it to the followers, and return the reply."""
+    names, segment_id, primary = values_of(sent.records), sent.segment_id, sent.primary
+    before, reached = cluster.copies(segment_id), _reached(cluster, sent)
+    copies, reply = _stored(cluster, sent, reached)
+    old, log = before.get(primary), copies.get(primary, Log(sent.base_offset))
+    own = reply if isinstance(reply, Sealed) else Appended(Offset(log.end - 1))
+    cluster.keep(Copied("append", primary, segment_id, old, log, own, sent, reached))
+    copied = [
+        each for each in sorted(copies) if each != primary and copies[each] != before.get(each)
+    ]
+    for each in copied:
+        cluster.keep(Copied("copy", each, segment_id, before.get(each), copies[each], None, sent))
+    if isinstance(reply, Sealed):
+        cluster.detail(f"{place(segment_id)} is fenced and refuses {names}")
+        return reply
+    holders = tuple(sorted(each for each in (primary, *copied) if copies[each].records))
+    cluster.detail(f"{names} reaches {place(segment_id)} at {' '.join(holders)}")
+    produced, around = {each.value: each for each in sent.records}, cluster.surroundings
+    records = tuple(
+        replace(produced[each.value], offset=each.offset)
+        for each in log.records[0 if old is None else len(old.records) :]
+        if each.value in produced
+    )
+    first = None if before or around.down else holders
+    now = None if any(each.fenced for each in copies.values()) else around.now
+    cluster.report(facts.Stored(segment_id, records, first, now, is_duplicate))
+    return reply
+
+
+def _reached(cluster: Cluster, sent: Dispatch) -> frozenset[Broker]:
+    """Return the followers that a batch reaches."""
+    followers = [each for each in sent.replica_set if each != sent.primary]
+    if not followers or sent.primary in cluster.surroundings.isolated:
+        return frozenset()
+    if cluster.goes_wrong("followers", "it misses every follower"):
+        return frozenset()
+    return frozenset(
+        each
+        for each in filter(cluster.is_up, followers)
+        if not cluster.goes_wrong("followers", f"it misses {each}")
+    )
+
+
+def _stored(cluster: Cluster, sent: Dispatch, reached: frozenset[Broker]) -> Appending:
+    copies, primary, rules = cluster.copies(sent.segment_id), sent.primary, cluster.rules
+    followers = tuple(each for each in sent.replica_set if each != primary)
+    if followers:
+        replicas = (primary, *followers)
+        return rules.append_with_quorum(copies, replicas, sent.base_offset, sent.records, reached)
+    log, answer = rules.append(copies.get(primary, Log(sent.base_offset)), sent.records)
+    return copies.set(primary, log), answer
+
+
+def _count(cluster: Cluster, sent: Dispatch) -> None:
+    if cluster.setup.options.segment_max_bytes < DEFAULT_SEGMENT_MAX_BYTES:
+        cluster.report(facts.Sent(sent.segment_id, sent.records))
+
+
+def _acknowledge(
+    cluster: Cluster, records: tuple[Record, ...], placements: tuple[Placement, ...]
+) -> None:
+    cluster.say(f"{cluster.name} acknowledges {values_of(records)}")
+    cluster.report(facts.Acknowledged(records, placements, cluster.fenced_end(records[0])))
+    cluster.count_copies()
+    cluster.happen(Promised(placements))
+
+
+def _fail(
+    cluster: Cluster, request: Request, reply: Refusal, *, is_excused: bool = False, what: str = ""
+) -> None:
+    cluster.report(facts.Refused(request.records, error_of(reply), is_excused))
+    cluster.say(f"{what or values_of(request.records)} fails with {error_of(reply)}")

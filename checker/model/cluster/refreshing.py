@@ -1,0 +1,275 @@
+"""The script acts that bring a frontend up to date: refreshes, recoveries and restarts."""
+
+from collections.abc import Collection
+from itertools import count
+
+from malachi_model.checker.model.cluster.cluster import Cluster, act, message
+from malachi_model.checker.model.cluster.leading import leader_of
+from malachi_model.checker.model.cluster.state import OTHER, TOPIC, Refresh
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.happenings import Installed, Unanswered
+from malachi_model.reference import calling, ranges, repairs, vnodes
+from malachi_model.reference.calling import Ends, PendingRead
+from malachi_model.reference.frontend import without
+from malachi_model.reference.store import Log
+from malachi_model.spec.commands import Command
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Offset, RangeId, Sequence
+
+AT_ONCE = -1
+"""The id of a recovery whose question and answer (where do ranges end?) are one step."""
+
+
+@act("F refreshes")
+def refresh(cluster: Cluster) -> None:
+    """Begin a refresh: read the control plane now, and replace the view in a later step.
+
+    That step also asks the primaries where the ranges end. In today's Malachi, asking is a further
+    step, and pages may be served before it.
+    """
+    if not _is_reading(cluster):
+        cluster.then(install, begin_read(cluster), True)
+
+
+def refresh_quietly(cluster: Cluster) -> None:
+    """Refresh the frontend's view within this step, as the coordinator does before each job.
+
+    The trace mentions the refresh only if a fault hit it.
+    """
+    earlier = len(cluster.facts)
+    install(cluster, begin_read(cluster), is_recovering=not cluster.setup.is_today)
+    if not cluster.has_failed:
+        cluster.facts[earlier:] = [e for e in cluster.facts[earlier:] if not isinstance(e, str)]
+
+
+@act("F refreshes its view")
+def refresh_view(cluster: Cluster) -> None:
+    """Begin a refresh that only replaces the view, and does not ask where the ranges end.
+
+    The frontend may thus serve pages before it knows these ends.
+    """
+    if not _is_reading(cluster):
+        cluster.then(install, begin_read(cluster), False)
+
+
+def _is_reading(cluster: Cluster) -> bool:
+    """Return whether a new control plane read is skipped because one is already under way.
+
+    Only today's Malachi skips it.
+    """
+    return cluster.setup.is_today and cluster.name in cluster.callers.refreshes
+
+
+def begin_read(cluster: Cluster) -> int:
+    """Begin a read of the control plane, and return the number that identifies the read."""
+    view, refreshes = cluster.control, cluster.callers.refreshes
+    unread = frozenset(
+        each for _, each in view.ring if cluster.goes_wrong("vnodes", f"{each} does not answer")
+    )
+    topics = None
+    if unread:
+        view = replace(view, vnodes=view.vnodes.update(dict.fromkeys(unread, vnodes.NOTHING)))
+        topics = frozenset(each for each in (TOPIC, OTHER) if vnodes.route(view, each) in unread)
+    own = refreshes.get(cluster.name, ())
+    number = _free({each.number for each in own})
+    read = PendingRead(cluster.was_read(view), unread)
+    begun = Refresh(number, read, len(cluster.front.journal or ()))
+    cluster.remember(refreshes=refreshes.set(cluster.name, (*own, begun)))
+    cluster.report(facts.ReadBegan(number, topics))
+    cluster.detail("it reads the control plane")
+    return number
+
+
+@message
+def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
+    """[RFR-3, RFR-4] Replace the view with a read of the control plane, unless a later read did."""
+    rules, name, refreshes = cluster.rules, cluster.name, cluster.callers.refreshes
+    journal = cluster.front.journal or ()
+    (own,) = (each for each in refreshes[name] if each.number == number)
+    others = [each for each in refreshes[name] if each is not own]
+    if own.read is None:
+        cluster.detail(f"{name} gives up an older read")
+    else:
+        is_one = is_recovering and not cluster.setup.is_today
+        cluster.detail(f"{name} installs what it read{', and recovers' if is_one else ''}")
+        begun = tuple(each.read for each in refreshes[name] if each.read is not None)
+        place = next(at for at, each in enumerate(begun) if each is own.read)
+        kept = rules.still_to_install(begun, place)
+        others = [
+            Refresh(each.number, _with_journal(each, journal) if is_kept else None)
+            for each in others
+            for is_kept in [any(each.read is one for one in kept)]
+        ]
+        tell = (cluster.tell,) if rules.is_told_again else ()
+        before, read = cluster.front.view, _with_journal(own, journal)
+        cluster.front = rules.install(cluster.front, read, *tell)
+        cluster.happen(Installed(before, read.view, (*read.since, *journal), cluster.front.view))
+    left = refreshes.set(name, tuple(others)) if others else refreshes.delete(name)
+    cluster.remember(refreshes=left)
+    cluster.report(facts.ReadEnded(number, is_installed=own.read is not None))
+    if is_recovering and cluster.setup.is_today:
+        cluster.then(recover)
+    elif is_recovering and own.read is not None:
+        _recover_at_once(cluster)
+
+
+def _with_journal(refresh: Refresh, journal: tuple[Command, ...]) -> PendingRead:
+    """Return a pending read of the control plane, with the commands sent since it began.
+
+    They come from the frontend's journal, and are replayed when the read replaces the view.
+    """
+    assert refresh.read is not None, "it may still be installed"
+    return replace(refresh.read, since=refresh.read.since + journal[refresh.journaled :])
+
+
+@act("F recovers")
+def recover(cluster: Cluster) -> None:
+    """Ask the primaries where the ranges end. Their answers may be stale when they arrive."""
+    under_way = cluster.callers.recoveries
+    if cluster.setup.is_today and any(name == cluster.name for name, _ in under_way):
+        return  # today's server runs one recovery at a time
+    number = _free({number for name, number in under_way if name == cluster.name})
+    cluster.remember(recoveries=under_way | {(cluster.name, number)})
+    cluster.report(facts.RecoveryBegan(number))
+    if cluster.setup.is_today:
+        cluster.detail(f"{cluster.name} asks where its ranges end")
+        cluster.then(probes_are_answered, number, _ends(cluster), _marks(cluster))
+    else:
+        cluster.then(ends_are_answered, number, _ends(cluster))
+
+
+@message
+def probes_are_answered(cluster: Cluster, number: int, ends: Ends, marks: Ends) -> None:
+    """Finish a recovery as today's Malachi does: apply the brokers' answers on where ranges end.
+
+    `marks` are the offsets up to which a majority holds each active segment. A range without
+    segments is left unchanged.
+    """
+    cluster.detail(f"{cluster.name} hears where its ranges ended")
+    cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
+    _seed(cluster, number, ends)
+    _mark(cluster, marks)
+
+
+@message
+def ends_are_answered(cluster: Cluster, number: int, ends: Ends) -> None:
+    """Set each range's offset counter to the end that its primary answered.
+
+    A range without segments gets 0. If the view has gained a range's first segment since the
+    question, the answer says nothing about that range.
+    """
+    cluster.detail(f"{cluster.name} hears where its ranges ended")
+    cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
+    segments = (*dict(ends), *ranges.metadata(cluster.front).segments)
+    listed = {each.range_id for each in segments}
+    empty = [each for each in ranges.active_range_ids(cluster.front, TOPIC) if each not in listed]
+    _seed(cluster, number, ends, empty)
+    for range_id in empty:
+        seed = cluster.rules.seed_range_state
+        cluster.front = seed(cluster.front, range_id, Offset(0), Sequence(0))
+
+
+@act("F restarts")
+def restart(cluster: Cluster) -> None:
+    """[RFR-28] Restart a frontend, which then reads the control plane and learns where ranges end.
+
+    Its waiting produces fail, and it keeps only its options.
+    """
+    name, callers = cluster.name, cluster.callers
+    for who, _, request in callers.held:
+        if who == name:
+            cluster.report(facts.Refused(request.records, "restarted", is_excused=True))
+    cluster.remember(
+        held=tuple(each for each in callers.held if each[0] != name),
+        refreshes=without(callers.refreshes, name),
+        recoveries=frozenset(each for each in callers.recoveries if each[0] != name),
+    )
+    cluster.reincarnate()
+    start(cluster)
+
+
+def start(cluster: Cluster) -> None:
+    """Start the acting frontend from a fresh read of the control plane, and recover its ranges."""
+    cluster.front = cluster.rules.restart(cluster.front, cluster.was_read(cluster.control))
+    heads = (
+        each for each, one in vnodes.merged(cluster.control).segments.items() if one.length is None
+    )
+    unfenced = (
+        each for each in heads if not any(one.fenced for one in cluster.copies(each).values())
+    )
+    cluster.report(facts.Restarted(frozenset(unfenced)))
+    _recover_at_once(cluster)
+
+
+def _free(numbers: Collection[int]) -> int:
+    return next(each for each in count() if each not in numbers)
+
+
+def _recover_at_once(cluster: Cluster) -> None:
+    cluster.report(facts.RecoveryBegan(AT_ONCE))
+    _seed(cluster, AT_ONCE, _ends(cluster))
+    if cluster.setup.is_today:
+        _mark(cluster, _marks(cluster))
+
+
+def _marks(cluster: Cluster) -> Ends:
+    """Return the offset up to which a majority holds each active segment that this node leads.
+
+    Ranges for which the frontend already knows such an offset (its durable mark) are left out.
+    """
+    found = []
+    for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
+        is_led = leader_of(cluster.front, segment_id.range_id) == cluster.name
+        if is_led and segment.length is None and segment_id.range_id not in cluster.front.durable:
+            copies, empty = cluster.copies(segment_id), Log(segment.start_offset)
+            live = filter(cluster.is_up, segment.replica_set)
+            answers = {each: copies.get(each, empty).end for each in live}
+            found.append((segment_id, repairs.durable_end(segment, answers)))
+    return tuple(found)
+
+
+def _mark(cluster: Cluster, marks: Ends) -> None:
+    """Raise each range's durable mark: the offset up to which a majority holds its records.
+
+    If that offset is unknown, the range becomes unrecovered and is not served.
+    """
+    for (range_id, _), end in marks:
+        front = cluster.front
+        if end is None:
+            cluster.front = cluster.rules.seed_unrecovered_range(front, range_id, Sequence(0))
+        elif range_id not in front.unrecovered:
+            mark = max(end, front.durable.get(range_id, end))
+            cluster.front = replace(front, durable=front.durable.set(range_id, mark))
+
+
+def _ends(cluster: Cluster) -> Ends:
+    """[RFR-29] Return where each range's last segment ends, for a recovery.
+
+    A sealed segment ends as the view lists it. For an active one the primary is asked, and the end
+    is None if it does not answer.
+    """
+    found = []
+    for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
+        end, asked = edge_of(segment), list(filter(cluster.is_up, segment.replica_set))
+        mute = f"the primary of r{segment_id.range_id.seq} is mute"
+        is_asked = end is None and asked and asked[0] == segment.replica_set[0]
+        if is_asked and not cluster.goes_wrong("recoveries", mute):
+            copies, empty = cluster.copies(segment_id), Log(segment.start_offset)
+            answers = {each: copies.get(each, empty).end for each in asked}
+            end = cluster.rules.recovered_end(segment, answers)
+        found.append((segment_id, end))
+    return tuple(found)
+
+
+def _seed(cluster: Cluster, number: int, ends: Ends, empty: Collection[RangeId] = ()) -> None:
+    rules = cluster.rules
+    if rules.is_recovering(cluster.front):
+        cluster.front = rules.recover(cluster.front, ends)
+    mute = [each.range_id for each, end in ends if end is None]
+    answered = frozenset(each.range_id for each, end in ends if end is not None)
+    cluster.report(facts.RecoveryEnded(number, answered.union(empty), frozenset(mute)))
+    for range_id in mute:
+        cluster.happen(Unanswered(range_id))
+        if range_id in cluster.front.unrecovered:
+            cluster.say(f"r{range_id.seq} is unrecovered")

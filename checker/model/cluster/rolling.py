@@ -1,0 +1,182 @@
+"""The script acts that close segments: rolls by size and age, splits, merges, and timeouts."""
+
+from malachi_model.checker.model.calls.rules import RangeIds
+from malachi_model.checker.model.cluster.cluster import TIMEOUT, Cluster, act, arrival, message
+from malachi_model.checker.model.cluster.producing import release
+from malachi_model.checker.model.cluster.refreshing import refresh, refresh_quietly
+from malachi_model.checker.model.cluster.state import TOPIC, place, range_named
+from malachi_model.checker.model.promises import facts
+from malachi_model.reference import coordinating, vnodes
+from malachi_model.spec.replies import Refusal
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import ByteSize, Millis, Offset, Roll, TopicName
+
+OPERATOR = "the operator"
+RANGE = r"(r\d+(?: of \w)?)"
+
+
+@act("F fences")
+def send_fences(cluster: Cluster) -> None:
+    """[ROL-47] Send the fences that are due."""
+    before, rules = cluster.front, cluster.rules
+    cluster.front, rolls = rules.fences_to_send(before, cluster.now, cluster.setup.window)
+    for roll in rolls:
+        cluster.detail(f"the fence of {place(roll.segment_id)} is on its way")
+        cluster.report(facts.FenceSent(roll.segment_id))
+        guess = rules.end_without_fence(before, roll)
+        if guess is None:
+            cluster.then(fence_arrives, roll)
+        else:
+            cluster.then(fence_is_answered, roll, *guess)
+
+
+@arrival
+def fence_arrives(cluster: Cluster, roll: Roll) -> None:
+    """Deliver a roll's fence to the primary, which closes its log, unless a fault prevents it."""
+    ended = facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False)
+    if not cluster.is_up(roll.primary) or cluster.goes_wrong("fences", "the fence fails"):
+        cluster.detail(f"{cluster.name} hears that {place(roll.segment_id)} was not fenced")
+        cluster.report(replace(ended, is_given_up=True))
+        if not cluster.is_stale:
+            cluster.front = cluster.rules.forget_fence(cluster.front, roll)
+            release(cluster)
+    elif closed := _fence(cluster, cluster.name, roll):
+        cluster.then(fence_is_answered, roll, *closed)
+        if cluster.goes_wrong("duplicates", "the fence is answered twice") and not cluster.is_stale:
+            cluster.later(fence_is_answered, roll, *closed)
+    else:
+        cluster.report(ended)
+
+
+@message
+def fence_is_answered(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -> None:
+    """[ROL-46] Seal a segment at the end that its fence returned, and resume waiting produces."""
+    cluster.say(f"{cluster.name} records that {place(roll.segment_id)} ends at {end}")
+    record = cluster.rules.record_fence
+    cluster.front, _ = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
+    cluster.report(facts.FenceEnded(cluster.name, roll.segment_id))
+    release(cluster)
+
+
+def _fence(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, ByteSize] | None:
+    if not cluster.is_up(roll.primary) or cluster.goes_wrong("fences", "the fence is lost"):
+        return None
+    closed = cluster.close(who, roll.segment_id, roll.primary, roll.start_offset)
+    if cluster.goes_wrong("fences", "the fence gets no answer"):
+        cluster.disturb()
+        return None
+    return closed
+
+
+@act(r"F sweeps(?: what is (\d+) old)?(?: in (\w))?")
+def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) -> None:
+    """[HEA-24] Request a roll of each head segment of a topic that has reached the given age."""
+    if cluster.setup.is_today and len(cluster.control.ring) == 1:
+        refresh_quietly(cluster)  # with one vnode, today's sweep sees only what its frontend lists
+    name, limit, now = TopicName(topic or TOPIC), Millis(int(age or 0)), cluster.now
+    old = coordinating.age_rolls(vnodes.merged(cluster.control), {name: limit}, now)
+    cluster.front = cluster.rules.request_rolls(cluster.front, old)
+    cluster.report(facts.Swept(name, Millis(now - limit)))
+
+
+@act("F rolls")
+def sweep_and_fence(cluster: Cluster) -> None:
+    """Request a roll of every head segment of the topic, and send the fences."""
+    sweep(cluster)
+    send_fences(cluster)
+
+
+@act(f"F (?:splits(?!.* and )|merges(?=.* and )) {RANGE}(?: and {RANGE})?")
+def reshape(cluster: Cluster, *names: str | None) -> None:
+    """[ROL-40] Split or merge ranges: seal their active segments, then send the command.
+
+    Today's Malachi does all of that in one callback.
+    """
+    next_parent(cluster, tuple(range_named(each) for each in names if each), (), False)
+
+
+@message
+def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited: bool) -> None:
+    """Continue a split or merge: fence the active segment of the next range involved.
+
+    Once all these segments are sealed, send the command instead.
+    """
+    if cluster.rules.is_due(parents, ready):
+        names = " and ".join(f"r{each.seq}" for each in parents)
+        cluster.detail(f"{cluster.name} asks to retire {names}")
+        cluster.front, reply = cluster.rules.reshape(cluster.front, parents, cluster.tell)
+        # Between the steps of a split, a producer may open the next head.
+        # A script may also name a range that an earlier fault has kept from being made.
+        listed = vnodes.merged(cluster.control).ranges
+        has_cause = has_waited or not all(each in listed for each in parents)
+        cluster.respond(reply, is_excused=has_cause and not cluster.is_whole)
+        return
+    ready = parents[: len(ready) + 1]
+    roll = cluster.rules.active_roll(cluster.front, ready[-1])
+    if roll is None:
+        next_parent(cluster, parents, ready, has_waited)
+    elif not (closed := _fence(cluster, OPERATOR, roll)):
+        cluster.respond(TIMEOUT, what="the reshape")
+    elif cluster.setup.is_today:
+        parent_is_closed(cluster, parents, ready, roll, *closed)
+    else:
+        cluster.then(parent_is_closed, parents, ready, roll, *closed)
+
+
+@message
+def parent_is_closed(
+    cluster: Cluster, parents: RangeIds, ready: RangeIds, roll: Roll, end: Offset, size: ByteSize
+) -> None:
+    """[ROL-48] Record the seal of a segment that was fenced for a split or merge.
+
+    If recording fails, so does the split or merge.
+    """
+    cluster.detail(f"{cluster.name} records that {place(roll.segment_id)} ends at {end}")
+    record = cluster.rules.record_seal
+    cluster.front, reply = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
+    cluster.report(facts.FenceEnded(OPERATOR, roll.segment_id))
+    if isinstance(reply, Refusal):
+        cluster.respond(reply, is_excused=not cluster.is_whole, what="the reshape")
+    elif cluster.setup.is_today:
+        next_parent(cluster, parents, ready, True)
+    else:
+        cluster.then(next_parent, parents, ready, True)
+
+
+@act("time passes")
+def pass_time(cluster: Cluster) -> None:
+    """Advance the clock by the fence timeout, and resume the produces that waited for a fence."""
+    cluster.surround(now=cluster.surroundings.now + cluster.setup.window)
+    cluster.report(facts.WindowPassed())
+    for name in sorted({name for name, _, _ in cluster.callers.held}):
+        cluster.turn_to(name)
+        release(cluster)
+    cluster.report(facts.StillHeld(len(cluster.callers.held)))
+
+
+@act(r"the clock of F jumps by (-?\d+)")
+def jump(cluster: Cluster, by: str) -> None:
+    """Set a frontend's clock forward or back."""
+    skews = cluster.surroundings.skews
+    cluster.surround(skews=skews.set(cluster.name, skews.get(cluster.name, 0) + int(by)))
+    cluster.disturb()
+
+
+@act("things settle")
+def settle(cluster: Cluster) -> None:
+    """Let the cluster settle by running all frontends' timers.
+
+    After that, no request may fail because of an earlier fault.
+    """
+    pass_time(cluster)
+    for task in (send_fences, refresh):
+        for name in cluster.setup.frontends:
+            cluster.turn_to(name)
+            cluster.then(task)
+    cluster.then(has_settled)
+
+
+@message
+def has_settled(cluster: Cluster) -> None:
+    """Tell the observer that the cluster has had time to finish all pending work."""
+    cluster.report(facts.Settled(cluster.surroundings.now))

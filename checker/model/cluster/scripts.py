@@ -1,0 +1,118 @@
+"""Parses the lines of a script into acts, and rejects lines that would not do what they say."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from difflib import get_close_matches
+from functools import cache, lru_cache
+from itertools import chain
+
+from malachi_model.checker.model.cluster import consuming, coordinating, rolling  # noqa: F401 - their acts
+from malachi_model.checker.model.cluster.cluster import PHRASES
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.cluster.state import Task
+
+LINE = re.compile(r"(?P<act>.+?)(?P<whole> at once)?(?P<wrong> in vain)?(?:, but (?P<fault>.+))?")
+"""The regex for a script line: an act, and its optional modifiers.
+
+`at once` makes the act one atomic step. `in vain` says that it must be refused. `, but` is
+followed by the description of a fault.
+"""
+
+Tasks = tuple[Task, ...]
+
+
+def audit(frontends: Sequence[str]) -> tuple[str, ...]:
+    """Return the script lines that the single line `the audit` expands to.
+
+    They let the cluster settle, and then check that each frontend accepts records and that every
+    record is served.
+    """
+    first, last = frontends[0], frontends[-1]
+    lines = ["things settle", f"the consumer reads through {last}"]
+    lines.append(f"{first} produces x0 x_ and waits")
+    for number, name in enumerate(frontends[1:], 1):
+        letters = "y" * number
+        lines += [f"{name} refreshes", f"{name} produces {letters}0 {letters}_ and waits"]
+    return (*lines, f"the consumer reads through {last}", f"a new consumer reads through {first}")
+
+
+@cache
+def _patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
+    return tuple((name, re.compile(phrase)) for name, phrase in PHRASES.items())
+
+
+@lru_cache(1 << 14)
+def task_of(line: str, *, is_whole: bool) -> Task:
+    """Parse a script line into a `Task`. Raises a ValueError if it matches no known act."""
+    said = LINE.fullmatch(" ".join(line.split()))
+    act = said["act"] if said else ""
+    for name, pattern in _patterns():
+        if said and (found := pattern.fullmatch(act)):
+            at = pattern.groupindex.get("front")
+            given = tuple(each for place, each in enumerate(found.groups(), 1) if place != at)
+            return Task(
+                name,
+                "f1" if at is None else found[at],
+                given,
+                said[0].replace(" at once", ""),
+                is_whole or act != said[0],
+                said["fault"] or "",
+                bool(said["wrong"]),
+            )
+    raise ValueError(f"{line!r} is no act of a script: {_hint(line)}docs/scripts.md lists the acts")
+
+
+def _hint(line: str) -> str:
+    """Return a spelling suggestion for a line's first unknown word, or an empty string."""
+    known = re.findall("[a-z]{2,}", " ".join([*PHRASES.values(), LINE.pattern, "audit"]))
+    for word in line.partition(", but")[0].split():
+        if word not in known and (near := get_close_matches(word.lower(), known, 1, 0.75)):
+            return f"did you mean {near[0]!r} for {word!r}? "
+    return ""
+
+
+def _spelled_out(line: str, script: Script) -> tuple[str, ...]:
+    return audit(script.setup.frontends) if line.split() == ["the", "audit"] else (line,)
+
+
+def actors_of(script: Script) -> Mapping[str, Tasks]:
+    """Return the parsed lines of each actor of a script, by the actor's name.
+
+    An actor is a list of acts that run in order: `first`, each list in `together`, and `last`.
+    """
+    together = {f"actor {number}": lines for number, lines in enumerate(script.together, 1)}
+    return {
+        name: tuple(
+            task_of(line, is_whole=name not in together)
+            for said in lines
+            for line in _spelled_out(said, script)
+        )
+        for name, lines in {"first": script.first, **together, "last": script.last}.items()
+        if lines
+    }
+
+
+def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
+    """Yield each invalid line of a script, with the reason."""
+    produced: dict[str, str] = {}
+    frontends = script.setup.frontends
+    for line in chain(script.first, *script.together, script.last):
+        try:
+            tasks = [task_of(each, is_whole=True) for each in _spelled_out(line, script)]
+        except ValueError as error:
+            yield line, str(error)
+            continue
+        produces = [each for each in tasks if each.name.startswith("produce")]
+        for record in (name for each in produces for name in each.given[0].split()):
+            if record in produced:  # the invariants know a record by its name
+                said = f"{produced[record]!r} and {line!r} both produce {record}"
+                yield line, f"{said}: give each record a name of its own"
+            produced[record] = line
+        brokers = re.findall(r"\bb\d\b", "" if produces else line)
+        for setting, named, known in (
+            ("frontends", [each.front for each in tasks], frontends),
+            ("brokers", brokers, script.broker_names),
+        ):
+            for name in (each for each in named if each not in known):
+                said = f"{line!r} names {name}, and there is only {', '.join(known)}"
+                yield line, f"{said}: set more `{setting}`"

@@ -1,0 +1,266 @@
+"""The reference's assumptions about stores, networks and people, and what fails without each.
+
+For each assumption there is a scope in which it does not hold. All are listed in
+`assumptions.toml`. The functions here are not defects of the reference: they do what stores and
+networks promise not to do.
+"""
+
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from malachi_model.checker.model.calls.rules import Appending
+from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.defects.seeding import judged_by, world_with
+from malachi_model.checker.model.findings.findings import finding_named
+from malachi_model.checker.model.invariants.bindings import all_invariants
+from malachi_model.checker.model.mechanisms.stepping import carried
+from malachi_model.checker.model.mechanisms.variables import Sent
+from malachi_model.checker.search.model import Model, Outcome, Step
+from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.reference import store
+from malachi_model.reference.calling import PendingRead
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.maps import Map
+from malachi_model.spec.premises import events_of
+from malachi_model.spec.replies import Appended
+from malachi_model.spec.vocabulary import Broker, Offset, Record
+
+Outcomes = Sequence[Outcome]
+Copies = Map[Broker, Log]
+Replicas = tuple[Broker, ...]
+Storing = Callable[..., Appending]
+
+
+@dataclass(frozen=True, slots=True)
+class Assumption:
+    """One assumption about the environment, and the scope in which it does not hold."""
+
+    name: str
+    """The assumption's id, such as `A1`."""
+    title: str
+    """The assumption's title, such as `LATCH-IS-DURABLE`."""
+    sentence: str
+    """The assumption, in one sentence."""
+    clause: str
+    """The clause that states the assumption, or depends on it."""
+    without: str
+    """A description of what happens when the assumption does not hold."""
+    scope: str
+    """The scope that is searched without the assumption."""
+    build: Callable[[], Model]
+    law: str | None = None
+    """The invariant that fails without the assumption; None if all hold."""
+    steps: int | None = None
+    """The length of the shortest counterexample to that invariant."""
+    states: int | None = None
+    """The number of states searched, if no invariant fails."""
+    clients_see: str = ""
+    """The effect that clients see when the assumption does not hold."""
+
+
+def append_behind_the_latch(
+    original: Storing, copies: Copies, replica_set: Replicas, base: Offset, *given: object
+) -> Appending:
+    """[ROL-2] Append to a fenced primary, as if it had checked for a fence just before one came."""
+    primary = copies.get(replica_set[0], Log(base))
+    opened = copies.set(replica_set[0], replace(primary, latch=None))
+    stored, reply = original(opened, replica_set, base, *given)
+    closed = replace(stored[replica_set[0]], latch=primary.latch)
+    return stored.set(replica_set[0], closed), reply
+
+
+def append_at_followers_first(
+    original: Storing,
+    copies: Copies,
+    replica_set: Replicas,
+    base: Offset,
+    records: tuple[Record, ...],
+    reached: frozenset[Broker],
+) -> Appending:
+    """[ROL-32] Copy a batch to the followers first, and to the primary's own log last.
+
+    If some follower is not reached, the primary does not store the batch.
+    """
+    stored, reply = original(copies, replica_set, base, records, reached)
+    if reached == frozenset(replica_set[1:]) or not isinstance(reply, Appended):
+        return stored, reply
+    return stored.set(replica_set[0], copies.get(replica_set[0], Log(base))), reply
+
+
+def acknowledge_alone(
+    original: Storing, copies: Copies, replica_set: Replicas, *given: object
+) -> Appending:
+    """[ROL-32] The primary answers ok as soon as it has stored a batch itself."""
+    stored, reply = original(copies, replica_set, *given)
+    if reply != store.NO_QUORUM:
+        return stored, reply
+    return stored, Appended(Offset(stored[replica_set[0]].end - 1))
+
+
+def act_on_the_own_view(_: object, front: Frontend, _newest: View) -> Frontend:
+    """[HEA-8] Give the coordinator its frontend's view, not the control plane's newest state."""
+    return front
+
+
+def read_stays(_: object, begun: tuple[PendingRead, ...], _place: int) -> tuple[PendingRead, ...]:
+    """[RFR-4] Keep a refresh's read after it has replaced the view, so it can do so again."""
+    return begun
+
+
+def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1") -> Model:
+    """Return the model with one more coordinator, which runs on another frontend."""
+    moved = {"coordinator": "coordinator 2", first: second}
+
+    def renamed(names: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(moved.get(name, name) for name in names)
+
+    steps = tuple(
+        replace(
+            step,
+            name=f"the other: {step.name}",
+            reads=renamed(step.reads),
+            writes=renamed(step.writes),
+            rule=_by_the_other(step),
+            guard=step.guard and replace(step.guard, reads=renamed(step.guard.reads)),
+        )
+        for step in model.steps
+        if "coordinator" in step.reads
+    )
+    return replace(
+        model,
+        initial={**model.initial, "coordinator 2": None},
+        steps=(*model.steps, *steps),
+        step_laws=(),
+    )
+
+
+def _by_the_other(step: Step) -> Callable[..., Outcomes]:
+    def rule(*values: Hashable) -> Outcomes:
+        found = step.rule(*values)
+        return [carried(each, f"{each.label}, says the other", each.values) for each in found]
+
+    return rule
+
+
+def without_refreshes(model: Model) -> Model:
+    """Return a model in which views are never refreshed, without the invariants of a refresh."""
+    every, words = all_invariants(), {"a refresh", "a refresh alone"}
+    kept = (each for each in model.step_laws if not {*events_of(every[each.name])} <= words)
+    return replace(model, step_laws=tuple(kept))
+
+
+def with_duplicates(model: Model) -> Model:
+    """Return a model in which the network may deliver a batch twice.
+
+    Either the frontend gets the answer to the first delivery, and the duplicate arrives at any
+    later time; or it gets only the answer to the second delivery.
+    """
+    appending = [step for step in model.steps if step.rule_name == "append"]
+    doubled = {step.name: _doubled(step) for step in appending}
+    return replace(
+        model,
+        initial={**model.initial, **{_copy_of(step): None for step in appending}},
+        steps=(*(doubled.get(step.name, step) for step in model.steps), *map(_later, appending)),
+    )
+
+
+def _copy_of(step: Step) -> str:
+    """Return the name of the state variable that holds a batch's duplicate while in transit."""
+    return f"{step.reads[0]} once more"
+
+
+def _doubled(step: Step) -> Step:
+    """Return the step that delivers a batch, changed so that it may also create a duplicate."""
+
+    def rule(slot: Hashable, *values: Hashable) -> Outcomes:
+        *read, copy = values
+        found = step.rule(slot, *read)
+        alone = [carried(each, each.label, (*each.values, copy)) for each in found]
+        if not isinstance(slot, Sent) or slot.is_again or copy is not None:
+            return alone
+        unheard = replace(slot, is_again=True)
+        return [
+            *alone,
+            *(
+                carried(each, f"{each.label}; it will arrive once more", (*each.values, slot))
+                for each in found
+            ),
+            *(
+                carried(
+                    each,
+                    f"{each.label}, unheard; it will arrive once more",
+                    (unheard, *each.values[1:], copy),
+                )
+                for each in found
+            ),
+        ]
+
+    copy = _copy_of(step)
+    return replace(step, reads=(*step.reads, copy), writes=(*step.writes, copy), rule=rule)
+
+
+def _later(step: Step) -> Step:
+    """Return the step that delivers a batch's duplicate, whose answer nobody waits for."""
+
+    def rule(copy: Hashable, *values: Hashable) -> Outcomes:
+        if not isinstance(copy, Sent):
+            return []
+        found = step.rule(copy, *values)
+        return [
+            carried(each, f"{each.label}, once more", (None, *each.values[1:])) for each in found
+        ]
+
+    reads, writes = (_copy_of(step), *step.reads[1:]), (_copy_of(step), *step.writes[1:])
+    return replace(
+        step, name=f"{step.name} once more", reads=reads, writes=writes, rule=rule, guard=None
+    )
+
+
+FUNCTIONS: Mapping[str, Callable[..., Any]] = {
+    each.__name__: each
+    for each in (
+        append_behind_the_latch,
+        append_at_followers_first,
+        acknowledge_alone,
+        act_on_the_own_view,
+        read_stays,
+        with_second_coordinator,
+        without_refreshes,
+        with_duplicates,
+    )
+} | {each.function.__name__: each.function for each in FAULTS.values()}
+
+
+def world_without(entry: Mapping[str, Any]) -> Model:
+    """Build the model in which an assumption does not hold, from its `assumptions.toml` entry."""
+    finding = finding_named(entry.get("finding", ""))
+    if finding is not None:
+        return finding.build()
+    changes = {rule: FUNCTIONS[name] for rule, name in entry.get("functions", {}).items()}
+    law = entry.get("law", "")
+    model = world_with(entry["scope"], changes, tempting=law)
+    if "surroundings" in entry:
+        model = FUNCTIONS[entry["surroundings"]](model)
+    return judged_by(model, {law}) if law else model
+
+
+def assumption_of(entry: dict[str, Any]) -> Assumption:
+    """Build an `Assumption` from its entry in `assumptions.toml`."""
+    told = {name: entry[name] for name in entry.keys() & Assumption.__dataclass_fields__.keys()}
+    return Assumption(**told, build=lambda: world_without(entry))
+
+
+ASSUMPTIONS: tuple[Assumption, ...] = tuple(
+    map(
+        assumption_of,
+        shipped_toml("malachi_model.checker.model.findings", "assumptions.toml")["assumption"],
+    )
+)
+
+
+def assumption_named(name: str) -> Assumption | None:
+    """Return the assumption with the given id or title, or None."""
+    return next((each for each in ASSUMPTIONS if name.upper() in {each.name, each.title}), None)

@@ -1,0 +1,77 @@
+"""Groups findings by their cause, a protocol hole or a broken assumption: see `holes.toml`."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
+from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.spec.clauses import sentence_of
+
+Likelihood = Literal["likely", "possible", "unlikely", "not in production"]
+FOREMOST = 5
+"""The number of most important holes, which are shown to a maintainer first."""
+CAVEAT = (
+    "Each variant is a run that the checker finds. The order, the likeliest way and how likely it"
+    " is are a language model's judgement, not measurements."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Cause:
+    """One hole of the protocol, with the findings that show it."""
+
+    name: str
+    title: str
+    way: str
+    """The most likely way in which the hole is triggered in production."""
+    seen_as: str
+    likelihood: Likelihood
+    because: str
+    closed_by: str
+    """The clauses of the hole's repairs, in one paragraph."""
+    variants: Mapping[str, str]
+    """For each finding of this hole, by name, what distinguishes it from the others."""
+    repairs: tuple[str, ...] = ()
+    breaks: tuple[str, ...] = ()
+    """The invariants of harm (the promises to users) that the hole is known to break."""
+
+    @property
+    def facts(self) -> Mapping[str, str]:
+        """The paragraphs that describe the hole, by heading."""
+        return {
+            "What happens": self.way,
+            "A user sees": self.seen_as,
+            "How likely": f"{self.likelihood.capitalize()}: {self.because}.",
+            "The repair": self.closed_by,
+        }
+
+
+def repair_in_words(name: str) -> str:
+    """Return a description of a repair: its clause, and the other repairs that it needs."""
+    repair = REPAIRS[name]
+    needs = " and ".join(each for each in with_needs([name]) if each != name)
+    said = f"{name} ({repair.clause}): {sentence_of(repair.clause)}"
+    return f"{said} Adopt it only with {needs}." if needs else said
+
+
+def _cause(entry: dict[str, Any]) -> Cause:
+    lists = {key: tuple(entry[key]) for key in ("repairs", "breaks")}
+    return Cause(closed_by=" ".join(map(repair_in_words, entry["repairs"])), **(entry | lists))
+
+
+_LISTED = shipped_toml("malachi_model.checker.model.findings", "holes.toml")
+CAUSES: tuple[Cause, ...] = tuple(map(_cause, _LISTED["cause"]))
+"""All known holes of the protocol, the most important first."""
+ASSUMED: Mapping[str, str] = _LISTED["assumed"]
+"""For each finding that needs a broken assumption, the name of that assumption."""
+
+
+def cause_of(finding: str) -> Cause | None:
+    """Return the hole that causes a finding, or None if a broken assumption causes it."""
+    return next((cause for cause in CAUSES if finding in cause.variants), None)
+
+
+def breaches_of(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return each known hole named in `holes`, with the invariants that it breaks."""
+    return tuple((each.name, each.breaks) for each in CAUSES if each.name in holes)

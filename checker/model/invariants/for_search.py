@@ -1,0 +1,198 @@
+"""Converts the invariants of `table` into the `Law` and `StepLaw` objects that a search checks."""
+
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.calls.event_recorder import AnyEvent
+from malachi_model.checker.model.invariants.bindings import Binding, Test, bindings_of
+from malachi_model.checker.model.invariants.known_findings import RECOGNISERS, findings_in
+from malachi_model.checker.model.invariants.projection import Remembering
+from malachi_model.checker.model.invariants.queries import Need, State
+from malachi_model.checker.model.invariants.subjects import Selection, Subject, Transition
+from malachi_model.checker.model.invariants.table import REMOVING
+from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
+from malachi_model.spec.premises import Judgement, clause_cited, in_words, premise_of
+
+
+class Ability(NamedTuple):
+    """The events that the steps of one rule can emit, and the data that they read and write."""
+
+    calls: frozenset[str]
+    """The kinds of the steps' events on which invariants are checked."""
+    reads: frozenset[Need]
+    writes: frozenset[Need]
+
+
+@dataclass(frozen=True)
+class Source:
+    """An adapter that exposes a model's states and events to the invariants."""
+
+    steps: Sequence[Step]
+    parts: Mapping[Need, tuple[str, ...]]
+    """For each kind of data (`Need`) in the model, the state variables that hold it."""
+    state: Callable[[Parts, Parts | None], State]
+    """Builds the `State` that invariants query from the values of state variables.
+
+    After a step, it also takes their values from before that step.
+    """
+    calls: Callable[[Step], frozenset[str]]
+    events: Callable[[Step, Parts, Parts], Iterable[AnyEvent]]
+
+    @cached_property
+    def abilities(self) -> Mapping[str, Ability]:
+        """For each rule name, the events that its steps emit, and the data they read and write.
+
+        Data counts as read if all steps of the rule read it, and as written if any step writes it.
+        An event counts if any step emits it.
+        """
+        found: dict[str, Ability] = {}
+        for step in self.steps:
+            new = Ability(self.calls(step), self._met(step.reads), self._met(step.writes))
+            old = found.get(step.rule_name, new)
+            found[step.rule_name] = Ability(
+                old.calls | new.calls, old.reads & new.reads, old.writes | new.writes
+            )
+        return found
+
+    def _met(self, names: Collection[str]) -> frozenset[Need]:
+        return frozenset(
+            need for need, parts in self.parts.items() if not parts or {*parts} & {*names}
+        )
+
+
+def transition(source: Source, step: Step, before: Parts, after: Parts) -> Transition:
+    """Return the events of one outcome of a step, with the states before and after it.
+
+    Events of a kind that the step's rule does not declare are left out.
+    """
+    calls = source.abilities[step.rule_name].calls
+    events = source.events(step, before, after) if calls else ()
+    made = Transition(events, source.state(before, None), source.state(after, before))
+    made.events = [each for each in made.events if each[0] in calls]
+    return made
+
+
+class _Last(Remembering[[Source, Step, Parts, Parts], Transition]):
+    """Caches the latest transition, because all invariants check it one after another."""
+
+    _last: tuple[Any, ...] = (None, None, None, None, None)
+
+    def of(self, source: Source, step: Step, before: Parts, after: Parts) -> Transition:
+        """Return the `Transition` of a step's outcome, reusing the last one if it is the same."""
+        last = self._last
+        if last[0] is not after or last[1] is not before or last[2] is not step:
+            last = self._last = after, before, step, self.__wrapped__(source, step, before, after)
+        return last[3]  # type: ignore[no-any-return] # hot
+
+
+transition_of = _Last(transition).of
+
+
+def connected(
+    source: Source, invariant: Judgement, findings: Collection[str] = ()
+) -> Law | StepLaw | None:
+    """Convert an invariant to the `Law` or `StepLaw` object that a search checks.
+
+    Returns None if the model lacks the data that the invariant needs. A violation is tolerated if
+    one of `findings` explains it.
+    """
+    bindings = sorted(bindings_of(invariant), key=lambda each: each.judges != "question")
+    if not bindings:
+        return None
+    binding, name = bindings[0], invariant.__name__
+    recogniser = RECOGNISERS.get(name)
+    known = [each for each in recogniser.in_searches if each in findings] if recogniser else []
+    said = name, clause_cited(invariant), in_words(invariant)
+    if binding.judges in {"state", "question"} and all(it in source.parts for it in binding.needs):
+        needs = (*binding.needs, *(recogniser.needs if recogniser and known else ()))
+        reads = tuple(dict.fromkeys(part for it in needs for part in source.parts.get(it, ())))
+        is_of_each = needs == ("frontends",)
+        ask = partial(_of_states, source, binding.select, reads, is_of_each)
+        return Law(*said, reads, *_questions(binding, known, ask), is_of_each=is_of_each)
+    rules = frozenset(rule for rule, able in source.abilities.items() if _is_for(binding, able))
+    if not rules:
+        return None
+    ask_steps = partial(_of_steps, source, binding.select)
+    return StepLaw(*said, rules, *_questions(binding, known, ask_steps))
+
+
+def _is_for(binding: Binding, able: Ability) -> bool:
+    """Return whether an invariant must be checked on the steps of one rule.
+
+    `able` says what these steps emit, read and write. Some models keep no batches in their states.
+    There, a state invariant about acknowledged batches is checked on the steps that acknowledge
+    one.
+    """
+    needs = frozenset(binding.needs)
+    match binding.judges:
+        case "event":
+            return needs <= able.reads and bool(binding.calls & able.calls)
+        case "change":
+            is_removed = bool(REMOVING & able.calls and needs & {"copies", "logs"})
+            return needs <= able.reads and bool(needs & able.writes) and not is_removed
+        case _:
+            return (
+                "batches" in needs and needs - {"batches"} <= able.reads and "past" in able.writes
+            )
+
+
+def _questions(
+    binding: Binding, known: Sequence[str], ask: Callable[[Test, bool], Judgement]
+) -> tuple[Judgement, Judgement, tuple[tuple[str, Judgement], ...]]:
+    """Return the predicates that a search needs for one invariant.
+
+    They test whether the invariant holds or is tolerated, whether its precondition is met, and
+    whether each finding in `known` occurs.
+    """
+    invariant, name = binding.invariant, binding.invariant.__name__
+    holds = binding.test(invariant, otherwise=True)
+    is_met = binding.test(premise_of(invariant).is_met, otherwise=False)
+
+    def passes(subject: Subject) -> bool:
+        return holds(subject) or any(each in known for each in findings_in(name, subject))
+
+    def shows(finding: str, subject: Subject) -> bool:
+        return not holds(subject) and finding in findings_in(name, subject)
+
+    return (
+        ask(passes if known else holds, True),
+        ask(is_met, False),
+        tuple((each, ask(partial(shows, each), False)) for each in known),
+    )
+
+
+def _of_states(
+    source: Source,
+    select: Selection,
+    reads: tuple[str, ...],
+    is_of_each: bool,
+    test: Test,
+    of_all: bool,
+) -> Judgement:
+    """Return a state predicate that applies `test` to each item that `select` lists.
+
+    With `of_all` every item has to pass, and otherwise at least one.
+    """
+    together, state = all if of_all else any, source.state
+
+    def question(*values: Hashable) -> bool:
+        shown = state(dict(zip(reads, values)), None)  # noqa: B905 # one value of many frontends
+        return together(map(test, select(Transition((), shown, shown))))
+
+    return (lambda *fronts: together(map(question, fronts))) if is_of_each else question
+
+
+def _of_steps(source: Source, select: Selection, test: Test, of_all: bool) -> Judgement:
+    """Return a step predicate that applies `test` to each item that `select` lists.
+
+    With `of_all` every item has to pass, and otherwise at least one.
+    """
+    together = all if of_all else any
+
+    def question(step: Step, before: Parts, after: Parts) -> bool:
+        found = transition_of(source, step, before, after)[select]
+        return together(map(test, found)) if found else of_all
+
+    return question

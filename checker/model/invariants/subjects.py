@@ -1,0 +1,463 @@
+"""Functions that list the items on which invariants are checked: ranges, segments, batches.
+
+Such an item is a `Subject`, and an invariant is evaluated once for each. `table.py` says which
+function here lists the subjects of which invariant.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import combinations
+from typing import Any, ClassVar
+
+from malachi_model.checker.model.calls.event_recorder import AnyEvent
+from malachi_model.checker.model.calls.events import Effected, Event
+from malachi_model.checker.model.calls.rules import NOW, WINDOW
+from malachi_model.checker.model.invariants import projection
+from malachi_model.checker.model.invariants.projection import (
+    block_in,
+    blocks_in,
+    ranges_in,
+    sources_of,
+)
+from malachi_model.checker.model.invariants.queries import ENDLESS, NotShownError, State
+from malachi_model.reference import store
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec import vocabulary
+from malachi_model.spec.commands import Command, RegisterSegment
+from malachi_model.spec.replies import (
+    CommandReply,
+    Eof,
+    Failed,
+    Ok,
+    Planned,
+    ReadReply,
+    Refusal,
+    Unexpected,
+)
+from malachi_model.spec.truth import Acknowledged
+from malachi_model.spec.vocabulary import (
+    DONE,
+    START,
+    Broker,
+    Count,
+    HistoryCursor,
+    HistoryPage,
+    Offset,
+    RangeId,
+    SegmentId,
+    TopicName,
+)
+
+UNANSWERED = " unanswered"
+"""The suffix added to the name of an event's call if one of its commands got no answer."""
+MOST_PAGES = 30
+"""An upper bound on the number of pages needed to read a range and its ancestors."""
+ONE = Count(1)
+
+
+class Subject(dict[str, Any]):
+    """One item that an invariant is checked on, such as a range or a batch.
+
+    It is a mapping from the invariant's parameters to their values for this item.
+    """
+
+    __slots__ = ("after", "before", "event", "range_id", "segment_id")
+    values_by_key: ClassVar[Mapping[str, Callable[["Subject"], object]]] = {}
+    """For each key, the function that computes its value on first use. `table` sets this."""
+
+    def __init__(
+        self,
+        step: "Transition",
+        event: Any = None,  # noqa: ANN401 # of any call
+        range_id: Any = None,  # noqa: ANN401 # None only where no parameter needs it
+        segment_id: Any = None,  # noqa: ANN401 # the same
+    ) -> None:
+        self.before, self.after, self.event = step.before, step.after, event
+        self.range_id, self.segment_id = range_id, segment_id
+
+    def __missing__(self, key: str) -> object:
+        value = self[key] = self.values_by_key[key](self)
+        return value
+
+    def given(self, values: Mapping[str, object]) -> "Subject":
+        """Set the values of some of the invariant's parameters for this item, and return it."""
+        self.update(values)
+        return self
+
+
+Selection = Callable[["Transition"], Sequence[Subject]]
+
+
+class Transition(dict[Selection, Sequence[Subject]]):
+    """A step's events, with the states before and after it.
+
+    It also caches the lists of items, such as ranges or batches, on which invariants are checked in
+    this step.
+    """
+
+    __slots__ = ("after", "before", "events")
+
+    def __init__(self, events: Iterable[AnyEvent], before: State, after: State) -> None:
+        self.events = [(kind_of(each), each) for each in events]
+        self.before, self.after = before, after
+
+    def __missing__(self, select: Selection) -> Sequence[Subject]:
+        found = self[select] = select(self)
+        return found
+
+
+# Events
+
+
+def effects_of(event: AnyEvent, kind: str) -> list[Effected]:
+    """Return an event's side effects of one kind, such as its commands or its reads."""
+    return [each for each in getattr(event, "effects", ()) if each.kind == kind]
+
+
+def heard_in(event: AnyEvent) -> tuple[tuple[Command, CommandReply], ...]:
+    """Return the commands that an event sent, each with its reply."""
+    if event.call == "authority_command":
+        return ((event.args["command"], event.reply),)
+    return tuple([(each.asked[1], each.answer[1]) for each in effects_of(event, "command")])
+
+
+def is_unanswered(reply: object) -> bool:
+    """Return whether the control plane gave no usable reply: neither success nor refusal."""
+    return isinstance(reply, Failed | Unexpected)
+
+
+def kind_of(event: AnyEvent) -> str:
+    """Return the name of an event's call, with `UNANSWERED` if a command got no answer."""
+    if not isinstance(event, Event):
+        is_lost = event.call.endswith("_plan") and is_unanswered(event.reply)
+        return event.call + UNANSWERED if is_lost else event.call
+    for each in event.effects:
+        if each.kind == "command" and is_unanswered(each.answer[1]):
+            return event.call + UNANSWERED
+    return event.call
+
+
+def once(step: Transition, event: AnyEvent) -> Iterable[Subject]:
+    """Return the event as the only item to check, for invariants that concern no one range."""
+    return (Subject(step, event),)
+
+
+def each_named(step: Transition, event: AnyEvent) -> Iterable[Subject]:
+    """Return the segments or ranges that an event names, as items for an invariant to check.
+
+    If the event names none, return every range in its frontend's view.
+    """
+    args, segments = event.args, None
+    if "segment" in args:
+        range_id = args.get("range", args["segment"].range_id)
+        return (Subject(step, event, range_id, args["segment"]),)
+    if "roll" in args:
+        return (Subject(step, event, args["roll"].range_id, args["roll"].segment_id),)
+    if "range" in args:
+        return (Subject(step, event, args["range"]),)
+    if "first" in args:
+        return [Subject(step, event, args[each]) for each in ("first", "second")]
+    if isinstance(event.reply, Planned):
+        segments = [each.segment_id for each in event.reply.dispatches]
+    elif event.call == "fences_to_send":
+        segments = [each.segment_id for each in event.reply]
+    elif event.call == "request_rolls":
+        segments = [each for each, _ in args["segments"]]
+    elif "commands" in args:
+        named = (getattr(each, "segment_id", None) for each in args["commands"])
+        segments = [*dict.fromkeys(filter(None, named))]
+    if segments is None:
+        return each_range_of_frontend(step, event)
+    return [Subject(step, event, each.range_id, each) for each in segments]
+
+
+def each_range_of_frontend(step: Transition, event: Any) -> Iterable[Subject]:  # noqa: ANN401
+    """Return each range in the frontend's view before or after the event, as an item to check."""
+    ranges = dict.fromkeys((*ranges_in(event.before.view), *ranges_in(event.after.view)))
+    return [Subject(step, event, each) for each in ranges]
+
+
+def each_listed_range(step: Transition, event: AnyEvent) -> Iterable[Subject]:
+    """Return each range that the control plane lists after the step, as an item to check."""
+    return [Subject(step, event, each) for each in ranges_in(step.after.plane)]
+
+
+def each_placement(step: Transition, event: AnyEvent) -> Iterator[Subject]:
+    """Yield the replica set of each segment that a call registered, as an item to check."""
+    for command, reply in heard_in(event):
+        if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
+            yield Subject(step, event).given({"replica_set": command.replica_set})
+
+
+def each_removed_copy(step: Transition, event: AnyEvent) -> Iterator[Subject]:
+    """Yield each broker that removes its copy of a segment, as an item to check."""
+    segment_id, before = event.args["segment"], step.before
+    brokers = [event.args["broker"]] if "broker" in event.args else []
+    segment = metadata_of(before.plane, segment_id.range_id.topic).segments.get(segment_id)
+    if not brokers and segment is not None:
+        brokers = [each for each in segment.replica_set if before.log(segment_id, each)]
+    for broker in brokers:
+        yield Subject(step, event, segment_id.range_id, segment_id).given({"broker": broker})
+
+
+def each_promise(step: Transition, event: AnyEvent) -> Iterator[Subject]:
+    """Yield each commit that a frontend has confirmed to a group, as an item to check.
+
+    Each item has the confirmed position, and the position at which the group would now resume.
+    """
+    after = step.after
+    for range_id, promised in after.promises(event.frontend, *event.args.values()):
+        block = block_in(after.plane, range_id)
+        if block is not None and block.state is vocabulary.State.ACTIVE:
+            resumed = event.reply.get(range_id, START)
+            yield Subject(step, event, range_id).given({"promised": promised, "resumed": resumed})
+
+
+# States
+
+
+def each_range(step: Transition) -> Iterable[Subject]:
+    """Return each range that the control plane lists, as an item for an invariant to check."""
+    return [Subject(step, None, each) for each in step.after.ranges()]
+
+
+def each_row(step: Transition) -> Iterator[Subject]:
+    """Yield each sequence of consecutive segments in a range, as an item to check."""
+    for range_id in step.after.ranges():
+        for row in step.after.rows(range_id):
+            yield Subject(step, None, range_id).given({"listing": row})
+
+
+def _is_open(state: State, topic: TopicName) -> bool:
+    listed = metadata_of(state.plane, topic).topics.get(topic)
+    return listed is not None and listed.state is vocabulary.State.ACTIVE
+
+
+def each_block(step: Transition) -> Iterable[Subject]:
+    """Return each range of the topics that accept records, as an item to check."""
+    return [each for each in each_range(step) if _is_open(step.after, each.range_id.topic)]
+
+
+def each_topic(step: Transition) -> Iterator[Subject]:
+    """Yield each topic that accepts records, with its ranges, as an item to check."""
+    for topic in step.after.topics():
+        if _is_open(step.after, topic):
+            yield Subject(step).given({"blocks": blocks_in(step.after.plane, topic)})
+
+
+def each_segment(step: Transition) -> Iterable[Subject]:
+    """Return each segment that the control plane lists, as an item for an invariant to check."""
+    return [Subject(step, None, each.range_id, each) for each in step.after.segments()]
+
+
+def each_spare(step: Transition) -> Iterator[Subject]:
+    """Yield each replica that was added to a segment after its seal, as an item to check."""
+    for each in step.after.segments():
+        for broker in step.after.spares(each):
+            yield Subject(step, None, each.range_id, each).given({"broker": broker})
+
+
+def _of_batch(step: Transition, batch: Acknowledged) -> Subject:
+    subject = Subject(step, None, batch.segment_id.range_id, batch.segment_id)
+    subject["batch"] = batch
+    return subject
+
+
+def each_batch(step: Transition) -> Iterable[Subject]:
+    """Return each acknowledged batch that has not expired, as an item to check."""
+    return [_of_batch(step, each) for each in step.after.batches()]
+
+
+def each_stored_batch(step: Transition) -> Iterable[Subject]:
+    """Return each acknowledged, unexpired batch that a store received, as an item to check."""
+    return [_of_batch(step, each) for each in step.after.stored_batches()]
+
+
+def each_listed_batch(step: Transition) -> Iterable[Subject]:
+    """Return each stored batch whose segment is listed and has replicas, as an item to check."""
+    return [it for it in each_stored_batch(step) if it["segment"] and it["segment"].replica_set]
+
+
+def each_key(step: Transition) -> Iterator[Subject]:
+    """Yield each acknowledged record, with its key's keyspace position, as an item to check."""
+    after = step.after
+    for batch in after.batches():
+        topic = batch.segment_id.range_id.topic
+        listed = metadata_of(after.plane, topic).topics.get(topic)
+        for record in batch.records if listed is not None else ():
+            position = after.position(record.key, listed.keyspace_size)  # type: ignore[union-attr]
+            yield _of_batch(step, batch).given({"position": position})
+
+
+def each_queued(step: Transition) -> Iterator[Subject]:
+    """Yield each acknowledged batch, with all records of its key in order, as an item to check."""
+    for batch, queue in step.after.queued():
+        yield _of_batch(step, batch).given({"standing": queue})
+
+
+def each_span(step: Transition) -> Iterator[Subject]:
+    """Yield each range, with all batches ever acknowledged in it, as an item to check."""
+    for range_id, batches in step.after.spans().items():
+        yield Subject(step, None, range_id).given({"batches": batches})
+
+
+def each_pair(step: Transition) -> Iterator[Subject]:
+    """Yield each pair of acknowledged batches in the same range, as an item to check."""
+    for range_id, batches in step.after.spans().items():
+        for one, other in combinations([it for it in batches if isinstance(it, Acknowledged)], 2):
+            yield Subject(step, None, range_id).given({"one": one, "other": other})
+
+
+def each_past(step: Transition) -> Iterator[Subject]:
+    """Yield each range, with all records ever acknowledged in it, as an item to check."""
+    for range_id in step.after.written():
+        records = tuple(step.after.acknowledged(range_id, range(-ENDLESS, ENDLESS)))
+        yield Subject(step, None, range_id).given({"acknowledged": records})
+
+
+def each_delivered(step: Transition) -> Iterator[Subject]:
+    """Yield each record that was delivered to a consumer, as an item to check."""
+    for each in step.after.delivered():
+        subject = Subject(step, None, each.segment_id.range_id, each.segment_id)
+        yield subject.given({"delivered": each})
+
+
+def each_cursor(step: Transition) -> Iterator[Subject]:
+    """Yield each consumer's cursor, with the end of its range, as an item to check."""
+    for source, cursor in step.after.cursors():
+        if block_in(step.after.plane, source) is not None:
+            yield Subject(step, None, source).given(
+                {"cursor": cursor, "end": step.after.end(source)}
+            )
+
+
+def each_frontend(step: Transition) -> Iterator[Subject]:
+    """Yield each pair of a frontend and a range in its view, as an item to check."""
+    for front in step.after.fronts():
+        for each in ranges_in(front.view):
+            yield Subject(step, None, each).given({"seen": projection.seen_by(front, each)})
+
+
+# Changes
+
+
+def whole_change(step: Transition) -> Iterable[Subject]:
+    """Return the whole step as the only item for an invariant to check."""
+    return (Subject(step),)
+
+
+def each_changed_topic(step: Transition) -> Iterator[Subject]:
+    """Yield each topic, with its ranges before and after the step, as an item to check."""
+    for topic in step.after.topics():
+        if topic not in step.after.replaced:
+            before, after = (blocks_in(each.plane, topic) for each in (step.before, step.after))
+            yield Subject(step).given({"before: Blocks": before, "after: Blocks": after})
+
+
+def each_changed_copy(step: Transition) -> Iterator[Subject]:
+    """Yield each copy of a segment, as it is before and after the step, as an item to check."""
+    copy_of = projection.copy_of
+    for before, after in step.after.changed_logs():
+        yield Subject(step).given({"before: Copy": copy_of(before), "after: Copy": copy_of(after)})
+
+
+def each_changed_queue(step: Transition) -> Iterator[Subject]:
+    """Yield each key's ordered records, before and after the step, as an item to check."""
+    for range_id, before, after in step.after.changed_queues():
+        yield Subject(step, None, range_id).given({"before: Queue": before, "after: Queue": after})
+
+
+# Questions that a search asks in every state, because they change nothing
+
+
+def _ask(step: Transition, front: Frontend, call: str, reply: object, **args: Any) -> Subject:  # noqa: ANN401
+    return Subject(step, Event("", call, args, (), reply, front, front), args.get("range"))
+
+
+def ask_for_fences(step: Transition) -> Iterator[Subject]:
+    """Call `fences_to_send` on each frontend, and yield the results for an invariant to check."""
+    rules: Any = step.after.rules
+    for front in step.after.fronts():
+        rolls = rules.fences_to_send(front, NOW, WINDOW)[1]
+        for each in ranges_in(front.view):
+            yield _ask(
+                step, front, "fences_to_send", rolls, range=each, now=NOW, retry_after=WINDOW
+            )
+
+
+def ask_what_is_awaited(step: Transition) -> Iterator[Subject]:
+    """Call `awaiting_fence` for each frontend and range, and yield the results to be checked."""
+    rules: Any = step.after.rules
+    for front in step.after.fronts():
+        for each in ranges_in(front.view):
+            sent = front.fencing.get(each)
+            reply = sent is not None and rules.is_awaiting_fence(
+                front, each, sent.segment_id, NOW, WINDOW
+            )
+            yield _ask(step, front, "awaiting_fence", reply, range=each, now=NOW, window=WINDOW)
+
+
+def ask_for_pages(step: Transition) -> Iterator[Subject]:
+    """Read a first page of each range through each frontend, and yield the pages to be checked.
+
+    The stores answer every read as if they were empty.
+    """
+    rules: Any = step.after.rules
+    for front in step.after.fronts():
+        for each in ranges_in(front.view):
+            page = rules.read_consume(front, each, START, ONE, lambda *_: Eof())
+            yield _ask(step, front, "read_consume", page, range=each)
+
+
+def _serve(state: State) -> Callable[[Broker, SegmentId, Offset, Count], ReadReply]:
+    def read(_: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> ReadReply:
+        log = state.log(segment_id)
+        return Failed("unavailable") if log is None else store.read(log, offset, at_most)
+
+    return read
+
+
+def ask_for_records(step: Transition) -> Iterator[Subject]:
+    """Read each range at every offset up to the frontend's counter, and yield the results.
+
+    Each result is one item for an invariant to check.
+    """
+    state, rules = step.after, step.after.rules
+    assert rules is not None, "a search asks"
+    front = state.reader()
+    for each in ranges_in(front.view):
+        with suppress(NotShownError):
+            stretch = {"stretch": state.stretch(front, each, each)}
+            for offset in map(Offset, range(front.offsets.get(each, 0) + 1)):
+                reply = rules.read(front, each, offset, ONE, _serve(state))
+                asked = _ask(step, front, "read", reply, range=each, offset=offset, max=ONE)
+                yield asked.given(stretch)
+
+
+def ask_for_histories(step: Transition) -> Iterator[Subject]:
+    """Page through each range and its ancestors, and yield the pages to be checked.
+
+    A range is left out if a copy of one of its segments is missing.
+    """
+    state, rules = step.after, step.after.rules
+    assert rules is not None, "a search asks"
+    front = state.reader()
+    for each in ranges_in(front.view):
+        with suppress(NotShownError):
+            stretch = history_of(state, front, each)
+            cursor: HistoryCursor = START
+            pages: list[HistoryPage] = []
+            while len(pages) < MOST_PAGES and cursor != DONE:
+                page = rules.stream_history(front, each, cursor, Count(2), _serve(state))
+                if isinstance(page, Refusal):
+                    break
+                pages.append(page)
+                cursor = page.cursor
+            yield Subject(step, None, each).given({"pages": pages, "stretch": stretch})
+
+
+def history_of(state: State, front: Frontend, range_id: RangeId) -> tuple[Any, ...]:
+    """Return the stored records of a range and its ancestors, according to a frontend's view."""
+    sources = sources_of(front, range_id)
+    return tuple(each for source in sources for each in state.stretch(front, range_id, source))

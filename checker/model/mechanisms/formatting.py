@@ -1,0 +1,443 @@
+"""Formats each state variable of a model in a few words, for people who read a trace."""
+
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from dataclasses import fields
+
+from malachi_model.checker.model.calls.rules import NOW
+from malachi_model.checker.model.cluster.state import Surroundings
+from malachi_model.checker.model.invariants.projection import listing_in, seen_by
+from malachi_model.checker.model.mechanisms.consuming import where
+from malachi_model.checker.model.mechanisms.orders import in_words, segment_in_words
+from malachi_model.checker.model.mechanisms.variables import (
+    RANGE,
+    Answered,
+    Consumer,
+    Copies,
+    Expiring,
+    Failed,
+    FailingOver,
+    Fence,
+    Held,
+    Left,
+    Logs,
+    Orphan,
+    Probed,
+    Reader,
+    Reading,
+    Reads,
+    Reshaping,
+    Scrubbing,
+    Sent,
+    Told,
+    Troubles,
+    blocks_of,
+    listing_of,
+    place,
+    stored_at,
+)
+from malachi_model.checker.search.model import Parts
+from malachi_model.reference.calling import Healing, PendingRead
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View, merged
+from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Appended, Refusal, Sealed
+from malachi_model.spec.truth import Acknowledged, Expired, edge_of
+from malachi_model.spec.vocabulary import Millis, Page, RangeId, Record, Segment, SegmentId, State
+
+Words = Iterator[tuple[str, Hashable]]
+"""The (heading, description) pairs that describe one component of a state, such as a frontend."""
+
+
+def _formatted(words: Callable[[str, Hashable], Words]) -> Callable[[Parts], Parts]:
+    """Return a function that formats a state by applying `words` to each of its components."""
+
+    def formatted(parts: Parts) -> Parts:
+        return {key: said for name, value in parts.items() for key, said in words(name, value)}
+
+    return formatted
+
+
+def _some(words: Iterable[str], nothing: str, comma: str = ", ") -> str:
+    return comma.join(words) or nothing
+
+
+def short(segment_id: SegmentId) -> str:
+    """Return a segment's short name, such as `s1`, for a scope with only one range."""
+    return f"s{segment_id.seq}"
+
+
+def _one_range(name: str, value: Hashable) -> Words:
+    match value:
+        case Frontend():
+            yield from _frontend(name, value)
+        case View():
+            yield f"{name} plane lists", _listing(value)
+        case Copies(primary, majority):
+            yield f"{name} at its primary", log_in_words(primary)
+            yield f"{name} at the others", log_in_words(majority)
+        case Reading(left, view, is_recovering):
+            idle = "recovery is due" if is_recovering else f"{left} left"
+            yield name, idle if view is None else f"under way: {_listing(view)}"
+        case Fence(_, closed):
+            yield f"fence {name}", "asked" if closed is None else f"answered: ends at {closed.end}"
+        case _ if "/" in name:
+            yield f"fence {name}", "none"
+        case _ if name.startswith("s") and value is None:
+            yield f"{name} at its primary", "nothing"
+            yield f"{name} at the others", "nothing"
+        case frozenset():
+            yield name, _some(sorted(map(short, value)), "none")
+        case _ if isinstance(value, int):
+            yield f"{name} left", value
+        case _:
+            yield f"batch {name}", _batch(value, short)
+
+
+def _copies(name: str, value: Hashable) -> Words:
+    match value:
+        case View():
+            yield from _one_range(name, value)
+            sets = (f"s{each.seq}: {' '.join(one.replica_set)}" for each, one in listing_of(value))
+            yield f"{name} plane leads to", _some(sets, "no broker")
+        case Log():
+            yield _copy(name), log_in_words(value)
+        case FailingOver() | Probed() | Expiring() | Healing() | Scrubbing():
+            yield name, _pass(value)
+        case Reader():
+            given = (each.record.value.decode() for each in value.delivered)
+            yield name, _some(given, "was given nothing", " ")
+        case frozenset():
+            yield name, _some(sorted(value), "nothing", " ")
+        case None if name.startswith("coordinator"):
+            yield name, "idle"
+        case None if ".s" in name:
+            yield _copy(name), "nothing"
+        case bool():
+            yield name, "up" if value else "down"
+        case _:
+            yield from _one_range(name, value)
+
+
+def _ranges(name: str, value: Hashable) -> Words:
+    match value:
+        case Frontend():
+            yield f"{name} counters", _counters(value)
+            heads = (place(head.id) for _, head in sorted(value.heads.items()))
+            yield f"{name} heads", _some(heads, "none")
+            yield f"{name} lists", _blocks(value.view)
+            if value.journal is not None:
+                yield f"{name} journal", _some((each.tag for each in value.journal), "empty", "; ")
+        case View():
+            yield f"{name} plane lists", _blocks(value)
+        case Map():
+            yield name, _logs(value)
+        case Reading(left, view):
+            yield name, f"{left} left" if view is None else f"under way: {_blocks(view)}"
+        case Reshaping():
+            yield name, _work(value)
+        case _ if isinstance(value, int):
+            yield f"{name} left", value
+        case _:
+            yield f"batch {name}", _batch(value, place)
+
+
+def _reader(name: str, value: Hashable) -> Words:
+    match value:
+        case Frontend() if name == "f1":
+            yield "f1 counters", _counters(value)
+            yield "f1 lists", _blocks(value.view)
+            unknown = _some((f"r{each.seq}" for each in sorted(value.unrecovered)), "")
+            yield "f1 waits for", f"the ends of {unknown}" if unknown else "nothing"
+        case Map() if name == "past":
+            entries = (f"{place(each)}: {_placed(held)}" for each, held in sorted(value.items()))
+            yield "ever acknowledged", _some(entries, "nothing", "; ")
+        case Left() | Troubles():
+            held = {each.name: getattr(value, each.name) for each in fields(value)}
+            left = (f"{name} {number}" for name, number in held.items() if number)
+            yield "left" if isinstance(value, Left) else "may go wrong", _some(left, "nothing")
+        case Consumer(range_id, cursor):
+            yield "c1 reads", f"r{range_id.seq} at {where(cursor)}"
+            yield "c1 has under way", _asked(value)
+        case _:
+            yield from _ranges(name, value)
+
+
+def _calls(name: str, value: Hashable) -> Words:
+    match value:
+        case Frontend():
+            yield f"{name} lists", lists(value.view)
+            if value.journal is not None:
+                yield f"{name} journal", _some(map(in_words, value.journal), "empty")
+            heads = (
+                f"{segment_in_words(head.id)} on {' '.join(head.replica_set)}"
+                for _, head in sorted(value.heads.items())
+            )
+            yield f"{name} heads", _some(heads, "none")
+            owed = (segment_in_words(roll.segment_id) for _, roll in sorted(value.rolling.items()))
+            yield f"{name} owes", _some(owed, "none")
+            yield f"{name} brokers", " ".join(value.options.brokers)
+        case View():
+            yield f"{name} plane lists", lists(value)
+        case Reads(left, begun):
+            yield name, _some(map(_read, begun), f"none under way, {left} left", "; ")
+        case Told(_, reply):
+            yield name, reply.name if isinstance(reply, Refusal) else "done"
+        case None | False:
+            yield name, "nothing" if name == "late" else "not done"
+        case True:
+            yield name, "done"
+        case int():
+            yield f"{name} left", value
+        case _:
+            yield name, in_words(value)  # type: ignore[arg-type] # the command that is late
+
+
+def _clients(name: str, value: Hashable) -> Words:
+    match value:
+        case Frontend():
+            yield f"{name} counters", _counters(value)
+            yield f"{name} heads", _some(sorted(place(e.id) for e in value.heads.values()), "none")
+            yield f"{name} brokers", " ".join(value.options.brokers)
+            yield from _entries(name, value.view)
+            owed = (place(roll.segment_id) for _, roll in sorted(value.rolling.items()))
+            yield f"{name} owes", _some(owed, "none")
+            awaited = (place(each.segment_id) for _, each in sorted(value.fencing.items()))
+            yield f"{name} awaits", _some(awaited, "none")
+        case Map():
+            held = ((each, *copy) for each, copies in value.items() for copy in copies.items())
+            yield name, Map((f"{place(each)} at {at}", log_in_words(log)) for each, at, log in held)
+        case Surroundings():
+            yield "time", value.now
+            yield "brokers down", _some(sorted(value.down), "none")
+        case View():
+            yield from _entries("control plane", value)
+        case int():
+            yield from _ranges(name, value)
+        case _:
+            pass  # the steps tell of the script, and of what clients were answered
+
+
+def _entries(name: str, view: View) -> Words:
+    """Yield the (heading, description) pairs of a view, with each segment described separately.
+
+    Scopes with several ranges have too many segments for one line.
+    """
+    active = (f"r{each.seq}" for each, block in blocks_of(view) if block.state is State.ACTIVE)
+    yield f"{name} calls active", _some(active, "no range")
+    listed = merged(view).segments.items()
+    said = ((place(each), f"{_span(one)} on {' '.join(one.replica_set)}") for each, one in listed)
+    marks = ((topic, "migrating") for topic in merged(view).migrating)
+    positions = (
+        (f"{group} in r{range_id.seq} of {topic}", f"at {where(cursor)}")
+        for (group, topic), committed in merged(view).committed.items()
+        for range_id, cursor in committed.items()
+    )
+    yield f"{name} lists", Map((*said, *marks, *positions))
+
+
+def of_one_range(parts: Parts) -> Parts:
+    """Format the state of a model with one range, for a trace.
+
+    Components that only record a frontend's restart or a segment's expiry come last.
+    """
+    left = {
+        name: value
+        for name, value in parts.items()
+        if isinstance(value, Orphan | Expired | frozenset)
+    }
+    usual = {name: value for name, value in parts.items() if name not in left}
+    return {**_formatted(_one_range)(usual), **_formatted(_one_range)(left)}
+
+
+of_copies = _formatted(_copies)
+of_ranges = _formatted(_ranges)
+of_reader = _formatted(_reader)
+of_clients = _formatted(_clients)
+of_calls = _formatted(_calls)
+
+
+def _frontend(name: str, front: Frontend) -> Words:
+    seen = seen_by(front, RANGE)
+    roll, awaited = seen.owed, seen.awaited
+    yield f"{name} counter", seen.counter
+    yield f"{name} head", "none" if seen.head is None else short(seen.head.id)
+    yield f"{name} next segment", f"s{seen.sequence or 0}"
+    yield f"{name} owes", "none" if roll is None else _mark(roll.segment_id, roll.fence_sent_at)
+    waits = "none" if awaited is None else _mark(awaited.segment_id, awaited.sent_at)
+    yield f"{name} awaits", waits
+    yield f"{name} lists", _listing(front.view)
+    if front.journal is not None:
+        yield f"{name} journal", _some(map(_command, front.journal), "empty", "; ")
+    yield f"{name} end", "known" if seen.is_recovered else "unrecovered"
+
+
+def _mark(segment_id: SegmentId, sent_at: Millis | None) -> str:
+    if sent_at is None:
+        return short(segment_id)
+    return f"{short(segment_id)}, {'just sent' if sent_at == NOW else 'sent long ago'}"
+
+
+def _span(segment: Segment) -> str:
+    end = "" if segment.length is None else f" to {segment.start_offset + segment.length}"
+    return f"{segment.state.value} from {segment.start_offset}{end}"
+
+
+def _listing(view: View) -> str:
+    entries = (f"{short(each)} {_span(segment)}" for each, segment in listing_of(view))
+    return _some(entries, "no segment")
+
+
+def _blocks(view: View) -> str:
+    """Format the ranges and segments of a view as one line."""
+    return "; ".join(
+        f"r{each.seq} {block.state.value} [{block.key_start}, {block.key_end})"
+        f"{_segments(view, each)}"
+        for each, block in blocks_of(view)
+    )
+
+
+def _segments(view: View, range_id: RangeId) -> str:
+    words = [
+        f"s{each.seq} from {segment.start_offset}"
+        + (", open" if segment.state is State.ACTIVE else f" to {edge_of(segment)}")
+        for each, segment in listing_in(view, range_id)
+    ]
+    return f" with {' and '.join(words)}" if words else ""
+
+
+def lists(view: View) -> str:
+    """Format a view's topics, segments and committed group positions as one line."""
+    flat = merged(view)
+    topics = [
+        f"{name} of {topic.keyspace_size}"
+        + (f" bound to {topic.policy}" if topic.policy else "")
+        + (" (sealed)" if topic.state.value == "sealed" else "")
+        for name, topic in sorted(flat.topics.items())
+    ]
+    segments = [
+        f"{segment_in_words(each)} {_span(one)}" for each, one in sorted(flat.segments.items())
+    ]
+    committed = [
+        f"{group} in {topic} at {position}"
+        for (group, topic), positions in sorted(flat.committed.items())
+        for _, position in sorted(positions.items())
+    ]
+    return _some((*topics, *segments, *committed), "nothing", "; ")
+
+
+def _counters(front: Frontend) -> str:
+    counters = (f"r{each.seq} at {offset}" for each, offset in sorted(front.offsets.items()))
+    return _some(counters, "none")
+
+
+def _values(records: Iterable[Record]) -> str:
+    return " ".join(record.value.decode() for record in records)
+
+
+def _placed(records: Iterable[Record]) -> str:
+    return " ".join(f"{each.value.decode()} at {each.offset}" for each in records)
+
+
+def log_in_words(log: Log) -> str:
+    """Format a log: its records, its start offset, and whether it is fenced."""
+    held = _values(log.records) or "no record"
+    return f"{held} from {log.start}{', fenced' if log.fenced else ''}"
+
+
+def _logs(logs: Logs) -> str:
+    entries = (
+        f"{place(each)}: {_values(log.records) or 'nothing'}{', fenced' if log.fenced else ''}"
+        for each, log in sorted(logs.items())
+    )
+    return _some(entries, "none", "; ")
+
+
+def _batch(slot: Hashable, name_of: Callable[[SegmentId], str]) -> str:  # noqa: PLR0911
+    match slot:
+        case Sent(dispatch, is_again):
+            again = "again " if is_again else ""
+            return f"sent {again}to {name_of(dispatch.segment_id)} at {dispatch.first}"
+        case Answered(dispatch, Appended(last)):
+            return f"answered: {stored_at(dispatch, last)}"
+        case Answered(_, Sealed(end)):
+            return f"answered: sealed at {end}"
+        case Answered():
+            return "answered: failed"
+        case Held():
+            return "held behind the fence"
+        case Acknowledged(segment_id, first, last):
+            span = f"{first} to {last}" if name_of is short else f"{first}"
+            return f"acknowledged in {name_of(segment_id)} at {span}"
+        case Failed():
+            return "failed"
+        case Orphan(dispatch):
+            return f"on its way to {short(dispatch.segment_id)}, and nobody waits"
+        case Expired(first, last):
+            return f"acknowledged at {first} to {last}, and expired"
+        case _:
+            return "not sent"
+
+
+def _command(command: Command) -> str:
+    match command:
+        case RegisterSegment(_, segment_id, _, start):
+            return f"register {short(segment_id)} at {start}"
+        case SealSegment(segment_id, length):
+            return f"seal {short(segment_id)} with length {length}"
+        case _:
+            return command.tag
+
+
+def _work(work: Reshaping) -> str:
+    if work.is_done:
+        return "done"
+    if not work.is_under_way:
+        return f"{work.left} tries left"
+    if work.fence is None:
+        return "heads closed: " + _some((f"r{each.seq}" for each in work.ready), "none")
+    segment_id, closed = work.fence.roll.segment_id, work.fence.closed
+    if closed is None:
+        return f"fence of {place(segment_id)} under way"
+    return f"fence of {place(segment_id)} answered: ends at {closed.end}"
+
+
+def _copy(name: str) -> str:
+    broker, _, segment = name.partition(".")
+    return f"{segment} at {broker}"
+
+
+def _pass(held: FailingOver | Probed | Expiring | Healing | Scrubbing) -> str:
+    what = short(held.segment_id)
+    match held:
+        case Probed():
+            return f"heard that {what} is fenced at {held.end}"
+        case Expiring():
+            left = "its listing and the copies" if held.is_listed else "the copies"
+            return f"removes of {what} {left} at {' '.join(held.brokers)}"
+        case Healing():
+            is_copied = "copied" if held.holders else "not copied yet"
+            return f"replaces {held.dead} of {what} by {held.spare}: {is_copied}"
+        case Scrubbing():
+            return f"clears the copy of {what} at {held.broker} away"
+        case FailingOver():
+            heard = (f"{each.broker} ends at {each.end_offset}" for each in held.answers)
+            failed = f", reported: {' '.join(held.failed)}" if held.failed else ""
+            asked = f"fails {what} over, asks {' '.join(held.asked)}{failed}"
+            return f"{asked}; heard: {_some(heard, 'nothing')}"
+
+
+def _asked(consumer: Consumer) -> str:
+    if consumer.asked is None:
+        return "nothing"
+    answer = consumer.asked.answer
+    if not isinstance(answer, Page):
+        return f"an error: {answer.name}"
+    skips = f", {len(answer.skips)} skipped" if answer.skips else ""
+    return f"{_placed(answer.records) or 'an empty page'}{skips}, then {where(answer.cursor)}"
+
+
+def _read(begun: PendingRead) -> str:
+    missing = f", without {' '.join(sorted(begun.unread))}" if begun.unread else ""
+    return f"under way: {lists(begun.view)}{missing}"

@@ -1,0 +1,176 @@
+"""The steps that discard state: frontends restart, and retention removes segments."""
+
+from collections.abc import Hashable, Iterator
+from dataclasses import dataclass
+
+from malachi_model.checker.model.calls.event_recorder import Recorder
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.mechanisms.refreshing import last_segments
+from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane, is_oldest_sealed
+from malachi_model.checker.model.mechanisms.settings import World
+from malachi_model.checker.model.mechanisms.stepping import Outcomes, being, done, is_left, step
+from malachi_model.checker.model.mechanisms.storing import APPEND, Place, note_append, places_of
+from malachi_model.checker.model.mechanisms.variables import (
+    Answered,
+    Copies,
+    Failed,
+    Held,
+    Orphan,
+    Reading,
+    Sent,
+    segment_of,
+    stored_at,
+)
+from malachi_model.checker.search.model import Step
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.replies import Appended, Ok, Sealed
+from malachi_model.spec.truth import Acknowledged, Expired
+from malachi_model.spec.vocabulary import SegmentId
+
+is_orphan = being(Orphan)
+"""A step condition: a batch is still in transit, but its frontend has restarted."""
+
+
+def restarting(world: World, rules: Rules) -> Iterator[Step]:
+    """Yield the steps that restart a frontend, and that deliver its earlier batches afterwards."""
+    for name in sorted(world.restarts):
+        slots = tuple(slot for slot in world.slots if slot.startswith(f"{name}."))
+        fences = tuple(f"{name}/{place}" for place in world.places)
+        left = f"{name}.restarts"
+        own = (name, f"{name}.read", left, *slots, *fences)
+        restart = _Restart(rules, name, len(slots))
+        yield step(
+            f"{name} restarts",
+            "restart",
+            (*own, "control"),
+            own,
+            restart,
+            {left: is_left},
+            makes=["restart"],
+        )
+        for slot in slots:
+            for place in places_of(world):
+                lands, parts = f"{slot} lands at {place.part}", (slot, place.part)
+                land = _Landing(rules, slot, place)
+                yield step(lands, "land", parts, parts, land, {slot: is_orphan}, makes=APPEND)
+
+
+def expiring(world: World, rules: Rules) -> Iterator[Step]:
+    """Yield the retention steps: each removes the oldest sealed segment, and then its copies."""
+    if world.retainer is None:
+        return
+    for seq, place in enumerate(world.places):
+        parts = (world.retainer, "control", place, "gone", "expiries", *world.slots)
+        expire = _Expiring(rules, world.retainer, segment_of(seq))
+        yield step(
+            f"{place} expires",
+            "expire",
+            parts,
+            parts,
+            expire,
+            {"expiries": is_left},
+            makes=["delete_segment", "store_drop"],
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _Restart:
+    """[RFR-28] The rule that restarts one frontend."""
+
+    rules: Rules
+    name: str
+    batches: int
+
+    def __call__(self, front: Frontend, reading: Reading, left: int, *rest: Hashable) -> Outcomes:
+        """Restart the frontend: keep only its options, and read the control plane anew."""
+        *own, view = rest
+        assert isinstance(view, View)
+        calls = Recorder(self.rules, self.name)
+        fresh = calls.restart(front, view)
+        begun = Reading(reading.left, is_recovering=bool(last_segments(fresh)))
+        forgotten = (*map(_orphaned, own[: self.batches]), *(None for _ in own[self.batches :]))
+        return [done(f"{self.name} restarts", (fresh, begun, left - 1, *forgotten), calls)]
+
+
+@dataclass(frozen=True, slots=True)
+class _Landing:
+    """The rule in which a batch reaches its segment after its frontend has restarted."""
+
+    rules: Rules
+    slot: str
+    place: Place
+
+    def __call__(self, slot: Orphan, held: Hashable) -> Outcomes:
+        """Let the primary store or refuse the batch; nobody receives the answer."""
+        segment_id = slot.dispatch.segment_id
+        if not self.place.holds(segment_id):
+            return ()
+        copies = self.place.copies(held, segment_id, slot.dispatch.base_offset)
+        primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
+        end = "refused" if isinstance(reply, Sealed) else stored_at(slot.dispatch, reply.last)
+        label = f"{self.slot} reaches {self.place.part} after the restart and is {end}"
+        stored = self.place.holding(held, segment_id, Copies(primary, copies.majority))
+        calls = Recorder(self.rules, self.slot.partition(".")[0])
+        return [done(label, (Failed(), stored), note_append(calls, slot.dispatch, reply))]
+
+
+@dataclass(frozen=True, slots=True)
+class _Expiring:
+    """The rule in which retention removes one segment."""
+
+    rules: Rules
+    name: str
+    segment_id: SegmentId
+
+    def __call__(
+        self,
+        front: Frontend,
+        view: View,
+        copies: Copies | None,
+        gone: frozenset[SegmentId],
+        left: int,
+        *slots: Hashable,
+    ) -> Outcomes:
+        """[HEA-20, RNG-20] Remove the oldest segment, and then its copies."""
+        if copies is None or not is_oldest_sealed(front.view, self.segment_id):
+            return ()
+        if not self.rules.may_expire(front, self.segment_id) or any(map(self._is_awaited, slots)):
+            return ()
+        plane, calls = ControlPlane(self.rules, view), Recorder(self.rules, self.name)
+        after, reply = calls.delete_segment(front, self.segment_id, plane.tell)
+        if not isinstance(reply, Ok):
+            return ()
+        removed, now = self.rules.remove_copies(copies), map(self._expired, slots)
+        values = (after, plane.view, removed, gone | {self.segment_id}, left - 1, *now)
+        if removed is None:
+            calls.operate("store_drop", segment=self.segment_id)
+        return [done(f"s{self.segment_id.seq} expires, and {self.name} removes it", values, calls)]
+
+    def _is_awaited(self, slot: Hashable) -> bool:
+        """Return whether this segment's acknowledgement of a batch is still under way.
+
+        Retention waits for that answer.
+        """
+        return (
+            isinstance(slot, Answered)
+            and isinstance(slot.reply, Appended)
+            and slot.dispatch.segment_id == self.segment_id
+        )
+
+    def _expired(self, slot: Hashable) -> Hashable:
+        match slot:
+            case Acknowledged(segment_id, first, last) if segment_id == self.segment_id:
+                return Expired(first, last)
+            case _:
+                return slot
+
+
+def _orphaned(slot: Hashable) -> Hashable:
+    match slot:
+        case Sent(dispatch):
+            return Orphan(dispatch)
+        case Answered() | Held():
+            return Failed()
+        case _:
+            return slot

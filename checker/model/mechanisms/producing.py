@@ -1,0 +1,274 @@
+"""The steps of producing: plan, open a segment, reach a store, receive or lose the answer, wait."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from malachi_model.checker.model.calls.event_recorder import Recorder
+from malachi_model.checker.model.calls.rules import NOW, WINDOW, Delivery, Rules
+from malachi_model.checker.model.invariants.table import HEARING, lost
+from malachi_model.checker.model.mechanisms.rule_variants import (
+    ControlPlane,
+    give_up,
+    out_of_reach,
+    unmarked,
+)
+from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.stepping import (
+    Outcomes,
+    being,
+    done,
+    fault,
+    is_under_way,
+    is_unplanned,
+    step,
+)
+from malachi_model.checker.model.mechanisms.storing import appending
+from malachi_model.checker.model.mechanisms.variables import (
+    TOPIC,
+    Answered,
+    Batch,
+    Failed,
+    Held,
+    Sent,
+    stored_at,
+)
+from malachi_model.checker.search.model import Outcome, Step
+from malachi_model.reference.calling import is_own_fence
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.rolling import is_sealed
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.replies import Appended, Planned, Refusal, Sealed
+from malachi_model.spec.truth import Acknowledged
+from malachi_model.spec.vocabulary import Dispatch, Offset, Record, SegmentId
+
+Overflow = Callable[..., bool]
+PLAN = ("produce_plan",)
+
+
+def producing(world: World, rules: Rules) -> Iterator[Step]:
+    """Yield every step of every batch that the scope produces."""
+    for slot, records in world.records.items():
+        yield from Producing(world, rules, slot, records).steps()
+
+
+def overflows(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
+    """Yield for each batch a test that detects when the bound on segments blocks the batch.
+
+    Each item is a pair: the names of the state variables that the test reads, and the test.
+    """
+    for slot, records in world.records.items():
+        batch = Producing(world, rules, slot, records)
+        yield batch.told, batch.overflows
+
+
+@dataclass(frozen=True, slots=True)
+class Producing:
+    """The steps of one batch, from reserving its offsets to its acknowledgement or failure."""
+
+    world: World
+    rules: Rules
+    slot: str
+    records: tuple[Record, ...]
+
+    @property
+    def name(self) -> str:
+        """The name of the frontend that produces the batch."""
+        return self.slot.partition(".")[0]
+
+    @property
+    def told(self) -> tuple[str, ...]:
+        """The names of the state variables that are read to open a segment for this batch."""
+        number = int(self.slot.partition(".")[2])
+        before = (f"{self.name}.{number - 1}",) if number > 1 else ()
+        return (self.name, self.slot, "control", *before)
+
+    def steps(self) -> Iterator[Step]:
+        """Yield the batch's steps, in the order in which it takes them."""
+        name, slot, is_free = self.name, self.slot, {self.slot: is_unplanned}
+        both, told = (name, slot), (name, slot, "control")
+        if self.world.is_reshaped:
+            yield step(f"{slot} is sent", "send", self.told, told, self.open, is_free, makes=PLAN)
+        else:
+            alone = tuple(part for part in self.told if part != "control")
+            yield step(f"{slot} is planned", "plan", alone, both, self.plan, is_free, makes=PLAN)
+            yield step(
+                f"{slot} opens a segment", "open", self.told, told, self.open, is_free, makes=PLAN
+            )
+        yield step(
+            f"{slot} is answered",
+            "hear",
+            both,
+            both,
+            self.hear,
+            {slot: being(Answered)},
+            makes=HEARING,
+        )
+        if not self.world.is_reshaped:
+            held = {slot: being(Held)}
+            yield step(f"{slot} is held too long", "hold", both, (slot,), self.let_go, held)
+            if self.world.may(Fault.SILENCE):
+                written = (name, "control")
+                rule = self.unheard
+                yield fault(
+                    f"{slot} opens unheard",
+                    "open unheard",
+                    self.told,
+                    written,
+                    rule,
+                    is_free,
+                    makes=lost(*PLAN),
+                )
+        if not self.world.has_brokers:
+            yield from appending(self.world, self.rules, slot)
+        if self.world.may(Fault.LOSS):
+            yield fault(
+                f"{slot} is lost",
+                "lose",
+                both,
+                both,
+                self.lose,
+                {slot: is_under_way},
+                makes=["give_up"],
+            )
+
+    def plan(self, front: Frontend, slot: Batch, *earlier: Batch) -> Outcomes:
+        """Plan the batch for an active segment that the frontend already knows.
+
+        No command is sent to the control plane.
+        """
+        if not self._is_next(front, slot, earlier):
+            return ()
+        plane = out_of_reach(self.rules, front.view)
+        planned, sent, calls = self._plan(front, slot, plane)
+        if plane.was_asked or not isinstance(sent, Sent):
+            return ()
+        return [done(self._phrase(sent.dispatch, "sends"), (planned, sent), calls)]
+
+    def open(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
+        """Plan the batch, and let the frontend register a new segment at the control plane.
+
+        In scopes that split or merge ranges, this step also covers plans for an existing active
+        segment.
+        """
+        if not self._is_next(front, slot, earlier):
+            return ()
+        plane = ControlPlane(self.rules, view)
+        planned, sent, calls = self._plan(front, slot, plane)
+        if not plane.was_asked and not self.world.is_reshaped:
+            return ()
+        if not isinstance(sent, Sent):
+            label = f"{self.name} cannot open a segment: its registration is refused"
+            if self.world.is_reshaped and isinstance(sent, Refusal):
+                label = f"{self.name} cannot send {self.slot}: {sent.name}"
+            return [done(label, (planned, slot, plane.view), calls)]
+        if sent.dispatch.segment_id.seq >= self.world.segments:
+            return ()
+        verb = "is refused, adopts" if plane.view == view else "opens"
+        return [done(self._phrase(sent.dispatch, verb), (planned, sent, plane.view), calls)]
+
+    def overflows(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> bool:
+        """Return whether only the bound on segments keeps the batch from opening a segment."""
+        most = self.world.segments
+        if max(front.sequences.values(), default=0) < most or not self._is_next(
+            front, slot, earlier
+        ):
+            return False
+        _, sent, _ = self._plan(front, slot, ControlPlane(self.rules, view))
+        return isinstance(sent, Sent) and sent.dispatch.segment_id.seq >= most
+
+    def unheard(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
+        """Plan the batch and register a segment, but lose the registration's answer."""
+        if not self._is_next(front, slot, earlier):
+            return ()
+        plane = ControlPlane(self.rules, view, Delivery.UNANSWERED)
+        planned, _, calls = self._plan(front, slot, plane)
+        opened = metadata_of(plane.view, TOPIC).segments
+        if plane.view == view or len(opened) > self.world.segments:
+            return ()
+        label = f"{self.name} registers a segment and gets no answer"
+        return [done(label, (planned, plane.view), calls)]
+
+    def hear(self, front: Frontend, slot: Answered) -> Outcomes:
+        """[PRD-34] Deliver the primary's answer for the batch to the frontend."""
+        dispatch, calls = slot.dispatch, Recorder(self.rules, self.name)
+        fate: Batch = Failed()
+        match slot.reply:
+            case Appended(last):
+                heard, is_acknowledged = calls.adopt_answer(front, dispatch, last)
+                if is_acknowledged:
+                    first = Offset(last - dispatch.count + 1)
+                    fate = Acknowledged(dispatch.segment_id, first, last, dispatch.records)
+                label = f"{self.name} hears that {self.slot} is {stored_at(dispatch, last)}"
+            case Sealed(end):
+                heard = calls.forget_sealed(front, dispatch.range_id, dispatch.segment_id, end)
+                label, fate = self._after_refusal(front, slot, end)
+            case _:
+                heard = give_up(calls, front, dispatch)
+                label = f"{self.name} hears that {self.slot} failed"
+        calls.annotate(
+            records=dispatch.records,
+            answer=slot.reply,
+            acknowledged=fate if isinstance(fate, Acknowledged) else None,
+            is_again=slot.is_again,
+            is_held=isinstance(fate, Held),
+        )
+        return [done(label, (heard, fate), calls)]
+
+    def let_go(self, front: Frontend, slot: Held) -> Outcomes:
+        """[ROL-42] Fail a batch that has waited too long for its segment's seal."""
+        waits = self._is_waiting(front, slot.segment_id)
+        if not self.rules.is_let_go(waits, is_sealed(front, slot.segment_id)):
+            return ()
+        label = f"{self.name} waits for its fence no longer and fails {self.slot}"
+        return [Outcome(label, (Failed(),))]
+
+    def lose(self, front: Frontend, slot: Sent | Answered) -> Outcomes:
+        """Lose the batch or its answer; the client is told that it failed."""
+        is_sent = isinstance(slot, Sent)
+        where = "" if self.world.is_reshaped else " on its way"
+        label = f"{self.slot} is lost{where}" if is_sent else f"the answer to {self.slot} is lost"
+        calls = Recorder(self.rules, self.name)
+        return [done(label, (give_up(calls, front, slot.dispatch), Failed()), calls)]
+
+    def _is_next(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
+        if isinstance(slot, Held):
+            is_waiting = self._is_waiting(front, slot.segment_id)
+            return self.rules.is_released(is_waiting, is_sealed(front, slot.segment_id))
+        return slot is None and None not in earlier
+
+    def _is_waiting(self, front: Frontend, segment_id: SegmentId) -> bool:
+        return self.rules.is_awaiting_fence(front, segment_id.range_id, segment_id, NOW, WINDOW)
+
+    def _plan(
+        self, front: Frontend, slot: Batch, plane: ControlPlane
+    ) -> tuple[Frontend, Sent | Planned | Refusal, Recorder]:
+        calls = Recorder(self.rules, self.name)
+        planned, reply = calls.produce_plan(front, TOPIC, self.records, plane.tell)
+        world = self.world
+        if world.is_reshaped or self.name not in world.readers or not world.may(Fault.MUTENESS):
+            planned = unmarked(planned)
+        match reply:
+            case Planned(_, (dispatch,)):
+                return planned, Sent(dispatch, is_again=slot is not None), calls
+            case _:
+                return planned, reply, calls
+
+    def _after_refusal(self, front: Frontend, slot: Answered, end: Offset) -> tuple[str, Batch]:
+        segment_id = slot.dispatch.segment_id
+        label = f"{self.name} hears that {self.world.name_of(segment_id)} is sealed at {end}"
+        if self.world.is_reshaped:
+            return label, Failed()
+        is_own = is_own_fence(front, segment_id, NOW, WINDOW, self.rules)
+        if self.rules.is_planned_again(is_own, slot.is_again):
+            return f"{label}, and holds {self.slot}", Held(segment_id)
+        return f"{label}, and fails {self.slot}", Failed()
+
+    def _phrase(self, dispatch: Dispatch, verb: str) -> str:
+        place = self.world.name_of(dispatch.segment_id)
+        if self.world.is_reshaped:
+            return f"{self.name} sends {self.slot} to {place}"
+        last = f" to {dispatch.last}" if dispatch.last > dispatch.first else ""
+        end = f"{self.slot} at {dispatch.first}{last}"
+        if verb == "sends":
+            return f"{self.name} sends {end} to {place}"
+        return f"{self.name} {verb} {place} and sends {end}"

@@ -1,0 +1,378 @@
+"""The progress goals (liveness properties): once faults stop, pending work is eventually done.
+
+They are checked in small scopes, whose setting `settles` says which goals apply. Fairness is
+assumed for the steps that do the work, and never for a loss or a failure.
+"""
+
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
+from functools import partial
+from typing import cast
+
+from malachi_model.checker.model.invariants.projection import listing_in, sources_of
+from malachi_model.checker.model.mechanisms.settings import World
+from malachi_model.checker.model.mechanisms.variables import (
+    RANGE,
+    TOPIC,
+    Answered,
+    Batch,
+    Consumer,
+    Copy,
+    Held,
+    Logs,
+    Past,
+    Reading,
+    Reshaping,
+    Sent,
+    blocks_of,
+    copy_named,
+    listing_of,
+)
+from malachi_model.checker.model.scopes.scopes_file import mistake
+from malachi_model.checker.search.model import Model, ProgressGoal
+from malachi_model.checker.support.wording import unknown
+from malachi_model.reference.controlplane import active_segment
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.replies import Appended
+from malachi_model.spec.truth import Acknowledged, edge_of
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Cursor, SegmentId, State
+
+FAIR: Mapping[str, frozenset[str]] = {
+    "owed rolls": frozenset({"fence", "close", "record", "wait"}),
+    "held batches": frozenset({"close", "record", "wait", "plan", "open", "hold"}),
+    "refreshes": frozenset({"read", "install", "recover", "hear"}),
+    "reshapes": frozenset({"look", "close", "record", "reshape", "heal"}),
+    "pages": frozenset({"refresh", "page", "take"}),
+    "writes": frozenset(
+        {
+            *("fence", "close", "record", "settle", "wait", "fail fence", "come back"),
+            *("find dead", "find shut", "ask", "decide", "give up", "probe", "adopt", "leave"),
+        }
+    ),
+}
+"""For each value of `World.settles`, the names of the rules for which fairness is assumed.
+
+That setting chooses the liveness properties that a scope is checked for.
+"""
+
+
+def with_progress(model: Model, world: World, findings: Collection[str] = ()) -> Model:
+    """Return the model with its scope's liveness goals added, tolerating the given findings."""
+    if world.settles is None:
+        return model
+    if world.settles not in FAIR:
+        raise mistake(model.name, "settles", unknown("kind of progress", world.settles, FAIR))
+    fair = FAIR[world.settles] & {step.rule_name for step in model.steps}
+    goals = model.goals if world.settles in {"owed rolls", "reshapes", "writes", "pages"} else ()
+    progress = tuple(
+        replace(goal, but_for=tuple(trap for trap in goal.but_for if trap[0] in findings))
+        for goal in GOALS[world.settles](world)
+    )
+    return replace(model, progress=progress, fair=fair, goals=goals)
+
+
+def of_rolls(world: World) -> Iterator[ProgressGoal]:
+    """[ROL-38] Yield the goals that every pending roll is eventually sealed or cleared."""
+    for name in world.frontends:
+        said = f"Whatever was lost, some way leads to where {name} owes no roll."
+        goal = f"an_owed_roll_of_{name}_can_still_be_settled"
+        yield ProgressGoal(goal, "ROL-38", said, "possible", (name,), owes_nothing)
+        goal, said = f"an_owed_roll_of_{name}_is_settled_at_last", f"{name} owes no roll for ever."
+        yield ProgressGoal(goal, "ROL-38", said, "inevitable", (name,), owes_nothing)
+
+
+def of_held_batches(world: World) -> Iterator[ProgressGoal]:
+    """[ROL-42] Yield the liveness goal that no batch waits for ever for its segment's seal.
+
+    A batch waits if it was refused because of its frontend's own fence. That happens at most once
+    to each batch.
+    """
+    yield _inevitable(
+        "no_batch_is_held_for_ever",
+        "ROL-42",
+        "It is planned again or failed once its fence is answered or its window ends. (P4)",
+        world.slots,
+        is_nothing_held,
+    )
+
+
+def of_refreshes(world: World) -> Iterator[ProgressGoal]:
+    """[RFR-30, RFR-32] Yield the liveness goals of frontends that refresh their views.
+
+    Each frontend eventually stops writing to a sealed segment, and eventually learns its range's
+    end.
+    """
+    for name in world.readers:
+        yield _inevitable(
+            f"{name}_leaves_a_stale_head_at_last",
+            "RFR-30",
+            f"{name} does not go on with a sealed head for ever, while it refreshes. (P3)",
+            (name, "control", f"{name}.read"),
+            is_on_an_open_head,
+            may_read_anew,
+        )
+        yield _inevitable(
+            f"{name}_can_read_its_range_at_last",
+            "RFR-32",
+            f"A range of {name} is not unreadable for ever, while it recovers. (P6)",
+            (name, f"{name}.read", "faults"),
+            is_recovered,
+            may_recover,
+        )
+    for slot in world.slots:
+        name = slot.partition(".")[0]
+        yield _inevitable(
+            f"an_answer_to_{slot.replace('.', '_')}_makes_the_range_readable_at_last",
+            "RFR-32",
+            f"A range of {name} does not stay unreadable behind a produce that was answered. (P6)",
+            (name, slot, "faults"),
+            is_answered,
+            is_sure_to_be_heard,
+        )
+
+
+def of_reshapes(world: World) -> Iterator[ProgressGoal]:
+    """[ROL-39, RNG-15] Yield the liveness goals of splits and merges.
+
+    A segment that was fenced for one is eventually sealed, and a refused split is retried.
+    """
+    works = tuple(f"{name}.work" for name, _ in world.reshapers)
+    reads = tuple(f"{name}.read" for name, _ in world.reshapers)
+    yield _inevitable(
+        "a_closed_head_is_recorded_at_last",
+        "ROL-39",
+        "No store stays fenced under a head that is listed as active.",
+        ("control", "logs"),
+        no_head_is_closed,
+    )
+    yield ProgressGoal(
+        "a_refused_reshape_can_be_tried_again",
+        "RNG-15",
+        "Whatever was lost or refused, some way leads from the next try to the children.",
+        "possible",
+        ("control", *works, *reads),
+        is_reshaped,
+        may_try_again,
+    )
+    yield _inevitable(
+        "a_reshape_that_nobody_disturbs_is_done_at_last",
+        "RNG-15",
+        "Who tries again with a view that is up to date, when nobody writes any more and nothing"
+        " fails, gets the children. (P9)",
+        ("control", *works, *world.readers, *world.slots, "faults"),
+        is_reshaped,
+        is_undisturbed,
+    )
+
+
+def of_writes(world: World) -> Iterator[ProgressGoal]:
+    """[ROL-39] Yield the liveness goals that no fence or stopped broker blocks writes for ever."""
+    segments = range(world.segments)
+    copies = (copy_named(broker, seq) for seq in segments for broker in world.brokers)
+    writable = ProgressGoal(
+        "a_range_can_take_writes_again",
+        "ROL-39",
+        "Whatever was fenced, some way leads to where a majority of the head's copies is open.",
+        "possible",
+        ("control", *world.brokers, *copies),
+        partial(is_writable, world),
+        but_for=(("F36", partial(is_open_at_the_primary_alone, world)),),
+    )
+    yield writable
+    name, said = "a_range_takes_writes_again", "A range is never closed for good."
+    yield replace(writable, name=name, sentence=said, kind="inevitable")
+    for name in world.sweepers:
+        yield _inevitable(
+            f"an_unanswered_roll_of_{name}_is_settled_at_last",
+            "RFR-15",
+            f"{name} owes no roll for ever, whatever became of the primary that it names. (P10)",
+            (name,),
+            owes_nothing,
+        )
+
+
+def replicas_of_head(world: World, view: View, *parts: Hashable) -> list[tuple[bool, bool]] | None:
+    """Return (is up, is unfenced) for each replica of the range's active segment, primary first.
+
+    Return None if no segment is active.
+    """
+    head, brokers = active_segment(metadata_of(view, TOPIC), RANGE), world.brokers
+    if head is None:
+        return None
+    segment_id, segment = head
+    logs = cast("tuple[Copy, ...]", parts[len(brokers) * (1 + segment_id.seq) :])
+    found = {
+        broker: (bool(is_up), log is None or not log.fenced)
+        for broker, is_up, log in zip(brokers, parts, logs, strict=False)
+    }
+    return [found[each] for each in segment.replica_set]
+
+
+def is_writable(world: World, view: View, *parts: Hashable) -> bool:
+    """[ROL-39] Return whether the range can take writes (P2).
+
+    It can if it has no head, or if the head's primary and a majority are up and unfenced.
+    """
+    replicas = replicas_of_head(world, view, *parts)
+    return replicas is None or (all(replicas[0]) and 2 * sum(map(all, replicas)) > len(replicas))
+
+
+def is_open_at_the_primary_alone(world: World, view: View, *parts: Hashable) -> bool:
+    """Return whether all replicas of the active segment are up, and only its followers are fenced.
+
+    Finding F36 leads to this state.
+    """
+    return replicas_of_head(world, view, *parts) == [(True, True), (True, False), (True, False)]
+
+
+def of_pages(_: World) -> Iterator[ProgressGoal]:
+    """[RDG-32] Yield the goals that a consumer reaches its range's end despite expiry or faults."""
+    possible = ProgressGoal(
+        "a_consumer_can_still_reach_the_end",
+        "RDG-32",
+        "Whatever expired or failed, some way leads the consumer to the end of its range.",
+        "possible",
+        ("f1", "control", "logs", "past", "c1"),
+        is_at_the_end,
+    )
+    yield possible
+    name = "a_consumer_reaches_the_end_at_last"
+    said = "No hole, empty segment or expired ancestor keeps it from there for ever."
+    yield replace(possible, name=name, sentence=said, kind="inevitable")
+
+
+def is_at_the_end(front: Frontend, view: View, logs: Logs, _past: Past, consumer: Consumer) -> bool:
+    """[RDG-32] Return whether the consumer has read its range and all ancestors to the end."""
+    cursor, sources = consumer.cursor, sources_of(front, consumer.range_id)
+    if not isinstance(cursor, Cursor) or cursor.source < len(sources) - 1:
+        return False
+    return not any(
+        record.offset is not None and record.offset >= cursor.offset
+        for segment_id, segment in listing_in(view, consumer.range_id)
+        if cursor.source < len(sources) and segment_id in logs
+        for record in logs[segment_id].records
+        if (edge := edge_of(segment)) is None or (record.offset or 0) < edge
+    )
+
+
+GOALS: Mapping[str, Callable[[World], Iterator[ProgressGoal]]] = {
+    "owed rolls": of_rolls,
+    "held batches": of_held_batches,
+    "refreshes": of_refreshes,
+    "reshapes": of_reshapes,
+    "writes": of_writes,
+    "pages": of_pages,
+}
+
+
+def _inevitable(
+    name: str,
+    clause: str,
+    sentence: str,
+    reads: tuple[str, ...],
+    reached: Callable[..., bool],
+    owed: Callable[..., bool] | None = None,
+) -> ProgressGoal:
+    return ProgressGoal(name, clause, sentence, "inevitable", reads, reached, owed)
+
+
+def owes_nothing(front: Frontend) -> bool:
+    """[ROL-38] Return whether a frontend has no pending roll: each was sealed or cleared."""
+    return not front.rolling
+
+
+def is_nothing_held(*slots: Batch) -> bool:
+    """[ROL-42] Return whether no batch waits for the seal of a segment that its frontend fenced.
+
+    A batch waits in this way at most once.
+    """
+    return not any(isinstance(slot, Held) for slot in slots)
+
+
+def is_on_an_open_head(front: Frontend, view: View, _reading: Reading) -> bool:
+    """[RFR-30] Return whether the control plane has sealed none of the frontend's cached heads."""
+    head = front.heads.get(RANGE)
+    segment = None if head is None else metadata_of(view, TOPIC).segments.get(head.id)
+    return segment is None or segment.state is State.ACTIVE
+
+
+def may_read_anew(front: Frontend, _view: View, reading: Reading) -> bool:
+    """[RFR-30] Return whether the frontend caches a head, and can still begin a refresh."""
+    return RANGE in front.heads and reading.left > 0
+
+
+def is_recovered(front: Frontend, *_parts: Hashable) -> bool:
+    """[RFR-32] Return whether the frontend knows the range's end, so that the range can be read."""
+    return RANGE not in front.unrecovered
+
+
+def may_recover(_front: Frontend, reading: Reading, faults: int) -> bool:
+    """[RFR-32] Return whether a refresh is still to come, and no fault is left to disturb it."""
+    return faults == 0 and reading.left > 0
+
+
+def is_answered(front: Frontend, slot: Batch, _faults: int) -> bool:
+    """[RFR-32] Return whether a batch's answer can teach the frontend nothing more.
+
+    That is so if the frontend knows the range's end, or if the batch is not for its cached head.
+    """
+    head = front.heads.get(RANGE)
+    return RANGE not in front.unrecovered or head is None or head.id != _segment_of(slot)
+
+
+def is_sure_to_be_heard(front: Frontend, slot: Batch, faults: int) -> bool:
+    """[RFR-32] Return whether a batch's answer is sure to reach the frontend.
+
+    The answer must be under way from the frontend's cached segment, with no fault left that could
+    lose it.
+    """
+    head = front.heads.get(RANGE)
+    is_there = isinstance(slot, Answered) and isinstance(slot.reply, Appended)
+    return faults == 0 and is_there and head is not None and head.id == _segment_of(slot)
+
+
+def _segment_of(slot: Batch) -> SegmentId | None:
+    match slot:
+        case Answered(dispatch):
+            return dispatch.segment_id
+        case Acknowledged(segment_id):
+            return segment_id
+        case _:
+            return None
+
+
+def no_head_is_closed(view: View, logs: Logs) -> bool:
+    """[ROL-39] Return whether no active segment is fenced.
+
+    Each range then takes writes, or was split or merged.
+    """
+    return not any(
+        segment.state is State.ACTIVE and (log := logs.get(each)) is not None and log.fenced
+        for each, segment in listing_of(view)
+    )
+
+
+def is_reshaped(view: View, *_parts: Hashable) -> bool:
+    """[RNG-10] Return whether the split or merge has happened, so that child ranges exist."""
+    return len(blocks_of(view)) > 1
+
+
+def may_try_again(_view: View, *parts: Hashable) -> bool:
+    """[RNG-15] Return whether the budgets allow another refresh and another split or merge."""
+    tries = sum(part.left for part in parts if isinstance(part, Reshaping))
+    reads = sum(part.left for part in parts if isinstance(part, Reading))
+    return tries > 0 and reads > 0
+
+
+def is_undisturbed(view: View, *parts: Hashable) -> bool:
+    """[RNG-15] Return whether a split or merge can be tried again without interference.
+
+    An attempt is left, none is in progress, and no other frontend has anything to do.
+    """
+    faults = parts[-1]
+    works = [part for part in parts if isinstance(part, Reshaping)]
+    is_free = all(work.left > 0 and not work.is_under_way for work in works)
+    is_fresh = all(part.view == view for part in parts if isinstance(part, Frontend))
+    is_quiet = not any(part is None or isinstance(part, Sent | Answered) for part in parts)
+    return faults == 0 and is_free and is_fresh and is_quiet

@@ -1,0 +1,254 @@
+"""The steps of a split or a merge: fence the head, record its seal, send the command, give up."""
+
+from collections.abc import Callable, Hashable, Iterator
+from dataclasses import dataclass
+from functools import partial
+
+from malachi_model.checker.model.calls.event_recorder import Recorder
+from malachi_model.checker.model.calls.rules import NOW, Delivery, RangeIds, Rules
+from malachi_model.checker.model.invariants.table import RESHAPING, lost
+from malachi_model.checker.model.mechanisms.rolling import FENCE, close
+from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane
+from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.stepping import (
+    Outcomes,
+    carried,
+    done,
+    fault,
+    is_asked,
+    is_closed,
+    step,
+)
+from malachi_model.checker.model.mechanisms.storing import places_of, primaries
+from malachi_model.checker.model.mechanisms.variables import (
+    BROKERS,
+    TOPIC,
+    Fence,
+    Reshaping,
+    range_of,
+)
+from malachi_model.checker.search.model import Outcome, Step
+from malachi_model.reference.controlplane import active_segment
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.replies import CommandReply, Created, Refusal
+from malachi_model.spec.values import replace
+
+Act = Callable[[Frontend, Reshaping, ControlPlane], Outcomes]
+"""An action of a splitting or merging frontend that sends a command to the control plane."""
+
+
+def reshaping(world: World, rules: Rules) -> Iterator[Step]:
+    """Yield every step of every split and merge."""
+    for name, parents in world.reshapers:
+        yield from _Reshaping(world, rules, name, tuple(map(range_of, parents))).steps()
+    if world.is_healed:
+        reads = ("control", *world.places)
+        yield step(
+            "a coordinator heals",
+            "heal",
+            reads,
+            ("control",),
+            _Heal(world, rules),
+            makes=["authority_command"],
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _Reshaping:
+    """The steps of one frontend's split or merge."""
+
+    world: World
+    rules: Rules
+    name: str
+    parents: RangeIds
+
+    def steps(self) -> Iterator[Step]:
+        """Yield the steps of the split or merge, in the order in which it takes them."""
+        name, work = self.name, f"{self.name}.work"
+        told, free, closed = (name, work, "control"), {work: has_no_fence}, {work: has_closed}
+        yield step(
+            f"{name} looks for a head",
+            "look",
+            (name, work),
+            (work,),
+            self.look,
+            free,
+            makes=["active_roll"],
+        )
+        stored = (work, *self.world.places)
+        yield step(
+            f"{name}'s fence arrives",
+            "close",
+            stored,
+            stored,
+            self.close,
+            {work: has_asked},
+            makes=FENCE,
+        )
+        record, reshape = partial(self.tell, self.record), partial(self.tell, self.reshape)
+        yield step(
+            f"{name} records a seal", "record", told, told, record, closed, makes=["record_seal"]
+        )
+        yield step(f"{name} reshapes", "reshape", told, told, reshape, free, makes=RESHAPING)
+        if self.world.may(Fault.LOSS):
+            under_way = {work: has_fence}
+            yield fault(
+                f"{name}'s fence is lost", "lose fence", (work,), (work,), self.lose, under_way
+            )
+        if self.world.may(Fault.SILENCE):
+            record, reshape = partial(self.fail, self.record), partial(self.fail, self.reshape)
+            yield fault(
+                f"{name} records unheard",
+                "record unheard",
+                told,
+                told,
+                record,
+                closed,
+                makes=lost("record_seal"),
+            )
+            yield fault(
+                f"{name} reshapes unheard",
+                "reshape unheard",
+                told,
+                told,
+                reshape,
+                free,
+                makes=lost(*RESHAPING),
+            )
+
+    def look(self, front: Frontend, work: Reshaping) -> Outcomes:
+        """[ROL-23] Send a fence to the active segment of the next range to split or merge.
+
+        No fence is sent if that range has no active segment.
+        """
+        parent = next((each for each in self.parents if each not in work.ready), None)
+        if parent is None or self._is_due(work) or not (work.is_under_way or work.left):
+            return ()
+        if not work.is_under_way:
+            work = Reshaping(work.left - 1, is_under_way=True)
+        calls = Recorder(self.rules, self.name)
+        roll = calls.active_roll(front, parent)
+        if roll is None:
+            label = f"{self.name} finds no head in r{parent.seq}"
+            return [done(label, (replace(work, ready=(*work.ready, parent)),), calls)]
+        label = f"{self.name} sends the fence of {self.world.name_of(roll.segment_id)}"
+        return [done(label, (replace(work, fence=Fence(roll)),), calls)]
+
+    def close(self, work: Reshaping, held: Hashable) -> Outcomes:
+        """Deliver the fence of a split or merge to the primary of the range's active segment."""
+        (place,) = places_of(self.world)
+        calls = Recorder(self.rules, self.name)
+        fence, closed, stored = close(calls, place, fence_of(work), held)
+        where = self.world.name_of(fence.roll.segment_id)
+        label = f"{self.name}'s fence closes {where} at {closed.end}"
+        return [done(label, (replace(work, fence=fence), stored), calls)]
+
+    def lose(self, work: Reshaping) -> Outcomes:
+        """Lose the fence or its answer; the caller gives up."""
+        fence = fence_of(work)
+        what = "answered fence" if fence.closed else "fence"
+        place = self.world.name_of(fence.roll.segment_id)
+        return [Outcome(f"{self.name}'s {what} of {place} is lost", (Reshaping(work.left),))]
+
+    def tell(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
+        """Run the frontend's action `act`; the control plane answers its command."""
+        return act(front, work, ControlPlane(self.rules, view))
+
+    def fail(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
+        """Run the frontend's action `act`, and lose its command or the answer."""
+        return [
+            carried(each, f"{each.label}, {delivery.value}", each.values)
+            for delivery in (Delivery.LOST, Delivery.UNANSWERED)
+            for each in act(front, work, ControlPlane(self.rules, view, delivery))
+        ]
+
+    def record(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
+        """[ROL-48] Seal a parent range's head at the end that its fence returned."""
+        fence = fence_of(work)
+        assert fence.closed is not None, "it is recorded once it is answered"
+        end, byte_size = fence.closed
+        calls = Recorder(self.rules, self.name)
+        recorded, reply = calls.record_seal(front, fence.roll, end, byte_size, NOW, plane.tell)
+        place = self.world.name_of(fence.roll.segment_id)
+        after = replace(work, ready=(*work.ready, fence.roll.range_id), fence=None)
+        if isinstance(reply, Refusal):
+            after = Reshaping(work.left)
+        label = f"{self.name} records that {place} ends at {end}"
+        return [done(label, (recorded, after, plane.view), calls)]
+
+    def reshape(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
+        """Send the command that splits the one parent range, or merges the two."""
+        if not self._is_due(work):
+            return ()
+        calls = Recorder(self.rules, self.name)
+        reshaped, reply = calls.reshape(front, self.parents, plane.tell)
+        is_done = isinstance(reply, Created)
+        after = Reshaping(0 if is_done else work.left, is_done=is_done)
+        names = " and ".join(f"r{parent.seq}" for parent in self.parents)
+        act = f"{self.name} {'splits' if len(self.parents) == 1 else 'merges'} {names}"
+        return [done(f"{act}: {_in_words(reply)}", (reshaped, after, plane.view), calls)]
+
+    def _is_due(self, work: Reshaping) -> bool:
+        return work.is_under_way and self.rules.is_due(self.parents, work.ready)
+
+
+@dataclass(frozen=True, slots=True)
+class _Heal:
+    """The rule in which a coordinator seals the head segments that are fenced but not sealed."""
+
+    world: World
+    rules: Rules
+
+    def __call__(self, view: View, *stores: Hashable) -> Outcomes:
+        """[HEA-15] Seal each fenced head segment at the end that its fence returned."""
+        metadata, held = metadata_of(view, TOPIC), primaries(self.world, stores)
+        heads = (active_segment(metadata, range_id) for range_id in sorted(metadata.ranges))
+        fenced = [
+            (head, latch.end, latch.byte_size)
+            for head, _ in filter(None, heads)
+            if head in held and (latch := held[head].latch) is not None
+        ]
+        after, calls = view, Recorder(self.rules)
+        for command in self.rules.orphaned_fence_plan(metadata, fenced, NOW):
+            after, _ = calls.command_as_other(after, command)
+        if after == view:
+            return ()
+        names = ", ".join(self.world.name_of(head) for head, _, _ in fenced)
+        return [done(f"a coordinator at {BROKERS[0]} seals {names}", (after,), calls)]
+
+
+def has_no_fence(work: Reshaping) -> bool:
+    """Return whether a split or merge has no fence under way."""
+    return work.fence is None
+
+
+def has_fence(work: Reshaping) -> bool:
+    """Return whether a split or merge has a fence, or a fence's answer, under way."""
+    return work.fence is not None
+
+
+def has_asked(work: Reshaping) -> bool:
+    """Return whether the fence of a split or merge is on its way to the primary."""
+    return is_asked(work.fence)
+
+
+def has_closed(work: Reshaping) -> bool:
+    """Return whether the answer to the fence of a split or merge is on its way back."""
+    return is_closed(work.fence)
+
+
+def fence_of(work: Reshaping) -> Fence:
+    """Return the pending fence of a split or merge, which must have one."""
+    assert work.fence is not None, "a step of a fence needs one"
+    return work.fence
+
+
+def _in_words(reply: CommandReply) -> str:
+    match reply:
+        case Created(range_ids):
+            return f"{' and '.join(f'r{each.seq}' for each in range_ids)} take over"
+        case Refusal():
+            return reply.name
+        case _:
+            return type(reply).__name__

@@ -1,0 +1,149 @@
+"""Access to the copies of segments in a state, and the steps that append a batch to them."""
+
+from collections.abc import Hashable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from malachi_model.checker.model.calls.event_recorder import Recorder
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.stepping import Outcomes, done, fault, step
+from malachi_model.checker.model.mechanisms.variables import (
+    Answered,
+    Copies,
+    Sent,
+    segment_of,
+    stored_at,
+)
+from malachi_model.checker.search.model import Outcome, Step
+from malachi_model.reference.store import NO_QUORUM, Log
+from malachi_model.spec.replies import Appended, ReplicateReply, Sealed
+from malachi_model.spec.vocabulary import Dispatch, Offset, SegmentId
+
+APPEND = ("store_append",)
+
+
+def note_append(
+    calls: Recorder, sent: Dispatch, reply: object, call: str = "store_append"
+) -> Recorder:
+    """Record the event that a batch has reached its primary, and return the recorder."""
+    calls.operate(
+        call, reply, segment=sent.segment_id, records=sent.records, base_offset=sent.base_offset
+    )
+    return calls
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A component of the state that holds logs.
+
+    It holds either all copies of one segment, or the primary's log of every segment.
+    """
+
+    part: str
+    segment_id: SegmentId | None = None
+
+    def takes(self, slot: object) -> bool:
+        """Return whether a batch is on its way to a segment that this state variable holds."""
+        return isinstance(slot, Sent) and self.holds(slot.dispatch.segment_id)
+
+    def holds(self, segment_id: SegmentId) -> bool:
+        """Return whether this state variable holds the copies of a segment."""
+        return self.segment_id is None or self.segment_id == segment_id
+
+    def copies(self, held: Any, segment_id: SegmentId, start: Offset) -> Copies:  # noqa: ANN401
+        """Return a segment's copies from `held`, the value of this state variable.
+
+        The logs are empty if the segment was never written.
+        """
+        if self.segment_id is None:
+            log = held.get(segment_id, Log(start))
+            return Copies(log, log)
+        return held or Copies(Log(start), Log(start))
+
+    def holding(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
+        """Return `held`, the value of this state variable, with a segment's copies replaced."""
+        return copies if self.segment_id is not None else held.set(segment_id, copies.primary)
+
+
+def places_of(world: World) -> tuple[Place, ...]:
+    """Return every state variable that holds copies of segments."""
+    if world.is_reshaped:
+        return (Place("logs"),)
+    return tuple(Place(part, segment_of(seq)) for seq, part in enumerate(world.places))
+
+
+def primaries(world: World, stores: tuple[Any, ...]) -> Mapping[SegmentId, Log]:
+    """Return the primary's log of each segment that has been written to or fenced."""
+    if world.is_reshaped:
+        return dict(stores[0])
+    return {segment_of(seq): held.primary for seq, held in enumerate(stores) if held is not None}
+
+
+def appending(world: World, rules: Rules, slot: str) -> Iterator[Step]:
+    """Yield the steps in which a batch reaches its segment."""
+    places = places_of(world)
+    for each in places:
+        parts, append = (slot, each.part), _Append(world, rules, slot, each)
+        name = f"{slot} arrives" if world.is_reshaped else f"{slot} reaches {each.part}"
+        yield step(name, "append", parts, parts, append.reach, {slot: each.takes}, makes=APPEND)
+    for each in places if world.may(Fault.SHORTAGE) else ():
+        parts, append = (slot, each.part), _Append(world, rules, slot, each)
+        name = f"{slot} reaches {each.part} alone"
+        yield fault(
+            name, "append short", parts, parts, append.fall_short, {slot: each.takes}, makes=APPEND
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _Append:
+    """The rules for a batch that arrives at the primary of its segment."""
+
+    world: World
+    rules: Rules
+    slot: str
+    place: Place
+
+    def reach(self, slot: Sent, held: Hashable) -> Outcomes:
+        """Let the primary refuse the batch, or store it and replicate it to a majority.
+
+        The batch gets no majority if a failover has fenced the followers.
+        """
+        copies = self.place.copies(held, slot.dispatch.segment_id, slot.dispatch.base_offset)
+        primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
+        if isinstance(reply, Sealed):
+            stored = Copies(primary, copies.majority)
+        elif copies.majority.fenced:
+            return self._alone(slot, held, Copies(primary, copies.majority))
+        else:
+            stored = Copies(primary, Log(primary.start, primary.records))
+        return [self._outcome(self._phrase(slot, reply), slot, reply, held, stored)]
+
+    def fall_short(self, slot: Sent, held: Hashable) -> Outcomes:
+        """Store the batch at the primary only, without a majority."""
+        copies = self.place.copies(held, slot.dispatch.segment_id, slot.dispatch.base_offset)
+        primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
+        if copies.majority.fenced or isinstance(reply, Sealed):
+            return ()
+        return self._alone(slot, held, Copies(primary, copies.majority))
+
+    def _alone(self, slot: Sent, held: Hashable, copies: Copies) -> Outcomes:
+        where = self.world.name_of(slot.dispatch.segment_id)
+        label = f"{self.slot} reaches the primary of {where} and no majority"
+        return [self._outcome(label, slot, NO_QUORUM, held, copies)]
+
+    def _outcome(
+        self, label: str, slot: Sent, reply: ReplicateReply, held: Hashable, copies: Copies
+    ) -> Outcome:
+        answered = Answered(slot.dispatch, reply, slot.is_again)
+        stored = self.place.holding(held, slot.dispatch.segment_id, copies)
+        calls = Recorder(self.rules, self.slot.partition(".")[0])
+        return done(label, (answered, stored), note_append(calls, slot.dispatch, reply))
+
+    def _phrase(self, slot: Sent, reply: Appended | Sealed) -> str:
+        where = self.world.name_of(slot.dispatch.segment_id)
+        if isinstance(reply, Sealed):
+            if self.world.is_reshaped:
+                return f"{self.slot} reaches {where}, which is closed at {reply.end_offset}"
+            return f"{where} is fenced and refuses {self.slot}"
+        return f"{self.slot} reaches {where} and is {stored_at(slot.dispatch, reply.last)}"

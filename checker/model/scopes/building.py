@@ -1,0 +1,185 @@
+"""Builds a scope's model from each behaviour's state and steps, and from the invariants.
+
+The components of the state are, in this order: each frontend; the control plane; the copies of
+segments; each batch; each frontend's fences, its split or merge, and its reads; and the remaining
+budgets of faults, restarts and expiries.
+"""
+
+from collections.abc import Collection, Hashable
+
+from malachi_model.checker.model.calls.rules import NOW, REFERENCE, Rules
+from malachi_model.checker.model.cluster.model import scripted, unmet_faults
+from malachi_model.checker.model.cluster.scripts import mistakes_in
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.findings.holes import breaches_of
+from malachi_model.checker.model.findings.today import breaches_today
+from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.mechanisms.brokers import serving, storing
+from malachi_model.checker.model.mechanisms.calling import (
+    calling,
+    first_calls,
+    overlapping_refreshes,
+)
+from malachi_model.checker.model.mechanisms.consuming import consuming
+from malachi_model.checker.model.mechanisms.coordinating import coordinating
+from malachi_model.checker.model.mechanisms.goals import goals
+from malachi_model.checker.model.mechanisms.limits import limits
+from malachi_model.checker.model.mechanisms.losing import expiring, restarting
+from malachi_model.checker.model.mechanisms.producing import producing
+from malachi_model.checker.model.mechanisms.progress import with_progress
+from malachi_model.checker.model.mechanisms.refreshing import refreshing
+from malachi_model.checker.model.mechanisms.reshaping import reshaping
+from malachi_model.checker.model.mechanisms.rolling import rolling
+from malachi_model.checker.model.mechanisms.settings import Duty, World
+from malachi_model.checker.model.mechanisms.state_access import judged
+from malachi_model.checker.model.mechanisms.variables import (
+    BROKERS,
+    TOPIC,
+    Reader,
+    Reading,
+    Reshaping,
+    copy_named,
+    position_of,
+    range_of,
+)
+from malachi_model.checker.model.mechanisms.writing import first_parts, writing
+from malachi_model.checker.model.scopes.scopes_file import mistake
+from malachi_model.checker.search.model import Model, Step
+from malachi_model.reference import refreshing as machine
+from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.frontend import open as open_frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import CreateTopic, SplitRange
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+
+BEHAVIOURS = (
+    *(producing, rolling, storing, coordinating, serving, reshaping, refreshing),
+    *(restarting, expiring, writing, consuming, calling, overlapping_refreshes),
+)
+"""The functions that yield each behaviour's steps, in the order in which the search tries them."""
+
+
+def model_of(
+    name: str,
+    world: World,
+    rules: Rules = REFERENCE,
+    findings: Collection[str] = (),
+    tempting: Collection[str] = (),
+) -> Model:
+    """Return the model of a scope, whose steps run the given rules.
+
+    A violation of an invariant is tolerated if one of `findings` explains it. The invariants named
+    in `tempting` are checked too, although they are known to be false, or are normally left out of
+    this scope.
+    """
+    if world.script is not None:
+        for line, reason in mistakes_in(world.script):
+            raise mistake(name, line, reason)
+        breaches = breaches_today if world.script.callers == "today" else breaches_of
+        model = scripted(name, world.script, world.faults, rules, Tolerance(breaches(findings)))
+        is_plain = rules.repairs or world.script.acts
+        return model if is_plain else judged(model, world, rules, tempting, findings)
+    steps = [step for behaviour in BEHAVIOURS for step in behaviour(world, rules)]
+    if world.is_reshaped:
+        steps = [_watched(step, ("control", *world.places)) for step in steps]
+    initial = initial_parts(world, rules)
+    model = Model(
+        name=name,
+        initial=initial,
+        steps=tuple(steps),
+        goals=goals(world, initial),
+        bounds=world.in_words(),
+        limits=tuple(limits(world, rules)),
+        expected_dead=frozenset(world.dead_rules(is_raft=rules.is_raft)),
+    )
+    also = {"a_delivered_record_lies_below_the_edge"} if world.is_sure else ()
+    return with_progress(judged(model, world, rules, {*also, *tempting}, findings), world, findings)
+
+
+def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
+    """Raise an error if a scope's script asks for a fault that cannot happen in any run.
+
+    A script asks for a fault with a line of the form `..., but FAULT`.
+    """
+    for task, possible in unmet_faults(world.script or Script(), world.faults, rules).items():
+        listed = ", ".join(map(repr, sorted(possible))) or "no fault"
+        said = f"{task.words!r} happens in no run: this act can meet {listed}"
+        raise mistake(name, task.fault, said)
+
+
+def _watched(step: Step, parts: tuple[str, ...]) -> Step:
+    """Add `parts` to the state variables that a step reads, if it can affect consumers.
+
+    Such a step stores records, or changes the control plane. The invariants need these variables to
+    check it.
+    """
+    if "control" not in step.writes and step.rule_name != "append":
+        return step
+    more = tuple(part for part in parts if part not in step.reads)
+    return replace(step, reads=(*step.reads, *more))
+
+
+def initial_parts(world: World, rules: Rules = REFERENCE) -> dict[str, Hashable]:
+    """Return the initial value of every component of a scope's state."""
+    if world.is_read:
+        return first_parts(world, rules)
+    if world.is_commanded:
+        return first_calls(world)
+    view = first_view(world)
+    parts: dict[str, Hashable] = {
+        name: first_frontend(
+            world, view, name in world.readers or (world.has_brokers and name == world.coordinator)
+        )
+        for name in world.frontends
+    }
+    parts["control"] = view
+    if world.has_brokers:
+        segments = range(world.segments)
+        parts |= dict.fromkeys(world.brokers, True)
+        parts |= dict.fromkeys(copy_named(each, seq) for seq in segments for each in world.brokers)
+        parts["coordinator"] = None
+    else:
+        parts |= {"logs": Map()} if world.is_reshaped else dict.fromkeys(world.places)
+    parts |= dict.fromkeys(world.slots)
+    if not world.is_reshaped:
+        parts |= dict.fromkeys(f"{name}/{at}" for name in world.frontends for at in world.places)
+    parts |= {f"{name}.work": Reshaping(world.tries) for name, _ in world.reshapers}
+    reads = zip(world.frontends, world.refreshes, strict=True)
+    parts |= {f"{name}.read": Reading(left) for name, left in reads if left}
+    parts |= {"expired": frozenset()} if world.does(Duty.RETENTION) else {}
+    parts |= {"consumer": Reader(world.reads)} if world.reads else {}
+    parts |= {"faults": world.faults} if world.faults else {}
+    parts |= {f"{name}.restarts": times for name, times in sorted(world.restarts.items())}
+    parts |= {"gone": frozenset(), "expiries": world.expiries} if world.retainer else {}
+    return parts
+
+
+PLAIN = World()
+
+
+def first_view(world: World = PLAIN) -> View:
+    """Return the initial control plane, which lists the topic's ranges and no segment."""
+    view = vnodes.command(vnodes.single(), CreateTopic(TOPIC, world.bits), NOW)[0]
+    for seq in world.splits:
+        view = vnodes.command(view, SplitRange(range_of(seq)), NOW)[0]
+    return view
+
+
+def first_frontend(world: World, view: View, is_reader: bool) -> Frontend:
+    """Return a frontend in its initial state.
+
+    Set `is_reader` for a frontend that refreshes its view: it then keeps a journal of the commands
+    that it sends.
+    """
+    brokers = BROKERS[:1] if world.is_reshaped else BROKERS
+    front = open_frontend(
+        brokers=brokers,
+        replication_factor=len(brokers),
+        segment_max_bytes=world.segment_max_bytes,
+        view=view,
+    )
+    if world.is_reshaped:
+        front = replace(front, options=replace(front.options, position_fun=position_of))
+    return machine.journal(front) if is_reader else front

@@ -1,0 +1,166 @@
+"""The record in `counts.txt` of how often each invariant is evaluated in each default scope.
+
+An invariant that is never evaluated always holds. The record makes `check` fail when a change to
+the checker gives an invariant fewer cases, or none.
+"""
+
+from collections.abc import Iterator, Mapping
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.search.report import LawReport, Report
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.output import write_file
+
+PATH = Path(__file__).resolve().parent / "counts.txt"
+HEADING = """\
+# Written by `malachi-model check --record`. Under each invariant, a line for each default scope:
+# the cases judged, those that meet the precondition, and the known findings that occur.
+# `512+` is where the search stops counting; `-` is not counted. Under each hole, how many steps
+# break an invariant and are let pass as that hole's.
+"""
+HOLE = "hole "
+MOST_SHOWN = 3
+"""The maximum number of invariants that one message names."""
+
+
+class Counts(NamedTuple):
+    """How often a search evaluated one invariant, and how often its precondition was met.
+
+    The counts are strings, as in `counts.txt`. `findings` names the known findings that explain the
+    invariant's violations.
+    """
+
+    judged: str
+    met: str
+    findings: tuple[str, ...]
+
+    def __str__(self) -> str:
+        but_for = f", but for {' '.join(self.findings)}" if self.findings else ""
+        if not self.met:
+            return f"{self.judged} breaches"
+        return f"{self.judged} cases, {self.met} with the precondition{but_for}"
+
+
+def counts_of(law: LawReport) -> Counts:
+    """Return how often a search evaluated an invariant, and how often its precondition held.
+
+    A count is `-` if the search does not keep it, as for a progress goal (a liveness property).
+    """
+    judged = "-" if law.cases is None else str(law.cases)
+    met = "-" if law.met is None else f"{law.met}{'' if law.is_all else '+'}"
+    return Counts(judged, met, law.but_for)
+
+
+def counts_in(report: Report) -> dict[str, Counts]:
+    """Return a search's counts in the form of `counts.txt`, by the name of an invariant or hole.
+
+    For an invariant, they say how often it was evaluated. For a known hole, they say how many
+    violations it explained.
+    """
+    holes = {f"{HOLE}{name}": Counts(str(times), "", ()) for name, times in report.known}
+    return {law.name: counts_of(law) for law in report.laws} | holes
+
+
+@cache
+def recorded_counts() -> Mapping[str, Mapping[str, Counts]]:
+    """Return the recorded evaluation counts in `counts.txt`, by scope and then by invariant."""
+    found: dict[str, dict[str, Counts]] = {}
+    invariant = ""
+    lines = PATH.read_text("utf-8-sig").splitlines() if PATH.exists() else []
+    for number, line in enumerate(lines, 1):
+        match line.partition("#")[0].split():
+            case []:
+                pass
+            case [name] if name.isidentifier():
+                invariant = name
+            case ["hole", name]:
+                invariant = f"{HOLE}{name}"
+            case [scope, times] if invariant.startswith(HOLE):
+                found.setdefault(scope, {})[invariant] = Counts(times, "", ())
+            case [scope, judged, met, *findings] if invariant:
+                found.setdefault(scope, {})[invariant] = Counts(judged, met, tuple(findings))
+            case _:
+                raise CommandError(
+                    f"{PATH}:{number}: this line is neither an invariant nor a scope with its"
+                    " counts; restore the file, then run `malachi-model check --record`"
+                )
+    return found
+
+
+def is_counted(scope: Scope, report: Report) -> bool:
+    """Return whether a report is comparable with `counts.txt`: a full search of a default scope."""
+    is_whole = report.trace is None and report.stopped_by is None and not report.is_reduced
+    return is_whole and scope.level is Level.QUICK and scope.size is not None
+
+
+def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | None:
+    """Return a message naming invariants whose evaluation counts differ from the record, or None.
+
+    The record is `counts.txt`. If the scope's number of states has changed (`is_resized`),
+    different counts are expected. The message then names only invariants that are no longer
+    evaluated, or whose precondition is no longer met.
+    """
+    if not is_counted(scope, report):
+        return None
+    old = recorded_counts().get(scope.name, {})
+    new = counts_in(report)
+    if scope.without:  # fewer invariants, and so fewer breaches
+        old, new = (
+            {
+                name: one
+                for name, one in each.items()
+                if name not in scope.without and not name.startswith(HOLE)
+            }
+            for each in (old, new)
+        )
+    lost = dict(_lost(old, new))
+    moved = [] if is_resized else [text for name, text in _moved(old, new) if name not in lost]
+    found = [*lost.values(), *moved]
+    if not found:
+        return None
+    more = [f"and {len(found) - MOST_SHOWN} more"] if len(found) > MOST_SHOWN else []
+    named = "; ".join(found[:MOST_SHOWN] + more)
+    return f"{named} (if that is meant: malachi-model check --record)"
+
+
+def _lost(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
+    for name, was in old.items():
+        if name.startswith(HOLE):
+            yield from () if name in new else [(name, f"{name} no longer shows")]
+        elif name not in new or new[name].judged == "0" != was.judged:
+            yield name, f"{name} is no longer judged"
+        elif new[name].met == "0" != was.met:
+            yield name, f"the precondition of {name} is no longer met"
+
+
+def _moved(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
+    for name, now in new.items():
+        if name not in old:
+            yield name, f"{name} has no counts on record"
+        elif now != old[name]:
+            yield name, f"{name} has {now} (on record: {old[name]})"
+
+
+def record_counts(scope: Scope, report: Report) -> None:
+    """Write to `counts.txt` how often a search evaluated each invariant.
+
+    Invariants that the user left out with `--without` keep their old counts.
+    """
+    if not is_counted(scope, report):
+        return
+    record = dict(recorded_counts())
+    kept = {name: one for name, one in record.get(scope.name, {}).items() if name in scope.without}
+    record[scope.name] = kept | counts_in(report)
+    rows: dict[str, list[str]] = {}
+    for name in (each.name for each in SCOPES if each.level is Level.QUICK):
+        for invariant, (judged, met, findings) in record.get(name, {}).items():
+            rows.setdefault(invariant, []).append(
+                " ".join((f"  {name}", judged, met, *findings)).rstrip()
+            )
+    lines = (line for invariant in sorted(rows) for line in ("", invariant, *rows[invariant]))
+    write_file(PATH, HEADING + "".join(f"{line}\n" for line in lines))
+    recorded_counts.cache_clear()

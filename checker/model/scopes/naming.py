@@ -1,0 +1,404 @@
+"""Turns scope names such as `roll` or `roll:faults=2` into settings. See `scopes.toml`."""
+
+import re
+from collections.abc import Callable, Collection, Mapping
+from functools import cache, partial
+from itertools import chain
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.calls.repairs import REPAIRS, repaired
+from malachi_model.checker.model.calls.rules import REFERENCE, Rules, in_raft
+from malachi_model.checker.model.calls.todays_rules import as_today
+from malachi_model.checker.model.cluster.settings import CHOICES, IN_OPEN, KINDS_OF_ACTS, Script
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.mechanisms.calling import COMMANDED
+from malachi_model.checker.model.mechanisms.goals import kind_of
+from malachi_model.checker.model.mechanisms.rule_variants import (
+    LATCHED,
+    REMEMBERED,
+    serve_what_a_majority_holds,
+)
+from malachi_model.checker.model.mechanisms.settings import Duty, Fault, World
+from malachi_model.checker.model.mechanisms.variables import Left, Troubles
+from malachi_model.checker.model.scopes.scopes_file import conflicts_in, mistake, read_entries
+from malachi_model.checker.search.model import Model
+from malachi_model.spec.values import replace
+
+MODES = ("raft", "authoritative")
+"""The modes, which say how a command updates its sender's view; a scope's name may end in one."""
+STORES: Mapping[str, Rules] = {"remembered": REMEMBERED, "latched": LATCHED}
+"""The `Rules` for each suffix of a scope's name, such as `-remembered`.
+
+These suffixes say what is remembered of expired segments. They come before the mode, as in
+`expire-remembered-raft`.
+"""
+NAME = re.compile(
+    rf"(.*?)(?:-({'|'.join(STORES)}))?(?:-({'|'.join(MODES)}))?(-repaired)?(:.*)?", re.DOTALL
+)
+OF_REPAIRS = re.compile(r"(repairs|without)=([a-z+-]+)")
+"""Matches the settings in a scope's name that choose repairs.
+
+`repairs=` adds repairs, as in `open-rolled:repairs=keep-latch+any-replica`. `without=` removes some
+from a name that ends in `-repaired`.
+"""
+AUTHORITATIVE = frozenset(
+    {
+        *("age", "batches", "crowd", "crowd-race", "disks", "doubts", "doubts-deep", "expire"),
+        *("expiring", "failover", "faults", "heal", "healing", "healing-deep", "holding"),
+        *("journal", "lateness", "merge", "merge-deep", "merge-lost", "moves", "overlap"),
+        *("policy", "positions", "quiet", "race", "read", "read-apart", "read-commit"),
+        *("read-deep", "read-empty", "read-eof", "read-expired", "read-holes", "read-merge"),
+        *("read-newest", "read-overrun", "read-own", "read-reborn", "read-remade"),
+        *("read-settling", "read-short", "readers", "recover", "recovery", "refresh"),
+        *("renewing", "replayed", "restart", "retention", "retention-deep", "roll", "served"),
+        *("settling", "split", "split-again", "split-deep", "split-lost", "split-wide", "sweep"),
+        *("twins", "unheard", "unheard-deep", "unread"),
+    }
+)
+"""The scopes that use the mode `authoritative` if their name has no mode suffix.
+
+They were released that way. All other scopes default to `raft`.
+"""
+
+
+SETS: Mapping[str, Callable[[str], object]] = {
+    "kinds": lambda name: Fault[name.upper()],
+    "duties": lambda name: Duty[name.upper()],
+    "idle": str,
+}
+"""The settings whose values are sets, each with the function that parses one member."""
+NUMBERS: Mapping[str, tuple[str, Callable[[World], bool], int]] = {
+    "segments": ("segments", lambda world: not world.is_commanded, 1),
+    "faults": ("faults", lambda _: True, 0),
+    "rollat": ("roll_at", lambda world: not (world.is_reshaped or world.is_commanded), 0),
+    "tries": ("tries", lambda world: world.is_reshaped, 1),
+    "expiries": ("expiries", lambda world: world.retainer is not None, 0),
+    "atonce": ("at_once", lambda world: world.is_commanded, 1),
+    "reads": ("reads", lambda world: world.has_brokers, 0),
+}
+"""The numeric settings that may follow the colon in a scope's name, as in `roll:faults=2`.
+
+Each has its field of `World`, a predicate that says which scopes accept it, and its lowest value.
+"""
+SHAPES = ((0,), (1, 2), (3,))
+"""The splits and merges that a scope can make, in order, as the numbers of the parent ranges.
+
+The first range is split, its children are merged, and the result is split again.
+"""
+FAULTS = {"breaks": Fault.BREAK, "stops": Fault.STOP, "turns": Fault.TURN, "misses": Fault.MISS}
+DUTIES = {"fails": Duty.FAILOVER, "cuts": Duty.OVERRUNS}
+"""The coordinator duties that a setting in a scope's name can add, by the setting's name."""
+
+
+SETTING = re.compile(r"([a-z]+)=([0-9](?:\+[0-9])*)")
+"""Matches one setting: a name and a number, or one number for each frontend."""
+
+
+@cache
+def listed() -> Mapping[str, Mapping[str, Any]]:
+    """Return the entries of `scopes.toml`, by the name of the scope or world."""
+    return read_entries()
+
+
+@cache
+def _unsized() -> Mapping[str, Mapping[str, Any]]:
+    """Return the entries of `scopes.toml` with empty sizes.
+
+    Models read this version, so that recording a new size does not invalidate cached verdicts.
+    """
+    return {
+        name: {key: () if key == "size" else value for key, value in entry.items()}
+        for name, entry in listed().items()
+    }
+
+
+@cache
+def worlds() -> Mapping[str, World]:
+    """Return the `World` settings that `scopes.toml` and `COMMANDED` define, by name."""
+    found: dict[str, World] = dict(COMMANDED)
+    for name, entry in listed().items():
+        if "world" in entry:
+            settings = {key: _frozen(value) for key, value in entry["world"].items()}
+            for key, kind in SETS.items():
+                if key in settings:
+                    settings[key] = frozenset(map(kind, settings[key]))
+            if "script" in settings:
+                settings |= {"script": Script(**settings["script"])}
+            if "future" in settings:
+                settings = {"batches": (), "refreshes": (), "budgets": (1, 2)} | settings
+                for key, counts in (("future", Left), ("before", Left), ("troubles", Troubles)):
+                    settings[key] = counts(**settings.get(key, {}))
+            like = settings.pop("like", "")
+            if like and like not in found:
+                raise mistake(name, "like", f"no world {like!r} is defined earlier in the file")
+            found[name] = replace(found.get(like, World()), **settings)
+            for word, reason in conflicts_in(found[name]):
+                raise mistake(name, word, reason)
+    return found
+
+
+def _frozen(value: Any) -> Any:  # noqa: ANN401 - of any setting
+    if isinstance(value, dict):
+        return {key: _frozen(each) for key, each in value.items()}
+    return tuple(map(_frozen, value)) if isinstance(value, list) else value
+
+
+class Name(NamedTuple):
+    """A parsed scope name. Equivalent names, such as `roll` and `roll-authoritative`, are equal."""
+
+    world: str
+    stores: str
+    mode: str
+    settings: str
+    """The end of the name from the colon on, such as `:faults=2`, without any repairs."""
+    repairs: frozenset[str] = frozenset()
+
+
+@cache
+def parsed(name: str) -> Name:
+    """Parse a scope's name, filling in the default mode if the name has none."""
+    found = NAME.fullmatch(name)
+    assert found is not None, "every part of a name is optional"
+    world, stores, mode, is_repaired, settings = found.groups("")
+    repairs, others = set(REPAIRS if is_repaired else ()), []
+    for setting in settings[1:].split(",") if settings else ():
+        said = OF_REPAIRS.fullmatch(setting)
+        names = {*said[2].split("+")} if said else set()
+        if said and names <= (repairs if said[1] == "without" else REPAIRS.keys()):
+            repairs = repairs - names if said[1] == "without" else repairs | names
+        else:
+            others.append(setting)
+    bare = "authoritative" if world in AUTHORITATIVE and not repairs else "raft"
+    settings = f":{','.join(others)}" if others else ""
+    return Name(world, stores, mode or bare, settings, frozenset(repairs))
+
+
+def with_repairs(name: str, repairs: Collection[str]) -> str:
+    """Return the name of the same scope in the mode `raft`, with these repairs added."""
+    world, _, _, settings, own = parsed(name)
+    chosen = [each for each in REPAIRS if each in own or each in repairs]
+    left, more = [each for each in REPAIRS if each not in chosen], "," if settings else ":"
+    if len(left) < len(chosen):
+        return f"{world}-repaired{settings}" + (f"{more}without={'+'.join(left)}" if left else "")
+    return f"{world}{settings}{more}repairs={'+'.join(chosen)}"
+
+
+def listed_as(name: str) -> Mapping[str, Any]:
+    """Return a scope's entry in `scopes.toml`, under any equivalent name; empty if unlisted."""
+    alike = (entry for each, entry in _unsized().items() if parsed(each) == parsed(name))
+    return _unsized().get(name) or next(alike, {})
+
+
+def mode_of(name: str) -> str:
+    """Return the mode of a scope: `raft` or `authoritative`."""
+    return parsed(name).mode
+
+
+def rules_of(name: str) -> Rules:
+    """Return the `Rules` that a scope's name selects.
+
+    They depend on the mode, the repairs, the suffix for expired segments (`STORES`), and the
+    settings for callers and for reads from a majority.
+    """
+    world, rules = world_named(name), STORES.get(parsed(name).stores, REFERENCE)
+    if is_today(world):
+        return as_today(in_raft(rules), parsed(name).repairs)
+    if world is not None and world.is_sure:
+        rules = replace(rules, serve=serve_what_a_majority_holds)
+    return repaired(in_raft(rules) if mode_of(name) == "raft" else rules, parsed(name).repairs)
+
+
+def findings_in(name: str) -> tuple[str, ...]:
+    """Return the names of the findings whose violations a scope tolerates.
+
+    Normally `scopes.toml` lists them. An open search, which follows no fixed script, tolerates
+    every hole that its repairs leave open. A scope with bounds that are not listed tolerates the
+    findings of the listed scopes of the same kind and mode.
+    """
+    entry, world = listed_as(name), world_named(name)
+    if (
+        world is not None
+        and world.script is not None
+        and (world.script.acts or (parsed(name).repairs and not is_today(world)))
+    ):
+        repairs = rules_of(name).repairs
+        return tuple(it.name for it in CAUSES if not (it.repairs and {*it.repairs} <= repairs))
+    if "size" in entry or "findings" in entry or world is None:
+        return tuple(entry.get("findings", ()))
+    alike = (
+        each["findings"]
+        for other, each in _unsized().items()
+        if "findings" in each and mode_of(other) == mode_of(name)
+        if kind_of(world_named(other) or world) == kind_of(world)
+    )
+    return tuple(dict.fromkeys(chain.from_iterable(alike)))
+
+
+def world_named(name: str) -> World | None:
+    """Return the world settings for a scope's name, whatever its mode; None if it is unknown.
+
+    Settings after a colon change the bounds. `batches` and `refreshes` have a number for each
+    frontend, as in `roll:batches=2+1,faults=0`, and `roll:batches=1+1+1` has three frontends.
+    """
+    stem, stores, mode, settings, repairs = parsed(name)
+    spellings = (
+        f"{stem}-{mode}",
+        stem,
+        f"{stem}-raft",
+        *([f"{stem}-{MODES[1]}"] if repairs else ()),
+    )
+    world = next((worlds()[each] for each in spellings if each in worlds()), None)
+    if world is None or parsed(stem).world != stem or (repairs and (mode != "raft" or stores)):
+        return None
+    if world.script is not None:
+        world = _script_resized(replace(world, is_sure=False) if repairs else world, settings)
+        return None if is_today(world) and (mode != "raft" or stores) else world
+    if repairs:  # the invariants of the other worlds describe the documented rules
+        return None
+    if world.duties is not None:
+        if mode == "raft" and stem in AUTHORITATIVE:  # released so: `cuts=1` adds the duty again
+            world = replace(world, duties=world.duties - {Duty.OVERRUNS})
+        world = replace(world, idle=frozenset()) if settings else world
+    elif (world.settles and settings) or (stores and world.retainer is None):
+        return None
+    return resized(replace(world, idle=frozenset(listed_as(name).get("idle", world.idle))), name)
+
+
+def _script_resized(world: World, settings: str) -> World | None:
+    """Apply the settings in a scope's name to its script; return None if one is invalid.
+
+    Every script accepts `faults` and the keys of `CHOICES`. An open script, whose acts the
+    search chooses, also accepts `acts` and `kinds`.
+    """
+    for setting in settings[1:].split(",") if settings else ():
+        script, (name, _, value) = world.script or Script(), setting.partition("=")
+        kinds = tuple(value.split("+"))
+        if re.fullmatch(r"faults=\d", setting):
+            world = replace(world, faults=int(value))
+        elif value in CHOICES.get(name, ()):
+            chosen: dict[str, Any] = {name: value}
+            world = replace(world, script=replace(script, **chosen))
+        elif script.acts and re.fullmatch("acts=[1-9]", setting):
+            world = replace(world, script=replace(script, acts=int(value)))
+        elif script.acts and setting == "kinds=all":
+            world = replace(world, script=replace(script, anytime=(), unreliable=IN_OPEN))
+        elif script.acts and name == "kinds" and {*kinds} <= {*KINDS_OF_ACTS}:
+            world = replace(world, script=replace(script, anytime=kinds))
+        else:
+            return None
+    return world
+
+
+def is_today(world: World | None) -> bool:
+    """Return whether a scope models the real callers of today's Malachi (`callers=today`)."""
+    return bool(world and world.script and world.script.callers == "today")
+
+
+def is_scripted(name: str) -> bool:
+    """Return whether a name refers to a scripted scope: one with clients."""
+    world = world_named(name)
+    return world is not None and world.script is not None
+
+
+def is_written(name: str) -> bool:
+    """Return whether a scope's name refers to a fixed script (not an open one) without repairs."""
+    world = world_named(name)
+    return bool(world and world.script and not (world.script.acts or parsed(name).repairs))
+
+
+def resized(world: World | None, name: str) -> World | None:
+    """Apply the settings after the colon in a scope's name; return None if one does not apply."""
+    settings = parsed(name).settings
+    for setting in settings[1:].split(",") if settings else ():
+        found = SETTING.fullmatch(setting)
+        if world is None or found is None:
+            return None
+        world = with_setting(world, found[1], tuple(map(int, found[2].split("+"))))
+    return world
+
+
+def with_setting(  # noqa: C901, PLR0911 - one case for each setting
+    world: World, name: str, numbers: tuple[int, ...]
+) -> World | None:
+    """Return `world` with one numeric setting changed, or None if the setting does not apply."""
+    match name, numbers:
+        case _, (number,) if world.is_read:
+            return _with_count(world, name, number)
+        case "orders", _ if world.further and len(numbers) == len(world.orders):
+            known = zip(world.orders, world.further.orders, numbers, strict=True)
+            return replace(
+                world, orders=tuple((*some, *more)[:count] for some, more, count in known)
+            )
+        case "others", (count,) if world.further:
+            return replace(world, operator=(*world.operator, *world.further.operator)[:count])
+        case _, (number,) if name in NUMBERS:
+            setting, applies, least = NUMBERS[name]
+            changed: dict[str, Any] = {setting: number}
+            return replace(world, **changed) if applies(world) and number >= least else None
+        case "late", (1,) if world.has_brokers:
+            return replace(world, is_late=True)
+        case _, (1,) if name in FAULTS and world.has_brokers:
+            return replace(world, kinds=world.kinds | {FAULTS[name]})
+        case _, (1,) if name in DUTIES and world.duties is not None:
+            return replace(world, duties=world.duties | {DUTIES[name]})
+        case "restarts", (times,) if world.restarts:
+            return replace(world, restarts=dict.fromkeys(world.restarts, times) if times else {})
+        case "refreshes", _ if len(numbers) == len(world.frontends) and not world.has_brokers:
+            return replace(world, refreshes=numbers)
+        case "batches", (_, _) if world.is_reshaped:
+            keys = map(partial(_keys, 1 << world.bits), world.batches, numbers)
+            return replace(world, batches=tuple(keys))
+        case "batches", (_, _, *_) if any(numbers) and not (
+            world.is_reshaped or world.is_commanded
+        ):
+            refreshes = (*world.refreshes, *(0 for _ in numbers))[: len(numbers)]
+            batches = tuple((1,) * number for number in numbers)
+            return replace(world, batches=batches, refreshes=refreshes)
+        case _:
+            return None
+
+
+def _with_count(world: World, name: str, number: int) -> World | None:
+    """Return the settings of a scope with a consumer, with the budget `name` set to `number`.
+
+    Return None if the scope has no such budget.
+    """
+    listed = {
+        "keys": tuple(place % 2 for place in range(number)),
+        "shapes": SHAPES[:number],
+        "own": SHAPES[:number],
+    }
+    setting: dict[str, Any] = {name: listed.get(name, number)}
+    if hasattr(world.future, name):
+        return replace(world, future=replace(world.future, **setting))
+    if hasattr(world.troubles, name):
+        return replace(world, troubles=replace(world.troubles, **setting))
+    return None
+
+
+def _keys(positions: int, keys: tuple[int | str, ...], count: int) -> tuple[str, ...]:
+    """Return exactly `count` record keys: those of `keys`, cut short or extended.
+
+    Each added key is the next position of the keyspace, which has `positions` positions and wraps
+    around.
+    """
+    last = int(keys[-1]) if keys else 0
+    further = (str((last + step) % positions) for step in range(1, count + 1))
+    return (*map(str, keys), *further)[:count]
+
+
+def model_named(name: str, rules: Rules | None = None, findings: tuple[str, ...] = ()) -> Model:
+    """Return the model for a scope's name, tolerating only the violations of `findings`.
+
+    The model runs `rules` if they are given, and otherwise the rules that the name selects.
+    """
+    from malachi_model.checker.model.scopes.building import model_of  # noqa: PLC0415 - a list of scopes does not wait for it
+
+    world = world_named(name)
+    assert world is not None, f"{name} names a world"
+    return model_of(name, world, rules or rules_of(name), findings)
+
+
+def model_of_scope(name: str) -> Model:
+    """Return the model for a scope's name, tolerating the findings that the scope lists."""
+    return model_named(name, findings=findings_in(name))

@@ -1,0 +1,173 @@
+"""Runs many searches in parallel, and reuses cached reports if their code is unchanged."""
+
+import os
+from collections.abc import Callable, Generator, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from functools import cached_property
+from importlib import import_module
+from typing import NamedTuple
+
+from malachi_model.checker.model.scopes.naming import model_of_scope
+from malachi_model.checker.search.explore import Engine, Options, search
+from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Report, collector_paused
+from malachi_model.checker.search.verdict_cache import Verdicts, remove_oldest
+from malachi_model.checker.support.errors import NoMachineCodeError
+from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.processes import side_by_side
+
+SWITCH = "MALACHI_MODEL_NO_CACHE"
+RULES = (f"{PROJECT}spec.", f"{PROJECT}reference.")
+"""The packages whose functions the cache of search results tracks one by one.
+
+Editing such a function invalidates only the searches that ran it.
+"""
+MANY = 20
+"""A run with more groups of jobs than this counts as large.
+
+In a large run, several groups check liveness, and each of their processes would import NumPy.
+"""
+TOGETHER = 6
+"""The number of small search jobs that share one process in a large run.
+
+Forking a process costs as much as running one such job.
+"""
+
+
+class Job(NamedTuple):
+    """One search to run: the function that builds its model, and hints for scheduling it."""
+
+    build: Callable[[], Model]
+    batch: str = ""
+    """The name of the group of jobs that run in one process with this job.
+
+    The cache assumes that all jobs of a group run the same functions.
+    """
+    is_small: bool = False
+    """Whether the search is probably too short to need the compiled search loops."""
+
+    def search(self, model: Model) -> Report:
+        """Search the job's model on one core."""
+        engine: Engine = "auto" if self.is_small else "compiled"
+        return search(model, options=Options(engine, workers=1, warn=complain))
+
+
+class Searches(ExitStack):
+    """Runs searches, and reuses cached reports.
+
+    Inside `with`, it records which functions each search runs, so that the cache knows which edits
+    invalidate a report.
+    """
+
+    def __init__(self, *, is_cached: bool = True) -> None:
+        super().__init__()
+        self._is_cached = is_cached and os.environ.get(SWITCH, "") in {"", "0"}
+        self._keys: dict[Job, str] = {}
+        self._said: set[str] = set()
+
+    @cached_property
+    def _verdicts(self) -> Verdicts | None:
+        if not self._is_cached:
+            return None
+        from malachi_model.checker.model.scopes.building import model_of  # noqa: PLC0415 - slow to import
+
+        try:
+            return Verdicts((model_of_scope, model_of), RULES)
+        except UnknownValueError as error:
+            self._say(str(error))
+            return None
+
+    @cached_property
+    def _watching(self) -> Verdicts | None:
+        if self._verdicts is not None:
+            remove_oldest()
+            self.enter_context(self._verdicts.watching())
+        return self._verdicts
+
+    def _say(self, reason: str | None) -> None:
+        """Warn that search results are not being cached; each reason is printed only once."""
+        if reason is not None and reason not in self._said:
+            self._said.add(reason)
+            complain(f"verdicts are not cached: {reason}")
+
+    def cached(self, job: Job) -> Report | None:
+        """Return the cached report of a job, or None."""
+        if self._verdicts is None:
+            return None
+        try:
+            key = self._keys[job] = self._verdicts.key(job.build)
+        except UnknownValueError as error:
+            self._say(str(error))
+            return None
+        stored: Report | None = self._verdicts.read(key)
+        return None if stored is None else replace(stored, is_cached=True)
+
+    def searched(self, job: Job, how: Callable[[Model], Report]) -> Report:
+        """Run an uncached job in this process, store its report in the cache, and return it."""
+        report, reason = self._searched(job, how)
+        self._say(reason)
+        return report
+
+    def _searched(self, job: Job, how: Callable[[Model], Report]) -> tuple[Report, str | None]:
+        """Run a job; return its report, and the reason if the report could not be cached."""
+        verdicts, key = self._watching, self._keys.get(job)
+        if verdicts is None:
+            return how(job.build()), None
+        verdicts.forget()
+        report = how(job.build())
+        if key is None or report.stopped_by is not None:
+            return report, verdicts.doubt()
+        return report, verdicts.write(key, report)
+
+    def all(self, jobs: Sequence[Job], workers: int) -> Generator[tuple[int, Report], None, None]:
+        """Run the jobs in parallel, starting in order; yield (index, report) as each completes."""
+        with collector_paused():
+            stored = [self.cached(job) for job in jobs]
+        yield from ((at, report) for at, report in enumerate(stored) if report is not None)
+        left = [at for at, report in enumerate(stored) if report is None]
+        if not left:
+            return
+        batches = batches_of(jobs, left)
+        if not all(jobs[at].is_small for at in left):
+            _load_machine_code()
+        # Done once, before the forks: watching begins, and a first model fills the common memos.
+        _ = self._watching, jobs[left[0]].build()
+        if len(batches) > MANY:
+            import_module("malachi_model.checker.search.progress")
+        with collector_paused():
+            searched = side_by_side(
+                lambda job: self._searched(job, job.search), jobs, workers, batches
+            )
+            for at, (report, reason) in searched:
+                self._say(reason)
+                if report.stopped_by is None:
+                    yield at, report
+
+
+def batches_of(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
+    """Group the jobs whose indexes are in `left` into lists, each to run in one process.
+
+    The lists hold job indexes, and are ordered by their first job.
+    """
+    by_name: dict[tuple[bool, str], list[int]] = {}
+    for at in left:
+        by_name.setdefault((jobs[at].is_small, jobs[at].batch), []).append(at)
+    batches: list[list[int]] = []
+    small: list[int] = []
+    for (is_small, _), some in by_name.items():
+        if is_small and len(by_name) > MANY and 0 < len(small) < TOGETHER:
+            small += some
+        else:
+            batches.append(some)
+            small = some if is_small else small
+    return batches
+
+
+def _load_machine_code() -> None:
+    """Load the compiled search loops before forking. If that fails, each search reports why."""
+    with suppress(ImportError, OSError, NoMachineCodeError):
+        from malachi_model.checker.search.compiled import kernels, machinecode, search  # noqa: F401, PLC0415 - slow to import
+
+        machinecode.machine_for(kernels.WORDS, complain)

@@ -1,0 +1,254 @@
+"""The scopes that are searched, and the exact recorded size of each: see `scopes.toml`."""
+
+import re
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, replace
+from functools import partial
+
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS
+from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.mechanisms.formatting import (
+    of_calls,
+    of_clients,
+    of_copies,
+    of_one_range,
+    of_ranges,
+    of_reader,
+)
+from malachi_model.checker.model.mechanisms.settings import World
+from malachi_model.checker.model.scopes.naming import (
+    is_scripted,
+    listed,
+    listed_as,
+    mode_of,
+    model_of_scope,
+    parsed,
+    with_repairs,
+    world_named,
+)
+from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
+from malachi_model.checker.model.scopes.scopes_file import mistake
+from malachi_model.checker.search.model import Parts
+from malachi_model.checker.support.wording import unknown
+
+FENCECORE = re.compile(r"fencecore-([1-9])-([1-9])-([1-9])")
+SIZES_OF_FENCECORE = {
+    (2, 1, 1): Size(2_857, 12_612, 20),
+    (2, 2, 1): Size(23_867, 119_514, 26),
+    (2, 3, 1): Size(79_149, 411_228, 31),
+    (2, 2, 2): Size(1_759_222, 12_119_282, 36),
+    (2, 3, 2): Size(10_877_219, 79_134_296, 46),
+}
+
+
+SHOWN: tuple[tuple[Callable[[World], bool], Callable[[Parts], Parts]], ...] = (
+    (lambda world: world.is_reshaped, of_ranges),
+    (lambda world: world.has_brokers, of_copies),
+    (lambda world: world.is_read, of_reader),
+    (lambda world: world.is_commanded, of_calls),
+    (lambda world: world.script is not None, of_clients),
+)
+"""The functions that format states, each with a predicate that says which scopes use it."""
+
+
+def fencecore_scope(frontends: int, segments: int, batches: int, size: Size | None = None) -> Scope:
+    """Return the FenceCore scope with these parameters; `size` defaults to the recorded size."""
+    return Scope(
+        name=f"fencecore-{frontends}-{segments}-{batches}",
+        sentence="FenceCore, the small model whose counts other checkers confirm",
+        build=partial(fencecore, frontends, segments, batches),
+        size=size or SIZES_OF_FENCECORE.get((frontends, segments, batches)),
+    )
+
+
+def scope_with(name: str, sentence: str) -> Scope | None:
+    """Build a `Scope` from its name, or return None if the name is unknown.
+
+    The name need not be in `scopes.toml`: it may give other bounds, as in `roll:faults=2`.
+    """
+    world = world_named(name)
+    if world is None:
+        return None
+    show = next((show for applies, show in SHOWN if applies(world)), of_one_range)
+    return Scope(name, sentence, partial(model_of_scope, name), show=show, mode=mode_of(name))
+
+
+OTHER_SIZES: tuple[tuple[Callable[[str], object], Callable[[str, str], Scope | None]], ...] = (
+    (world_named, scope_with),
+)
+"""The kinds of scope names that carry their own bounds, such as `roll:faults=2`.
+
+Each is a pair of functions: one recognises such a name, and the other builds its scope.
+"""
+
+
+def listed_scopes() -> Iterator[Scope]:
+    """Yield every scope that `scopes.toml` lists."""
+    for name, entry in listed().items():
+        if "sentence" in entry:
+            scope = scope_with(name, entry["sentence"])
+            if scope is None:
+                reason = "the name means no world: add a table `world`, or write as `roll:faults=2`"
+                raise mistake(name, "", reason)
+            size = Size(*entry["size"]) if "size" in entry else None
+            level = Level(entry["level"]) if "level" in entry else None
+            needs, findings = entry.get("needs", {}), tuple(entry.get("findings", ()))
+            yield replace(scope, size=size, level=level, needs=needs, findings=findings)
+
+
+SCOPES: tuple[Scope, ...] = (
+    *listed_scopes(),
+    *(fencecore_scope(*constants) for constants in SIZES_OF_FENCECORE),
+)
+
+
+def scope_named(name: str) -> Scope | None:
+    """Return the scope of this name, or None.
+
+    A name may also give other bounds, as in `fencecore-3-1-1` or `roll:faults=2`.
+    """
+    for scope in SCOPES:
+        if scope.name == name or (scope.mode and parsed(scope.name) == parsed(name)):
+            return scope
+    constants = FENCECORE.fullmatch(name)
+    if constants is not None:
+        frontends, segments, batches = map(int, constants.groups())
+        return fencecore_scope(frontends, segments, batches)
+    return scope_with(name, "a listed scope with other settings")
+
+
+OPEN = "open"
+"""The value of `Beyond.ended` for a search that was stopped before it found any violation.
+
+Each such search had visited millions of states.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Beyond:
+    """The recorded result of searching a scope with one of its bounds raised by one.
+
+    A bound may be too small to show a flaw. So each bound was raised in turn, and every violation
+    became a finding. The bounds on concurrent fences and reads were not raised, because that needs
+    another kind of model.
+    """
+
+    scope: str
+    bound: str
+    settings: str
+    """The settings that raise the bound, such as `faults=2` in the name `roll:faults=2`."""
+    states: int
+    """The number of states searched before the search finished, failed or was stopped."""
+    ended: str = ""
+    """How the search ended: a finding's id, `open` if it was stopped, or empty if it passed."""
+
+    @property
+    def name(self) -> str:
+        """The name of the scope with the raised bound."""
+        return f"{self.scope}{',' if ':' in self.scope else ':'}{self.settings}"
+
+
+BEYOND = tuple(
+    Beyond(scope, bound, *found)
+    for scope, entry in listed().items()
+    for bound, found in entry.get("beyond", {}).items()
+)
+
+
+SETTINGS = (
+    *("batches", "segments", "refreshes", "rollat", "tries", "orders", "others", "atonce"),
+    *("keys", "rolls", "spares", "shapes", "own", "expiries", "shortages", "failovers", "deaths"),
+    *("remakes", "restarts", "reads", "faults", "failures", "mutes", "commits", "crashes"),
+    *("stops", "misses", "turns", "breaks", "late", "fails", "cuts"),
+)
+"""All settings that may follow the colon in some scope's name."""
+FORMS = {"2": "N", "1": "1", "1+1": "N+N", "1+1+1": "N+N+N"}
+"""Sample values for a setting in a scope's name, each with its placeholder in error messages.
+
+The samples are tried in turn to learn which form of value a setting accepts.
+"""
+
+
+def settings_of(base: str) -> tuple[str, ...]:
+    """Return the settings allowed after the colon of a scope's name: `faults=N`, `batches=N+N`."""
+    found = (
+        next(
+            (
+                f"{word}={said}"
+                for form, said in FORMS.items()
+                if scope_named(f"{base}:{word}={form}") is not None
+            ),
+            None,
+        )
+        for word in SETTINGS
+    )
+    return tuple(each for each in found if each is not None)
+
+
+def _settings_of_script(base: str) -> str:
+    settings = (
+        "faults=N, callers=today, leaders=alternating, repairs=NAME+NAME,"
+        " without=NAME after -repaired"
+    )
+    if scope_named(f"{base}:acts=1") is not None:
+        settings += f", acts=N, kinds=all or some of kinds={'+'.join(KINDS_OF_ACTS)}"
+    return f"after {base}: may come {settings}; put commas between them, and N is one digit"
+
+
+def _wrong_setting(base: str, settings: str) -> str:
+    """Return an error message for the first of `settings` that the scope `base` rejects.
+
+    `base` is a scope that follows a script. The result is empty if it accepts all settings.
+    """
+    for setting in settings.split(","):
+        if scope_named(f"{base}:{setting}") is not None:
+            continue
+        word, _, value = setting.partition("=")
+        known = {"repairs": REPAIRS, "without": REPAIRS, "kinds": KINDS_OF_ACTS}.get(word, ())
+        if known and (wrong := [each for each in value.split("+") if each not in known]):
+            kind = "kind of act" if word == "kinds" else "repair"
+            return f"{wrong[0]!r} is no {kind}; "
+        if setting == "acts=0":
+            return "an open search needs at least one act; "
+        return f"{base} does not take {setting!r}; "
+    return ""
+
+
+def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
+    """Return the name of a scope with `repairs` added, and any repair that cannot be added.
+
+    A repair cannot be added if the scope's `refused_by` in `scopes.toml` names it. If all are
+    added, the second value is an empty string.
+    """
+    refusing = listed_as(scope.name).get("refused_by", "")
+    refusing = refusing if refusing in repairs else ""
+    return with_repairs(scope.name, {*repairs} - {refusing}), refusing
+
+
+def no_such_scope(name: str) -> str:
+    """Return the message for an unknown scope, with similar names or the scope's valid settings."""
+    base, colon, given = name.partition(":")
+    world = parsed(name).world
+    if parsed(name).repairs and world_named(world) and not is_scripted(f"{world}-repaired"):
+        return (
+            f"{world} cannot be searched with repairs, as its invariants describe the documented"
+            " rules: name a scope that begins with open- or client-"
+        )
+    if colon and is_scripted(base):
+        return (
+            f"there is no scope {name!r}: {_wrong_setting(base, given)}{_settings_of_script(base)}"
+        )
+    if not colon or scope_named(base) is None:
+        scripts = [each for each in listed() if is_scripted(each)]
+        names = dict.fromkeys([*(each.name for each in SCOPES), *scripts])
+        return unknown("scope", base, [*names], "malachi-model scopes")
+    if re.search(r"[:,]batches=0(\+0)+(,|$)", name):
+        return f"there is no scope {name!r}: no frontend would send a batch; give one at least 1"
+    settings = settings_of(base)
+    if not settings:
+        return f"there is no scope {name!r}: {base} has one size, and takes no settings"
+    return (
+        f"there is no scope {name!r}: after {base}: may come, with commas between them, "
+        f"{', '.join(settings)}; N is one digit"
+    )

@@ -1,0 +1,218 @@
+"""Reads and validates `scopes.toml`. Each mistake is reported in one line, with its location."""
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import fields
+from pathlib import Path
+from typing import Any
+
+from malachi_model.checker.model.cluster.settings import CHOICES, KINDS_OF_ACTS, UNRELIABLE, Script
+from malachi_model.checker.model.mechanisms.settings import Duty, Fault, World
+from malachi_model.checker.model.mechanisms.variables import Left, Troubles
+from malachi_model.checker.model.scopes.scope_types import Level, Size
+from malachi_model.checker.support.inputs import UnreadableError, read_text, read_toml
+from malachi_model.checker.support.wording import MistakeError, unknown
+
+_CACHE_IGNORES = ("_file", "read_text")  # models use them only to find the line of a mistake
+
+Table = Mapping[str, Any]
+
+KEYS: Table = {
+    "sentence": "",
+    "level": "",
+    "size": [0],
+    "findings": [""],
+    "refused_by": "",
+    "idle": [""],
+    "world": {},
+    "needs": {},
+    "beyond": {},
+}
+"""The keys that a scope's entry may have, each with an example value of its type."""
+BESIDE_A_SCRIPT: Table = {"script": {}, "faults": 0, "is_sure": False, "like": ""}
+OF_A_SCRIPT: Table = {
+    **{each.name: each.default for each in fields(Script)},
+    "first": [""],
+    "together": [[""]],
+    "last": [""],
+    "unreliable": [""],
+    "anytime": [""],
+}
+OF_LEFT: Table = {
+    **{each.name: each.default for each in fields(Left)},
+    "keys": [0],
+    "shapes": [[0]],
+    "own": [[0]],
+}
+TABLES: Mapping[str, Table] = {
+    "future": OF_LEFT,
+    "before": OF_LEFT,
+    "troubles": {each.name: each.default for each in fields(Troubles)},
+}
+"""For each sub-table of a scope's settings in `scopes.toml`, the keys that it allows.
+
+Only scopes with a consumer have these sub-tables.
+"""
+OF_A_WORLD: Table = {
+    **{each.name: each.default for each in fields(World) if isinstance(each.default, int)},
+    **dict.fromkeys(("like", "retainer", "settles"), ""),
+    **{key: [""] for key in ("sweepers", "kinds", "duties", "idle")},
+    **{key: [0] for key in ("refreshes", "splits", "budgets")},
+    **{key: {} for key in ("restarts", "script", *TABLES)},
+    "batches": [[(0, "")]],
+    "reshapes": [[0]],
+}
+"""The settings of `World` that `scopes.toml` may give, each with a sample value of its type.
+
+Where the sample is a tuple, the setting may have the type of any of its items.
+"""
+MOST_IN_OPEN = 3
+"""The maximum number of frontends in an open search (one that follows no fixed script).
+
+Such a search has names for the records of only this many frontends.
+"""
+TYPES = {str: "string", int: "natural number", bool: "boolean", dict: "table", list: "list"}
+
+
+def _file() -> Path:
+    return Path(__file__).resolve().with_name("scopes.toml")
+
+
+def read_entries() -> Mapping[str, Table]:
+    """Read and validate the table of each scope in `scopes.toml`.
+
+    A scope's script (its list of client and cluster actions) is parsed only later, when its model
+    is built.
+    """
+    try:
+        entries = read_toml(_file())
+    except UnreadableError as error:
+        raise MistakeError(error.located(_file())) from None
+    for name, entry in entries.items():
+        for word, reason in mistakes_in(entry):
+            raise mistake(name, word, reason)
+    return entries
+
+
+def mistake(scope: str, words: str, reason: str) -> MistakeError:
+    """Return an error that points at a line of a scope's entry in `scopes.toml`.
+
+    It is the entry's first line that contains `words`, or else its heading.
+    """
+    text = read_text(_file())
+    entry = scope if f'["{scope}"' in text else scope.partition(":")[0]
+    heading = re.compile(rf'\["?{re.escape(entry)}[]."]')
+    lines, is_inside = {}, False
+    for number, line in enumerate(text.split("\n"), 1):
+        is_inside = bool(heading.match(line)) if line.startswith("[") else is_inside
+        if is_inside and not line.startswith(("sentence", "#")):
+            lines[number] = line
+    at = next((at for at, line in lines.items() if words in line), min(lines, default=0))
+    return MistakeError(f"{_file()}{f':{at}' if at else ''}: in {scope}, {reason}")
+
+
+def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
+    """Yield the mistakes in a scope's table in `scopes.toml`, as (offending word, reason).
+
+    Callers should use only the first mistake.
+    """
+    if not isinstance(entry, dict):
+        yield "", "a setting comes before the heading of the first scope"
+        return
+    yield from _mistyped(entry, KEYS)
+    yield from _unknown("level", [entry.get("level", Level.QUICK)], [*map(str, Level)])
+    if "size" in entry and len(entry["size"]) != len(fields(Size)):
+        yield "size", "`size` has to be [states, transitions, depth]"
+    if "level" in entry and "sentence" not in entry:
+        yield "level", "a scope with a `level` needs a `sentence` that says what it is for"
+    needs = entry.get("needs", {})
+    yield from _mistyped(needs, dict.fromkeys(needs, ""))
+    for bound, found in entry.get("beyond", {}).items():
+        if not isinstance(found, list) or [*map(type, found)] not in ([str, int], [str, int, str]):
+            yield (
+                "beyond",
+                f"`beyond.{bound}` has to be [settings, states] or [settings, states, end]",
+            )
+    world = entry.get("world", {})
+    if "script" in world:
+        yield from _mistyped(world, BESIDE_A_SCRIPT)
+        yield from _mistyped(world["script"], OF_A_SCRIPT)
+        yield from _of_script(Script(**world["script"]), world.get("faults"))
+        return
+    yield from _mistyped(world, OF_A_WORLD)
+    for key, examples in TABLES.items():
+        yield from _mistyped(world.get(key, {}), examples)
+    restarts = world.get("restarts", {})
+    yield from _mistyped(restarts, dict.fromkeys(restarts, 0))
+    for key, kind in (("kinds", Fault), ("duties", Duty)):
+        named = [str(each).lower() for each in world.get(key, ())]
+        yield from _unknown(kind.__name__.lower(), named, [each.name.lower() for each in kind])
+
+
+def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
+    """Yield each conflict between a scope's settings, as (offending word, reason)."""
+    if len(world.refreshes) != (count := len(world.frontends)):
+        yield "refreshes", f"`refreshes` needs a number for each frontend: `batches` has {count}"
+    if not world.segments:
+        yield "segments", "`segments` has to be 1 or more"
+    named = [*world.sweepers, *world.restarts, *filter(None, [world.retainer])]
+    yield from _unknown("frontend", named, world.frontends)
+
+
+def _of_script(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
+    yield from _unknown("unreliable part", script.unreliable, UNRELIABLE)
+    for key, words in CHOICES.items():
+        yield from _unknown(f"choice of {key}", [getattr(script, key)], words)
+    for key, most in (("frontends", 9), ("brokers", 9), ("replicas", 9), ("vnodes", 2)):
+        if not 1 <= getattr(script, key) <= most:
+            yield key, f"`{key}` has to be from 1 to {most}"
+    if script.brokers <= script.replicas // 2:
+        yield "replicas", f"{script.replicas} replicas never have a majority: set more `brokers`"
+    yield from _of_open_script(script) if script.acts else _of_written_script(script, faults)
+
+
+def _of_open_script(script: Script) -> Iterator[tuple[str, str]]:
+    yield from _unknown("kind of act", script.anytime, KINDS_OF_ACTS)
+    if script.together or script.last != Script().last:
+        yield "acts", "an open script has `first` alone: take out `together` and `last`"
+    if script.frontends > MOST_IN_OPEN:
+        yield "frontends", f"an open script has at most {MOST_IN_OPEN} frontends"
+
+
+def _of_written_script(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
+    if script.anytime:
+        yield "anytime", "`anytime` is for an open script: say how many may begin, as in `acts = 3`"
+    if faults and not (script.unreliable and any(script.together)):
+        yield "faults", "no fault can happen: that takes `unreliable`, and acts in `together`"
+    if script.unreliable and faults is None:
+        yield "unreliable", "no fault can happen: say how many may, as in `world.faults = 1`"
+    if not (script.first or any(script.together) or script.last):
+        yield "last", "nothing happens: put an act into `first`, `together` or `last`"
+
+
+def _unknown(
+    kind: str, words: Collection[str], known: Collection[str]
+) -> Iterator[tuple[str, str]]:
+    return ((each, unknown(kind, each, known)) for each in words if each not in known)
+
+
+def _mistyped(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
+    yield from _unknown("setting", table, examples)
+    for key, value in table.items():
+        if not _is_like(value, examples[key]):
+            yield key, f"`{key}` has to be a {_type_of(examples[key])}"
+
+
+def _is_like(value: object, example: object) -> bool:
+    if isinstance(example, tuple):
+        return any(_is_like(value, each) for each in example)
+    if isinstance(value, list) and isinstance(example, list):
+        return all(_is_like(each, example[0]) for each in value)
+    return type(value) is type(example) and not (isinstance(value, int) and value < 0)
+
+
+def _type_of(example: object, plural: str = "") -> str:
+    if isinstance(example, tuple):
+        return " or ".join(_type_of(each, plural) for each in example)
+    inner = f" of {_type_of(example[0], 's')}" if isinstance(example, list) else ""
+    return TYPES[type(example)] + plural + inner

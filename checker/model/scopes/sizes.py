@@ -1,0 +1,65 @@
+"""The recorded sizes of scopes: totals in `scopes.toml`, and states per depth in `layers.txt`."""
+
+import re
+from collections.abc import Mapping
+from itertools import zip_longest
+from pathlib import Path
+
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.output import write_file
+
+FOLDER = Path(__file__).resolve().parent
+HEADING = (
+    "# For each scope its states at depth 0, 1, 2... Written by `malachi-model check --record`."
+)
+LAYERS = re.compile(r"^(\S+)((?: \d+)+) *$", re.MULTILINE)
+SIZE = re.compile(r"^size *=.*\n", re.MULTILINE)
+
+
+def _all_layers() -> dict[str, tuple[int, ...]]:
+    path = FOLDER / "layers.txt"
+    text = path.read_text("utf-8") if path.exists() else ""
+    return {name: tuple(map(int, counts.split())) for name, counts in LAYERS.findall(text)}
+
+
+def recorded_layers(scope: Scope) -> tuple[int, ...]:
+    """Return how many states a scope has at each search depth, as recorded in `layers.txt`.
+
+    The result is empty if the counts do not add up to the scope's recorded number of states.
+    """
+    layers = _all_layers().get(scope.name, ())
+    return layers if scope.size is not None and sum(layers) == scope.size.states else ()
+
+
+def first_depth(scope: Scope, report: Report) -> str:
+    """Return a message that names the first depth whose number of states differs from the record.
+
+    The record is `layers.txt`. The result is an empty string if no depth differs.
+    """
+    recorded = recorded_layers(scope)
+    for depth, (old, new) in enumerate(zip_longest(recorded, report.layers, fillvalue=0)):
+        if recorded and old != new:
+            return f"the counts first differ at depth {depth}: {new:,} instead of {old:,}"
+    return ""
+
+
+def record_sizes(reports: Mapping[str, Report]) -> list[str]:
+    """Record the sizes from complete searches of listed scopes, and return those scopes' names."""
+    path = FOLDER / "scopes.toml"
+    tables = re.split(r"(?m)^(?=\[)", path.read_text("utf-8"))
+    before, lines, recorded = _all_layers(), [HEADING], []
+    for place, table in enumerate(tables):
+        name = table.partition("]")[0].strip('["')
+        layers, report = before.get(name), reports.get(name)
+        if report is not None and report.layers and not report.is_reduced:
+            size = f"size = [{report.states:_}, {report.transitions:_}, {report.depth}]\n"
+            replaced, found = SIZE.subn(size, table)
+            tables[place] = replaced if found else table.replace("\n", f"\n{size}", 1)
+            layers = report.layers
+            recorded.append(name)
+        if layers:
+            lines.append(" ".join(map(str, (name, *layers))))
+    write_file(path, "".join(tables))
+    write_file(FOLDER / "layers.txt", "".join(f"{line}\n" for line in lines))
+    return recorded

@@ -1,0 +1,60 @@
+"""Tracks vacuous invariants: the scopes in which their precondition is never met, and why."""
+
+from collections.abc import Iterator, Mapping
+from functools import cache
+
+from malachi_model.checker.model.scopes.naming import is_scripted
+from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.spec.premises import premises
+
+
+@cache
+def reasons() -> Mapping[tuple[str, str], str]:
+    """Return the reasons in `idle.toml` why preconditions are never met, by (scope, invariant)."""
+    found: dict[tuple[str, str], str] = {}
+    for each in shipped_toml("malachi_model.checker.model.scopes", "idle.toml")["idle"]:
+        for pair in ((scope, law) for scope in each["scopes"] for law in each["laws"]):
+            assert pair not in found, f"{pair} is listed twice"
+            found[pair] = each["reason"]
+    return found
+
+
+def why_idle(scope: str, law: str) -> str:
+    """Return why an invariant's precondition is never met in a scope, or an empty string.
+
+    The reason comes from `idle.toml`.
+    """
+    return reasons().get((scope, law), "")
+
+
+def may_be_idle(law: str) -> str:
+    """Return why it is acceptable that no scope meets an invariant's precondition.
+
+    The reason is declared with the invariant. The result is an empty string if there is none.
+    """
+    premise = premises().get(law)
+    return "" if premise is None else premise.never
+
+
+def idle_problems(scope: Scope, report: Report) -> Iterator[str]:
+    """Yield a message for each difference between what a search covered and what is recorded.
+
+    There are three kinds. A finding that the scope lists did not occur. A precondition was never
+    met, and `idle.toml` gives no reason. A precondition was met, although `idle.toml` says that it
+    never is.
+    """
+    if report.is_reduced or report.verdict != "holds":
+        return
+    for finding in () if scope.without else scope.findings:
+        if finding not in report.but_for:
+            yield f"{finding} is listed for {scope.name}, and does not occur there"
+    if is_scripted(scope.name):
+        return  # a script is about few things; a test sees that each law speaks in one of them
+    for law in report.laws:
+        is_listed = bool(why_idle(scope.name, law.name))
+        if scope.level is Level.QUICK and law.met == 0 and not (is_listed or may_be_idle(law.name)):
+            yield f"the precondition of {law.name} never holds in {scope.name}"
+        if law.met and is_listed:
+            yield f"the precondition of {law.name} holds in {scope.name}, and is listed as never"

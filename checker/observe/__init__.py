@@ -1,0 +1,1 @@
+"""Judges whole clusters from outside: by histories, by logs, live, or in a simulation."""

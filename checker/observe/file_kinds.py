@@ -1,0 +1,242 @@
+"""Detects the kind of a file that was given to `judge`, from the file's content.
+
+The first line that is an event, or a header of one of our formats, determines the kind. So events
+from an open pipe are judged as they arrive, and an event log may begin with any other text. A file
+without such a line is read to its end; it may then be a case or the log of another tool.
+"""
+
+import io
+import os
+import re
+from collections.abc import Mapping
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from itertools import chain
+from pathlib import Path
+from typing import Literal
+
+import orjson
+
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.observe.histories import formats
+from malachi_model.checker.observe.histories.history_files import (
+    HEAD,
+    WHOLE_BYTES,
+    HistoryError,
+    Source,
+)
+from malachi_model.checker.observe.logs.json_documents import one_a_line
+from malachi_model.checker.observe.logs.lines import COLOUR, event_named, object_in
+from malachi_model.checker.observe.logs.log_format import Line, holds_event
+from malachi_model.checker.observe.pipes import STANDARD_INPUT, Pipe, piped
+from malachi_model.checker.support.inputs import (
+    FILE_BYTES,
+    UnreadableError,
+    encoding_of,
+    read_batches,
+    read_toml,
+    text_of,
+    toml_of,
+)
+
+Kind = Literal["case", "recording", "history", "events", "kafka", "jepsen"]
+
+BY_FORMAT: Mapping[str, Kind] = {
+    "case": "case",
+    "trace": "recording",
+    "history": "history",
+    "events": "events",
+}
+"""Maps the `NAME` in a format name `malachi-NAME` to the kind of file."""
+BY_TOOL: Mapping[formats.Kind, Kind] = {
+    formats.Kind.VERIFIABLE: "kafka",
+    formats.Kind.JEPSEN_EDN: "jepsen",
+    formats.Kind.JEPSEN_JSON: "jepsen",
+}
+NOT_JUDGED = {
+    "mapping": "is a mapping: give it as --mapping, with the log that it describes",
+    "model": "is a report of malachi-model: give the file that it is about",
+}
+"""The error message for each of our formats that `judge` does not take.
+
+The key is the `NAME` in the format name `malachi-NAME`.
+"""
+TAKEN = "judge takes cases, recordings, client histories and event logs (other logs with --mapping)"
+
+CLUE = re.compile(rb'malachi-|"event"|"resourceLogs"|\\u00[2-7]')
+"""Matches each line that may be an event or a header; the others need not be parsed."""
+FORMAT_NAME = re.compile(r"malachi-(\w+)")
+NAMED_FORMAT = re.compile(r"""\b(?:format|schema)["']?\s*[:=]\s*["']+malachi-(\w+)""")
+"""Matches the name of one of our formats in JSON or TOML, also if the file is damaged."""
+HEADERLESS: tuple[tuple[re.Pattern[str], Kind], ...] = (
+    (re.compile(r"(?m)^[ \t]*\[\[[ \t]*steps[ \t]*\]\]"), "case"),
+    (re.compile(r'(?m)^(?=.*"frontend"\s*:)(?=.*"call"\s*:)\{'), "recording"),
+    (re.compile(r'"invoke"\s*:\s*\d'), "history"),
+)
+"""Patterns that recognise a file in one of our formats whose header is missing.
+
+The parser of that format then reports the missing header.
+"""
+QUOTED = 100
+"""The most lines in a case file's comments and strings that may look like events or headers.
+
+A file with more such lines is not treated as a case.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Input:
+    """A file or a pipe that was given to `judge`, with its kind."""
+
+    path: Path
+    kind: Kind | None
+    refusal: str = ""
+    """The error message, if the kind is unknown."""
+    pipe: Pipe | None = None
+    """The open pipe, if the input is one. It is already read to its end, unless it has events."""
+
+    @property
+    def name(self) -> str:
+        """The name by which messages refer to this input."""
+        return "standard input" if self.path == STANDARD_INPUT else str(self.path)
+
+    @property
+    def content(self) -> Path:
+        """The path of a regular file that holds this input's content."""
+        return self.pipe.copy if self.pipe else self.path
+
+
+def is_regular(path: Path) -> bool:
+    """Return whether a path names a regular file, which can be read more than once."""
+    # On macOS, opening a descriptor's path again does not go back to the start of its file.
+    is_descriptor = path == STANDARD_INPUT or str(path).startswith(("/dev/stdin", "/dev/fd/"))
+    return not is_descriptor and os.path.isfile(path)  # noqa: PTH113 - Path raises where access is denied
+
+
+def examined(path: Path, stack: ExitStack, kind: Kind | None = None) -> Input:
+    """Return a file or a pipe with its kind, which is detected unless it is given.
+
+    `stack` closes the pipe and removes its copy.
+    """
+    if kind == "events" or (kind and is_regular(path)):
+        return Input(path, kind)
+    pipe = None
+    try:
+        pipe = None if is_regular(path) else stack.enter_context(piped(path))
+        sign = Sign(kind) if kind else first_sign(pipe.copying() if pipe else path)
+        if pipe and not sign.ends_reading:
+            pipe.copy_the_rest()
+    except UnreadableError as error:
+        return Input(path, None, f"{Input(path, None).name} cannot be read: {error}", pipe)
+    found = Input(path, sign.kind, pipe=pipe)
+    if sign.kind and not sign.is_quoted:
+        return found
+    try:
+        return Input(path, kind_of_whole(Source(found.content, found.name), sign), pipe=pipe)
+    except HistoryError as error:
+        return Input(path, None, str(error), pipe)
+
+
+@dataclass(frozen=True, slots=True)
+class Sign:
+    """What the start of a file, up to its first event or header, shows about the file's kind."""
+
+    kind: Kind | None = None
+    is_quoted: bool = False
+    """Whether the event or header is inside a TOML comment or string, as in a case file."""
+    is_binary: bool = False
+
+    @property
+    def ends_reading(self) -> bool:
+        """Whether detection must stop here, and not wait for a pipe that may never end."""
+        return self.is_binary or (self.kind == "events" and not self.is_quoted)
+
+
+def first_sign(source: Path | io.RawIOBase) -> Sign:
+    """Read a file up to its first event or header, and return what is known of the file's kind."""
+    before, size = bytearray(), 0
+    quoted: list[Kind] = []
+    # The reader of the file's kind reports what cannot be read.
+    with suppress(UnreadableError):
+        for _, line in chain.from_iterable(one_a_line(read_batches(source, WHOLE_BYTES))):
+            if size < HEAD and b"\0" in line:
+                return Sign(is_binary=True)
+            size += len(line)
+            if size <= FILE_BYTES:
+                before += line
+            if CLUE.search(line) and (kind := kind_of_line(line)):
+                quoted.append(kind)
+                if size > FILE_BYTES or len(quoted) > QUOTED or not begins_toml(bytes(before)):
+                    return Sign(quoted[0])
+    return Sign(quoted[0], is_quoted=True) if quoted else Sign()
+
+
+def kind_of_line(line: bytes) -> Kind | None:
+    """Return the kind of file that a line belongs to, or None if it has no header or event.
+
+    Other text around the header or event is ignored.
+    """
+    try:
+        found: Line = object_in(COLOUR.sub(b"", line), is_native=True) or {}
+    except (MalformedError, orjson.JSONDecodeError, RecursionError):
+        return None
+    if (event_named(found) and "node" in found) or "resourceLogs" in found:
+        return "events"
+    return BY_FORMAT.get(format_word(found))
+
+
+def format_word(found: Mapping[str, object]) -> str:
+    """Return `NAME` if an object's `format` is `malachi-NAME/...`, or else an empty string."""
+    name = found.get("format")
+    named = FORMAT_NAME.match(name) if isinstance(name, str) else None
+    return named[1] if named else ""
+
+
+def begins_toml(lines: bytes) -> bool:
+    """Return whether these lines can be the start of a TOML file.
+
+    They may end inside a string or an array.
+    """
+    for closing in ("", '"""', "'''", "]"):
+        with suppress(UnreadableError):
+            toml_of(text_of(lines) + closing)
+            return True
+    return False
+
+
+def kind_of_whole(source: Source, sign: Sign) -> Kind:
+    """Detect the kind of a file from its whole content, if no single line determines it.
+
+    Raises HistoryError if the kind is unknown.
+    """
+    head = source.head()
+    text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff").replace("\r", "\n")
+    if not text.strip() and len(head) < HEAD:
+        raise HistoryError(f"{source.name} is empty: there is nothing to judge")
+    word = ""
+    with suppress(UnreadableError):
+        word = format_word(read_toml(source.path))
+    if sign.kind and not word:
+        return sign.kind
+    looks = None
+    if not word:
+        try:
+            if (tool := formats.kind_of(source)) in BY_TOOL:
+                return BY_TOOL[tool]
+        except formats.OtherFormatError as error:
+            looks = error.looks
+        word = named[1] if (named := NAMED_FORMAT.search(text)) else ""
+    if word in NOT_JUDGED:
+        raise HistoryError(f"{source.name} {NOT_JUDGED[word]}")
+    if not sign.is_binary and (kind := BY_FORMAT.get(word) or kind_of_remains(text)):
+        return kind
+    looks = looks or (
+        "JSON" if text.lstrip().startswith(("{", "[")) else formats.kind_of_text(text)
+    )
+    raise HistoryError(f"{source.name} looks like {looks}; {TAKEN}")
+
+
+def kind_of_remains(text: str) -> Kind | None:
+    """Guess the kind of a damaged file that has no header and no complete event, or return None."""
+    found = (kind for pattern, kind in HEADERLESS if pattern.search(text))
+    return next(found, "events" if holds_event(text) else None)

@@ -1,0 +1,268 @@
+"""The result of judging a history: anomalies, their records and readers, and coverage counts."""
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple
+
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.wording import counted
+
+Kind = Literal["lost", "duplicated", "reordered", "phantom", "position"]
+MEANINGS = {
+    "lost": "A reading lacks a record that was acknowledged, or that another reading has.",
+    "duplicated": "A reading has a record more often than it was sent.",
+    "reordered": "A reading has two records of one key in another order than they were sent in, or"
+    " than another reading has them in.",
+    "phantom": "A reading has a record that nobody sent, or whose every send was refused.",
+    "position": "A consumer group gets a position that it never committed, or an older one than the"
+    " same node had acknowledged.",
+}
+"""What each kind of anomaly means. A reading is what one client read of one stream."""
+Outcome = Literal["ok", "fail", "lost"]
+NEVER = float("inf")
+"""The timestamp of an event that never happens, or is not known to happen."""
+LONGEST = 100
+"""The most characters of a value or a name that a report shows."""
+
+
+ADVICE = " into the header"
+"""The last words of each note that advises the user to change the history's header."""
+
+
+def brief(text: str) -> str:
+    """Return a string from the user's input, truncated if it is long."""
+    return text if len(text) <= LONGEST else f"{text[:LONGEST]}... ({len(text):,} characters)"
+
+
+class Spot(NamedTuple):
+    """The file and the line number of an input line. `file` is empty if there is one file."""
+
+    line: int
+    file: str = ""
+
+    def __str__(self) -> str:
+        return f"line {self.line} of {self.file}" if self.file else f"line {self.line}"
+
+
+class Client(NamedTuple):
+    """A client's name, and the node that the client asked, if the history names that node."""
+
+    name: str
+    node: str | None = None
+
+    def __str__(self) -> str:
+        return brief(self.name) + ("" if self.node is None else f" through {brief(self.node)}")
+
+
+class Sighting(NamedTuple):
+    """One observation of an anomaly: which reader saw it, in which stream, on which line."""
+
+    spot: Spot
+    reader: Client
+    stream: str
+
+
+class Send(NamedTuple):
+    """An attempt to produce a record."""
+
+    producer: Client
+    spot: Spot
+    outcome: Outcome
+    ended: Spot | None = None
+
+
+class Subject(NamedTuple):
+    """The record that an anomaly is about."""
+
+    topic: str
+    key: str | None
+    value: str
+    sends: tuple[Send, ...] = ()
+    """The first few attempts to produce the record."""
+    offset: int | None = None
+
+    def __str__(self) -> str:
+        said = repr(brief(self.value))
+        if self.key is not None:
+            said += f" of key {brief(self.key)!r}"
+        if self.offset is not None:
+            said += f" at offset {self.offset}"
+        said += f" in {brief(self.topic)}"
+        if not self.sends:
+            return said
+        acknowledged = ", acknowledged" * any(each.outcome == "ok" for each in self.sends)
+        producer, spot, *_ = self.sends[0]
+        return f"{said} (sent by {brief(producer.name)} on {spot}{acknowledged})"
+
+
+@dataclass(slots=True)
+class Anomaly:
+    """A wrong result that a reader saw, such as a lost, duplicated or reordered record."""
+
+    kind: Kind
+    record: Subject | None
+    how: str
+    """The report's description of what the first reader saw of this anomaly."""
+    sightings: dict[Client, Sighting]
+    """For each reader that saw the anomaly, where it first saw it."""
+    related: tuple[Spot, ...] = ()
+    """The other input lines that the description in `how` refers to."""
+
+    @property
+    def first(self) -> Sighting:
+        """Return the earliest observation of the anomaly: its input line, reader and stream."""
+        return min(self.sightings.values(), key=lambda each: each.spot)
+
+    @property
+    def line(self) -> int:
+        """Return the number of the input line on which a reader first saw the anomaly."""
+        return self.first.spot.line
+
+    @property
+    def value(self) -> str | None:
+        """Return the untruncated value of the anomaly's record, if the anomaly has a record."""
+        return None if self.record is None else self.record.value
+
+    @property
+    def text(self) -> str:
+        """Return the anomaly as a sentence."""
+        return self.how if self.record is None else f"{self.record} {self.how}"
+
+
+class Anomalies:
+    """Collects one anomaly for each kind and record, however many readers saw it."""
+
+    def __init__(self) -> None:
+        self._found: dict[tuple[Kind, Hashable], tuple[Spot, Anomaly]] = {}
+
+    def add(
+        self,
+        kind: Kind,
+        about: Hashable,
+        record: Subject | None,
+        seen: Sighting,
+        how: str,
+        *related: Spot,
+    ) -> None:
+        """Record that a reader saw an anomaly.
+
+        Observations with the same `kind` and the same `about`, usually the record, form one
+        anomaly.
+        """
+        first, known = self._found.get((kind, about), (seen.spot, None))
+        sightings = {} if known is None else known.sightings
+        if seen.spot <= sightings.get(seen.reader, seen).spot:
+            sightings[seen.reader] = seen
+        if known is None or seen.spot < first:
+            self._found[kind, about] = seen.spot, Anomaly(kind, record, how, sightings, related)
+
+    def has(self, kind: Kind, about: Hashable) -> bool:
+        """Return whether an anomaly of this kind was already recorded for the subject `about`."""
+        return (kind, about) in self._found
+
+    def in_order(self) -> list[Anomaly]:
+        """Return the anomalies, sorted by the input line on which each was first seen."""
+        return [each for _, each in sorted(self._found.values(), key=lambda each: each[0])]
+
+
+class TooMuchWorkError(Exception):
+    """Raised when judging a history takes far more work than is normal for its size."""
+
+    def __str__(self) -> str:
+        return "too many readers lack too many records: not all of them were compared"
+
+
+class Effort:
+    """A work budget that keeps the judge's time and memory proportional to the input's size.
+
+    It matters when many readers lack many records.
+    """
+
+    FREE = 5_000_000
+    PER_RECORD = 30
+    KEPT = 10
+    """How much of the work budget it costs to remember one missing record for the report."""
+
+    def __init__(self, records: int) -> None:
+        self._left = self.FREE + self.PER_RECORD * records
+
+    def spend(self, steps: int = 1) -> None:
+        """Subtract `steps` from the work budget. Raises TooMuchWorkError if none is left."""
+        self._left -= steps
+        if self._left < 0:
+            raise TooMuchWorkError
+
+
+@dataclass(slots=True)
+class Verdict:
+    """The result of judging a history."""
+
+    events: int = 0
+    faults: int = 0
+    """The number of lines in the history that note a fault, such as a killed node."""
+    calls: defaultdict[str, Counter[Outcome]] = field(default_factory=lambda: defaultdict(Counter))
+    """For each kind of call, the number of calls with each outcome."""
+    produced: int = 0
+    """The number of records in all produce calls."""
+    acknowledged: int = 0
+    """The number of records in produce calls that succeeded."""
+    confirmed: int = 0
+    """The number of acknowledged records that some reader received."""
+    delivered: int = 0
+    """The number of records in the pages that readers received."""
+    skipped: int = 0
+    """The number of records that readers did not get because a page reported a skip.
+
+    Only final readings count: those that read a stream to its end after all produces.
+    """
+    unread: int = 0
+    """The number of records for which the history does not show if they are stored or lost."""
+    earlier: int = 0
+    """The number of delivered records that are older than the history, and so not judged."""
+    unplaced: int = 0
+    """How many reads start at a cursor whose position the history does not show.
+
+    A read is one reader's sequence of pages, linked by their cursors.
+    """
+    final_readings: int = 0
+    finished_readings: int = 0
+    """How many times a reader read a stream to its end after all produces had ended."""
+    anomalies: list[Anomaly] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    """Remarks for the report that help the user to understand the verdict."""
+    cut: str = ""
+    """Why the file counts as truncated; empty if it is complete."""
+    unfinished: str = ""
+    """Why the judge gave up; empty if it finished."""
+    unclear: list[str] = field(default_factory=list)
+    """A message for each place where the input neither proves nor rules out an anomaly."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Return whether no record was sent or read."""
+        return not self.produced and not self.delivered
+
+    def doubts(self) -> Iterable[str]:
+        """Yield the reasons why the verdict is undecided although no anomaly was found."""
+        if self.unfinished:
+            yield self.unfinished
+        yield from self.unclear
+        if self.unread:
+            them = "it" if self.unread == 1 else "them"
+            records = counted(self.unread, "record")
+            yield f"{records} may be lost: no reading to the end shows {them}"
+        elif not self.acknowledged:
+            yield "nothing was acknowledged"
+        elif not self.confirmed:
+            yield "no acknowledged record was delivered"
+
+    def exit(self) -> Exit:
+        """Return the exit code. It is 0 only if an acknowledged record was delivered."""
+        if self.anomalies:
+            return Exit.BROKEN
+        if self.cut:
+            return Exit.USAGE
+        if self.is_empty:
+            return Exit.NOTHING
+        return Exit.UNDETERMINED if any(self.doubts()) else Exit.OK

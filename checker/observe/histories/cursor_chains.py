@@ -1,0 +1,452 @@
+"""Links the pages that readers received into chains, by their cursors.
+
+Each page is linked to the page that returned its cursor. The pages of a stream form trees, because
+a reader may use one cursor twice. A path from a root is called a reading. Readings are never
+merged, so an anomaly in one is what its reader really saw.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from enum import IntEnum, auto
+
+from malachi_model.checker.observe.histories.anomalies import NEVER, Client, Sighting, Spot
+from malachi_model.checker.observe.histories.native import START, Consume, Ended, Promise
+from malachi_model.checker.observe.histories.records import Copy, Queue, Record
+
+
+class Gap(IntEnum):
+    """A valid reason why a reader may lack records. The reasons are tried in this order."""
+
+    RESUMED = auto()
+    """The reader resumed at an unknown cursor, so another group member may have got the records."""
+    UNCOUNTED = auto()
+    """The page reports that it skipped records, but not how many."""
+    COUNTED = auto()
+    """The page reports how many records it skips."""
+    OUTSIDE = auto()
+    """The reader starts at a cursor whose position the history does not show."""
+    RETENTION = auto()
+    """Retention may have removed the oldest records without a report."""
+
+
+@dataclass(slots=True, eq=False)
+class Page:
+    """A consume call and the page of records that it returned."""
+
+    reader: Client
+    stream: "Stream"
+    began: int
+    is_final: bool
+    parent: "Page | None"
+    gaps: tuple[Gap, ...]
+    """The reasons why records may be missing before or inside this page."""
+    line: int = 0
+    records: tuple[Record, ...] = ()
+    cursor: str | None = None
+    skipped: float = 0
+    root: int = 0
+    """The input line of the first page in this page's chain of pages, linked by cursors."""
+    digest: int | None = None
+    """A hash of all records that the reader has received up to and including this page.
+
+    It does not depend on their order. It is None if records may have been skipped on the way.
+    """
+    children: tuple["Page", ...] | list["Page"] = ()
+    is_end: bool = False
+    """Whether the reader reached the stream's end with this page, after all produces.
+
+    The page is then empty, and its reader got no further page.
+    """
+    leads_to_final: bool = False
+    """Whether this page belongs to a read to the stream's end, made after all produces.
+
+    It does if it is marked as final, or if a consume call marked as final continues from it.
+    """
+
+    def sighting(self) -> Sighting:
+        """Return the page's line, reader and stream, for use in an anomaly."""
+        return Sighting(Spot(self.line), self.reader, self.stream.name)
+
+
+@dataclass(slots=True, eq=False)
+class Stream:
+    """The pages that all readers received from one stream, linked by their cursors."""
+
+    topic: str
+    name: str
+    promise: Promise
+    roots: list[Page] = field(default_factory=list)
+    final_readers: dict[Client, None] = field(default_factory=dict)
+    """The readers that began a read to the stream's end after all produces, as an ordered set."""
+    disputes: dict[str, dict[int, Page]] = field(default_factory=dict)
+    """The cursors that two readers reached although they had received different records.
+
+    For each cursor, it maps the hash of each set of records to a page that returned the cursor.
+    """
+    commits: dict[str, int] = field(default_factory=dict)
+    """The last two clients that committed a position, each with the line where its commit began."""
+    _answered: dict[str, Page] = field(default_factory=dict)
+    """For each cursor, the first page that returned it with no records skipped on the way."""
+    _handed: dict[str | None, Page | None] = field(default_factory=dict)
+    """For each cursor, the page that precedes it, for a reader that got it from another reader.
+
+    It is None if several pages returned that cursor, and different records came before them.
+    """
+    _own: defaultdict[Client, dict[str | None, Page]] = field(
+        default_factory=lambda: defaultdict(dict)
+    )
+    """For each reader and cursor, the last page that returned that cursor to the reader.
+
+    The cursor None maps to the reader's latest page. Each page is also stored under its client
+    without a node, to find it whichever node served it.
+    """
+    _begun: dict[tuple[str, Record], Page] = field(default_factory=dict)
+    """The pages that were requested without a known cursor, by reader name and first record."""
+
+    def committed(self, client: str, line: int) -> None:
+        """Note that a client begins to commit a position."""
+        others = [each for each in self.commits.items() if each[0] != client]
+        self.commits = dict([*others[-1:], (client, line)])
+
+    def ask(self, line: int, asked: Consume) -> Page:
+        """Return a new, still empty page for a consume call that begins."""
+        reader, parent = asked.client, self._parent(asked)
+        gaps: tuple[Gap, ...] = ()
+        if asked.origin is None:
+            since = parent.line if parent else 0
+            is_moved = any(name != reader.name and at > since for name, at in self.commits.items())
+            gaps = (Gap.RESUMED,) if is_moved or not asked.is_final else ()
+        elif parent is None and asked.origin != START:
+            gaps = (Gap.OUTSIDE,)
+        if self.promise.retention == "unreported" and not (parent and parent.is_final):
+            gaps += (Gap.RETENTION,)
+        if asked.is_final:
+            self.final_readers[reader] = None
+            lead_to_final(parent)
+        return Page(reader, self, line, asked.is_final, parent, gaps)
+
+    def _parent(self, asked: Consume) -> Page | None:
+        """Return the page that gave a consume call its cursor, preferably the reader's own."""
+        origin = asked.origin
+        own = self._own[asked.client].get(origin)
+        if origin == START:
+            return own
+        latest = self._own[Client(asked.client.name)].get(origin)
+        if origin is None and asked.is_final and latest is not None and latest.is_final:
+            return own
+        if latest is not None:
+            return own if own is not None and own.root != latest.root else latest
+        return self._handed.get(origin)
+
+    def answer(
+        self, line: int, page: Page, origin: str | None, got: Ended, records: tuple[Record, ...]
+    ) -> None:
+        """Fill a page with the answer to its consume call, and link it to the page it continues."""
+        page.line, page.records, page.cursor = line, records, got.cursor
+        if got.skipped == NEVER:
+            page.gaps += (Gap.UNCOUNTED,)
+        elif got.skipped:
+            page.gaps, page.skipped = (*page.gaps, Gap.COUNTED), got.skipped
+        if origin is None and records and not self.promise.is_repeating:
+            self._go_back(page)
+        self._link(page)
+        page.is_end = page.is_final and not records
+        page.leads_to_final = page.is_final
+        own, anywhere = self._own[page.reader], self._own[Client(page.reader.name)]
+        own[None] = anywhere[None] = page
+        if origin == START:
+            own.pop(START, None)
+        if page.cursor == START:
+            if not records and (origin == START or page.parent is None):
+                own[START] = page
+        elif page.cursor is not None:
+            own[page.cursor] = anywhere[page.cursor] = page
+            self._compare(page.cursor, page)
+
+    def _go_back(self, page: Page) -> None:
+        """Link a page that was requested without a cursor, if it repeats an earlier page.
+
+        If an earlier such page of the same reader began with the same record, this page continues
+        from the same place as that one.
+        """
+        first = page.records[0]
+        if len(first.attempts) == 1:
+            page.parent = self._begun.setdefault((page.reader.name, first), page).parent
+
+    def _link(self, page: Page) -> None:
+        parent = page.parent
+        before = 0 if parent is None else parent.digest
+        if before is not None and not page.gaps:
+            page.digest = before + sum(hash(each.name) for each in page.records)
+        if parent is None:
+            page.root = page.line
+            self.roots.append(page)
+            return
+        page.root = parent.root
+        if isinstance(parent.children, list):
+            parent.children.append(page)
+        else:  # a tuple is smaller, and most pages have one child
+            parent.children = [*parent.children, page] if parent.children else (page,)
+        if parent.reader == page.reader and (page.is_final or page.records):
+            parent.is_end = False
+
+    def _compare(self, cursor: str, page: Page) -> None:
+        """Note whether another reader reached the same cursor after receiving other records."""
+        handed = self._handed.setdefault(cursor, page)
+        if page.digest is None or self.promise.is_repeating:  # there a cursor is several places
+            return
+        first = self._answered.setdefault(cursor, page)
+        if first.digest is not None and first.digest != page.digest:
+            self.disputes.setdefault(cursor, {first.digest: first}).setdefault(page.digest, page)
+        if handed is not None and handed.digest != page.digest and not page.is_final:
+            self._handed[cursor] = page if handed.digest is None else None
+
+
+def lead_to_final(page: Page | None) -> None:
+    """Mark a page and all earlier pages of its chain as part of a read to the stream's end."""
+    while page is not None and not page.leads_to_final:
+        page.leads_to_final, page = True, page.parent
+
+
+@dataclass(slots=True, eq=False)
+class Delivery:
+    """One delivery of a record to a reader, with its place in the reader's chain of pages."""
+
+    copy: Copy
+    page: Page
+    at: int
+    """The number of records that the reader received before this one, in this chain of pages."""
+    previous: "Delivery | None"
+    """The previous delivery with the same key."""
+    latest: Copy
+    """Of the records with this key that the reader has received so far, the one sent last."""
+    oldest: float
+    """The earliest time by which a received record with this key is known to have been stored.
+
+    Deliveries from before the reader's last possible skip do not count.
+    """
+
+
+@dataclass(slots=True, eq=False)
+class Missing:
+    """A stored record that a reader should have received by a certain page, but did not."""
+
+    copy: Copy
+    page: Page
+    before: Copy | None = None
+    """The later record whose delivery showed that this one was skipped.
+
+    It is None if the record was found missing at a cursor or at the end of the stream.
+    """
+    witness: Page | None = None
+    """Another reader's page that proves the record's position, if the sends do not prove it."""
+    excuse: Gap | None = None
+    came: bool = False
+    """Whether the reader did receive the missing record later."""
+
+
+class Reading:
+    """The records that a reader has received along one chain of pages, up to the current page.
+
+    One instance serves all chains of a stream: `walk` advances it, and rolls it back where chains
+    branch.
+    """
+
+    def __init__(self) -> None:
+        self.followed: dict[Copy, tuple[Delivery, ...]] = {}
+        """For each record, the records of its key that any reader received directly before it.
+
+        `restore` does not roll this back.
+        """
+        self.got: dict[Copy, Delivery] = {}
+        self.last: dict[Queue, Delivery] = {}
+        self.missing: dict[Copy, Missing] = {}
+        self.passed: dict[tuple[Copy, int] | Page | Delivery, Missing | None] = {}
+        """The records that this reader's cursors skipped, keyed by (record copy, nth skip).
+
+        The pages and deliveries of other readers that were already searched for skipped records are
+        keys too, with the value None.
+        """
+        self.repeats: dict[Record, list[int]] = {}
+        """For each record that was sent several times, which copies the reader has got."""
+        self.gaps: dict[Gap, int] = {}
+        """For each valid reason for missing records, the line of the last page with it."""
+        self.skips: float = 0
+        """How many records pages reported as skipped, minus those already found missing."""
+        self.gapless: float = 0
+        """The index of the first record that the reader received after its last possible skip."""
+        self.oldest: float = NEVER
+        """The earliest time by which one of the received records is known to have been stored.
+
+        Deliveries from before the reader's last possible skip do not count.
+        """
+        self.complete = 0
+        """The index of the first required record that the reader has not received.
+
+        The stream's required records are sorted by the time from which they are required.
+        """
+
+    def walk(self, stream: Stream) -> Iterator[Page]:
+        """Yield each page of a stream.
+
+        At each, this object holds what its reader had received before.
+        """
+        stack = [(page, self.state()) for page in reversed(stream.roots)]
+        empty = self.state()
+        while stack:
+            page, state = stack.pop()
+            self.restore(state)
+            while True:
+                self._enter(page)
+                yield page
+                if len(page.children) != 1:
+                    break
+                page = page.children[0]
+            state = self.state()
+            stack += ((each, state) for each in reversed(page.children))
+        self.restore(empty)
+
+    def _enter(self, page: Page) -> None:
+        if page.gaps:
+            self.gaps = self.gaps | dict.fromkeys(page.gaps, page.line)
+            self.skips += page.skipped
+            # A reported skip may be anywhere in its page; the other gaps are before it.
+            is_inside = Gap.COUNTED in page.gaps or Gap.UNCOUNTED in page.gaps
+            self.gapless, self.oldest = NEVER if is_inside else len(self.got), NEVER
+        elif self.gapless == NEVER:
+            self.gapless = len(self.got)
+
+    def next_copy(self, record: Record, page: Page) -> Copy | None:
+        """Match a delivered record to the earliest of its stored copies that it can be.
+
+        Each attempt to send the record may store one copy. Returns None if no copy is left.
+        """
+        copies = record.copies
+        if len(copies) > 1 and not page.stream.promise.is_repeating:
+            numbers = self.repeats.get(record)
+            if numbers and len(numbers) == len(copies):
+                return None
+            number = numbers[-1] + 1 if numbers else 0
+            while number + 1 < len(copies) and self._is_excused(copies[number], page):
+                number += 1
+            if number == len(copies):  # an excused copy came after all
+                return next((each for each in copies if each not in self.got), None)
+            copy = copies[number]
+        elif copies:
+            copy = copies[0]
+        else:
+            return None
+        return None if copy in self.got or copy.begun > page.line else copy
+
+    def _is_excused(self, copy: Copy, page: Page) -> bool:
+        """Return whether the reader may have validly skipped `copy`, and received the next copy.
+
+        Each attempt to send a record may store one copy. The next attempt must have begun before
+        the page was returned.
+        """
+        missing = self.missing.get(copy)
+        is_sent = copy.record.copies[copy.number + 1].begun < page.line
+        return is_sent and missing is not None and missing.excuse is not None
+
+    def add(self, copy: Copy, page: Page) -> Delivery:
+        """Note that the reader received a copy of a record in a page, and return the `Delivery`."""
+        queue, at = copy.record.queue, len(self.got)
+        previous, latest, oldest = self.last.get(queue), copy, copy.ended
+        if at >= self.gapless and oldest < self.oldest:
+            self.oldest = oldest
+        if previous is not None:
+            if previous.latest.begun > copy.begun:
+                latest = previous.latest
+            if previous.at >= self.gapless and previous.oldest < oldest:
+                oldest = previous.oldest
+        made = self.got[copy] = self.last[queue] = Delivery(
+            copy, page, at, previous, latest, oldest
+        )
+        if not copy.is_single:
+            numbers = self.repeats.setdefault(copy.record, [])
+            numbers.append(max(copy.number, numbers[-1]) if numbers else copy.number)
+        return made
+
+    def passes(self, copy: Copy) -> Iterator[Missing]:
+        """Yield a `Missing` for each time that the reader skipped this copy of a record."""
+        count = 0
+        while found := self.passed.get((copy, count)):
+            yield found
+            count += 1
+
+    def state(self) -> "State":
+        """Return a checkpoint of what the reader has received so far, for `restore`."""
+        sizes = len(self.got), len(self.missing), len(self.passed)
+        return sizes, self.gaps, self.skips, self.gapless, self.oldest, self.complete
+
+    def restore(self, state: "State") -> None:
+        """Roll back what the reader has received to a checkpoint that `state` returned."""
+        sizes, self.gaps, self.skips, self.gapless, self.oldest, self.complete = state
+        while len(self.got) > sizes[0]:
+            copy, undone = self.got.popitem()
+            if undone.previous is None:
+                del self.last[copy.record.queue]
+            else:
+                self.last[copy.record.queue] = undone.previous
+            if not copy.is_single:
+                self.repeats[copy.record].pop()
+        while len(self.missing) > sizes[1]:
+            self.missing.popitem()
+        while len(self.passed) > sizes[2]:
+            self.passed.popitem()
+
+    @property
+    def may_go_back(self) -> bool:
+        """Whether the reader may later go back to records that it has never received.
+
+        It may if it started at an unknown position, because its group's commit can lie before that.
+        """
+        return Gap.RESUMED in self.gaps or Gap.OUTSIDE in self.gaps
+
+    def excuse(self, copy: Copy, page: Page) -> Gap | None:
+        """Return a valid reason why the reader lacks a record, such as retention, or None.
+
+        If the reason is a page that reported how many records it skipped, one of those skips is
+        used up.
+        """
+        if not self.gaps or self._follows_the_gaps(copy):
+            return None
+        first = copy.record.copies[0]
+        for gap, line in sorted(self.gaps.items()):
+            if first.begun > line or (gap is Gap.RESUMED and first.delivered > line):
+                continue
+            if gap is Gap.COUNTED:
+                if self.skips < 1:
+                    continue
+                self.skips -= 1
+            if gap is not Gap.RETENTION or self._may_have_expired(copy, page):
+                return gap
+        return None
+
+    def _follows_the_gaps(self, copy: Copy) -> bool:
+        """Return whether a missing record comes after the reader's last possible skip.
+
+        It does if the reader received an earlier record of the same key after that skip.
+        """
+        last = self.last.get(copy.record.queue)
+        if last is None or last.at < self.gapless:
+            return False
+        if last.oldest < copy.record.copies[0].begun or last.copy.precedes(copy):
+            return True
+        followed = self.followed.get(copy, ())
+        earlier = (self.got.get(each.copy) for each in followed if each.copy.is_single)
+        return copy.is_single and any(each and each.at >= self.gapless for each in earlier)
+
+    def _may_have_expired(self, copy: Copy, page: Page) -> bool:
+        """Return whether a record that the reader lacks may have been removed by retention.
+
+        It cannot have been if a read shows that this record, or an older one of its stream, still
+        exists.
+        """
+        if copy.is_single and not page.is_final and copy.last_asked > page.line:
+            return False
+        return page.stream.promise.is_repeating or copy.record.copies[0].begun < self.oldest
+
+
+State = tuple[tuple[int, int, int], dict[Gap, int], float, float, float, int]

@@ -1,0 +1,157 @@
+"""Reads the top-level values (forms) of an EDN file with their line numbers, in bounded memory.
+
+The parser library needs hundreds of bytes for each character of a string and each element of a
+vector. So it is given only a few forms at a time, and no long strings.
+"""
+
+import re
+from collections.abc import Iterator
+from hashlib import blake2b
+from typing import Any
+
+import edn_format
+
+from malachi_model.checker.observe.histories.anomalies import LONGEST, brief
+from malachi_model.checker.observe.histories.history_files import (
+    WHOLE_BYTES,
+    HistoryError,
+    Source,
+    joined,
+)
+
+PIECE = 1 << 17
+"""The approximate number of characters given to the EDN parser in one call.
+
+Each call has a high startup cost, so several values are parsed together.
+"""
+FORM = 1 << 20
+"""The most characters in one top-level EDN value, not counting its long strings."""
+STRING = 1_000
+"""A string longer than this is replaced by its beginning and a hash."""
+TOKEN = re.compile(r'[\[\](){}]|"(?:[^"\\]++|\\.)*+"?|;.*+|\\.')
+OPENING = re.compile(r"(?:\s|;.*+)*+([\[(])")
+BLANK = re.compile(r"(?:[\s,]++|;.*+)*+")
+TAG = re.compile(r"#([A-Za-z][\w.*+!?$%&=<>/-]*)")
+BUILT_IN = frozenset({"inst", "uuid"})
+CLOSING = {"[": "]", "(": ")"}
+
+Lines = Iterator[tuple[int, bytes]]
+
+
+def forms(source: Source, lines: Lines | None = None) -> Iterator[tuple[int, Any]]:
+    """Yield each top-level EDN value of a file, with its line number.
+
+    If the file is a single vector, yield its elements instead. `lines` replaces the file's own
+    lines. Raises HistoryError.
+    """
+    piece: list[tuple[int, str]] = []
+    size = 0
+    for line, text in texts(source, lines or source.lines(WHOLE_BYTES)):
+        piece.append((line, text))
+        size += len(text)
+        if size > PIECE:
+            yield from parsed_piece(source, piece)
+            piece, size = [], 0
+    yield from parsed_piece(source, piece)
+
+
+def texts(source: Source, lines: Lines) -> Iterator[tuple[int, str]]:
+    """Yield the line number and unparsed text of each top-level EDN value.
+
+    Raises HistoryError.
+    """
+    text = joined(lines)
+    at, end = 0, len(text.rstrip())
+    if opening := OPENING.match(text):
+        closing = CLOSING[opening[1]]
+        if text[end - 1] != closing:
+            raise HistoryError(f"{source.name} was cut off: it does not end in {closing}")
+        at, end = opening.end(), end - 1
+    line, counted = 1, 0
+    while (blank := BLANK.match(text, at, end)) and (at := blank.end()) < end:
+        line, counted = line + text.count("\n", counted, at), at
+        try:
+            form, at = form_at(text, at, end)
+        except ValueError as error:
+            raise source.error(line, str(error)) from None
+        yield line, form
+
+
+def form_at(text: str, start: int, end: int) -> tuple[str, int]:
+    """Return the text of the EDN value that begins at index `start`, and its end index.
+
+    Raises ValueError.
+    """
+    parts, copied, depth, stop, dropped = [], start, 0, end, 0
+    for token in TOKEN.finditer(text, start, end):
+        at, to = token.span()
+        if text[at] in "[({":
+            depth += 1
+        elif text[at] in "])}":
+            depth -= 1
+            if depth < 1:
+                stop = to
+                break
+        elif text[at] == '"' and to - at > STRING:
+            parts += [text[copied:at], shortened(token[0])]
+            copied, dropped = to, dropped + to - at - LONGEST
+        if to - start - dropped > FORM:
+            break
+    if stop - start - dropped > FORM:
+        raise ValueError(f"a bracket is not closed, or the form is longer than {FORM >> 20} MiB")
+    return "".join([*parts, text[copied:stop]]), stop
+
+
+def shortened(string: str) -> str:
+    """Return a short EDN string that replaces a long one: its beginning and its hash."""
+    digest = blake2b(string.encode("utf-8", "surrogateescape"), digest_size=12).hexdigest()
+    begin = re.sub(r'[\\"]', "", string[: LONGEST // 2])
+    return f'"{begin}... (hash {digest})"'
+
+
+def parsed_piece(source: Source, piece: list[tuple[int, str]]) -> Iterator[tuple[int, Any]]:
+    """Parse the texts of several EDN values at once, and yield each value with its line.
+
+    If parsing fails, the batch is bisected to find the invalid value.
+    """
+    if not piece:
+        return
+    try:
+        found = parsed("\n".join(text for _, text in piece))
+    except ValueError as error:
+        if len(piece) == 1:
+            said = " ".join(str(error).split()).replace("EOF Reached", "a bracket is not closed")
+            raise source.error(piece[0][0], f"it is not EDN ({brief(said)})") from None
+        found = []
+    if len(piece) == 1:
+        yield from ((piece[0][0], each) for each in found)
+    elif len(found) == len(piece):
+        yield from zip((line for line, _ in piece), found, strict=True)
+    else:
+        yield from parsed_piece(source, piece[: len(piece) // 2])
+        yield from parsed_piece(source, piece[len(piece) // 2 :])
+
+
+def parsed(text: str) -> list[Any]:
+    """Parse a text into the list of its top-level EDN values. Raises ValueError."""
+    for tag in set(TAG.findall(text)) - BUILT_IN:
+        edn_format.add_tag(tag, untagged)
+    try:
+        found: list[Any] = edn_format.loads_all(text, write_ply_tables=False)
+    except (ArithmeticError, AttributeError, LookupError, NotImplementedError, TypeError) as error:
+        raise ValueError(str(error)) from None
+    except RecursionError:
+        raise ValueError("nested too deeply") from None
+    return found
+
+
+def untagged(element: object) -> object:
+    """Return a tagged EDN element without its tag: only the maps of a history matter."""
+    return element
+
+
+def name_of(term: object) -> str:
+    """Convert an EDN keyword, symbol or number to a string, so that `:ok` equals JSON's `"ok"`."""
+    if isinstance(term, edn_format.Keyword):
+        return str(term.name)
+    return term.removeprefix(":") if isinstance(term, str) else str(term)

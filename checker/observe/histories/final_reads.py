@@ -1,0 +1,239 @@
+"""Checks that a reader who reads a stream to its end, after all produces, gets every record.
+
+Such a read is called a final reading. It must include each record that was acknowledged, or
+delivered outside the final readings, before its last page was requested. The module also counts the
+records that stay undecided.
+
+Each final reading is judged separately. A record that one of them received is not required in the
+others for that reason alone, so their order does not matter.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from malachi_model.checker.observe.histories.anomalies import (
+    NEVER,
+    Anomalies,
+    Effort,
+    Verdict,
+    brief,
+)
+from malachi_model.checker.observe.histories.cursor_chains import (
+    Gap,
+    Missing,
+    Page,
+    Reading,
+    Stream,
+)
+from malachi_model.checker.observe.histories.records import Copy, Ledger, Queue, Record
+
+
+@dataclass(slots=True)
+class End:
+    """The last page of a read to a stream's end, with the reasons why it may lack records."""
+
+    page: Page
+    gaps: dict[Gap, int]
+    skips: float
+    oldest: float
+
+
+class Ends:
+    """Tracks the records that readers missed, and checks that final readings are complete.
+
+    A final reading reads a stream to its end after all produces.
+    """
+
+    def __init__(self, reading: Reading, effort: Effort) -> None:
+        self._reading, self._effort = reading, effort
+        self.known: defaultdict[Stream, dict[Record, None]] = defaultdict(dict)
+        """The records that any reader received, for each stream."""
+        self.missing: list[Missing] = []
+        """The records that a reader missed, with no reported skip or other valid reason."""
+        self._excused: dict[Gap, set[Copy]] = {gap: set() for gap in Gap}
+        self._disputed: set[Copy] = set()
+        """The unacknowledged records that some reads to the end received, and others did not."""
+        self._homes: defaultdict[Queue, dict[Stream, None]] = defaultdict(dict)
+        self._due: dict[Stream, list[Copy]] = {}
+        self._strays: defaultdict[str, list[Copy]] = defaultdict(list)
+        """For each topic, the records that no reader received, and whose stream is unknown."""
+        self._finals: defaultdict[str, list[Stream]] = defaultdict(list)
+        self._open: set[str] = set()
+        """The topics in which readers tried to read a stream to its end, and all failed to."""
+        self._ends: defaultdict[Stream, list[End]] = defaultdict(list)
+
+    def streams_of(self, queue: Queue) -> Sequence[Stream]:
+        """Return the streams from which readers received records with this key."""
+        return list(self._homes.get(queue, ()))
+
+    def prepare(self, streams: Sequence[Stream], ledger: Ledger) -> None:
+        """Compute, for each stream, the records that a reader must have when it reaches the end."""
+        due: dict[Stream, list[Record]] = {}
+        for stream in streams:
+            for record in self.known[stream]:
+                self._homes[record.queue][stream] = None
+            if stream.final_readers:
+                self._finals[stream.topic].append(stream)
+                due[stream] = list(self.known[stream])
+                if not any(ends_of(stream)):
+                    self._open.add(stream.topic)
+        placed = {record for records in due.values() for record in records}
+        homes = {key: [each for each in own if each in due] for key, own in self._homes.items()}
+        for record in ledger.records.values():
+            topic = record.name[0]
+            if record not in placed and topic in self._finals and topic not in self._open:
+                own = homes.get(record.queue) or self._finals[topic]
+                if len(own) == 1:
+                    due[own[0]].append(record)
+                else:
+                    self._strays[topic] += record.copies
+        for stream, records in due.items():
+            copies = (copy for each in records for copy in each.copies if copy.stored < NEVER)
+            self._due[stream] = sorted(copies, key=lambda each: each.due)
+
+    def miss(self, missing: Missing) -> None:
+        """Record that the current reader missed a record, and look for a valid reason.
+
+        A valid reason is a `Gap`, such as a reported skip or retention.
+        """
+        self._effort.spend(2)
+        self._reading.missing[missing.copy] = missing
+        missing.excuse = self._reading.excuse(missing.copy, missing.page)
+        if missing.excuse is None:
+            self._keep(missing)
+        elif missing.page.leads_to_final or missing.excuse is Gap.RETENTION:
+            self._excused[missing.excuse].add(missing.copy)
+
+    def _keep(self, missing: Missing) -> None:
+        self.missing.append(missing)
+        self._effort.spend(Effort.KEPT)
+
+    def after(self, page: Page) -> None:
+        """If this page ends a read to the end of the stream, check that no record is missing."""
+        reading, due = self._reading, self._due.get(page.stream)
+        if due is None or not page.leads_to_final:
+            return
+        start = reading.complete
+        while reading.complete < len(due) and due[reading.complete] in reading.got:
+            reading.complete += 1
+        self._effort.spend(reading.complete - start)
+        if not page.is_end:
+            return
+        state = reading.state()
+        self._effort.spend(len(due) - reading.complete)
+        for copy in due[reading.complete :]:
+            if copy not in reading.got:
+                self._lacks(copy, page)
+        self._ends[page.stream].append(End(page, reading.gaps, reading.skips, reading.oldest))
+        reading.restore(state)
+
+    def _lacks(self, copy: Copy, page: Page) -> None:
+        """Judge a stored record that the reader has not received by the end of the stream.
+
+        The record is noted as missing, as explained by a `Gap` such as a reported skip, or as
+        undecided.
+        """
+        known = self._reading.missing.get(copy)
+        if known is not None:
+            if known.excuse is None:
+                self._keep(Missing(copy, page))
+        elif copy.due < page.began:
+            self.miss(Missing(copy, page))
+        elif copy.due == NEVER and copy.begun < page.began and not self._reading.excuse(copy, page):
+            self._disputed.add(copy)
+
+    def judge_strays(self) -> None:
+        """Decide whether the undelivered records whose stream is unknown are lost.
+
+        Such a record could be in any stream of its topic, so the final pages of all those streams
+        are considered together.
+        """
+        for topic, strays in self._strays.items():
+            streams = self._finals[topic]
+            ends = [end for stream in streams for end in self._ends[stream]]
+            gapped = [end for end in ends if end.gaps]
+            last = {end.page.reader: end.page for end in sorted(ends, key=lambda at: at.page.line)}
+            until = min(max(end.page.began for end in self._ends[each]) for each in streams)
+            skips = sum(max(end.skips for end in self._ends[each]) for each in streams)
+            for copy in strays:
+                if copy.due > until or any(copy in each for each in self._excused.values()):
+                    continue
+                self._effort.spend(len(gapped))
+                gaps = {gap for end in gapped for gap in end.gaps if may_hide(end, gap, copy)}
+                if skips < 1:
+                    gaps.discard(Gap.COUNTED)
+                gap = min(gaps, default=None)
+                if gap is None:
+                    for page in last.values():
+                        if page.began > copy.due:
+                            self._keep(Missing(copy, page))
+                else:
+                    skips -= gap is Gap.COUNTED
+                    self._excused[gap].add(copy)
+
+    def count(
+        self, streams: Sequence[Stream], ledger: Ledger, found: Anomalies, verdict: Verdict
+    ) -> None:
+        """Write into the verdict how many records were judged, and why the others were not."""
+        skipped = self._excused[Gap.COUNTED] | self._excused[Gap.UNCOUNTED]
+        unread: set[Copy] = set()
+        for record in ledger.records.values():
+            delivered = sum(each.delivered < NEVER for each in record.copies)
+            acknowledged = sum(each.outcome == "ok" for each in record.attempts)
+            is_whole = delivered and streams[0].promise.is_repeating
+            verdict.acknowledged += acknowledged
+            verdict.confirmed += acknowledged if is_whole else min(acknowledged, delivered)
+            if not found.has("lost", record):
+                unread.update(each for each in record.copies if self._is_open(each, skipped))
+        verdict.unread, verdict.skipped = len(unread), len(skipped)
+        for stream in streams:
+            ended = {page.reader for page in ends_of(stream)}
+            verdict.unplaced += sum(Gap.OUTSIDE in page.gaps for page in stream.roots)
+            verdict.final_readings += len(stream.final_readers)
+            verdict.finished_readings += len(ended)
+            if unread and stream.final_readers and not ended:
+                verdict.notes.append(
+                    f"stream {brief(stream.name)} of {brief(stream.topic)} was not read to the "
+                    "end: no final reading ends with an empty page"
+                )
+        if unread & self._excused[Gap.RETENTION]:
+            verdict.notes.append("a reading lacks the oldest records, which may have expired")
+        if unread & self._disputed:
+            verdict.notes.append("final readings differ in records that were never acknowledged")
+
+    def _is_open(self, copy: Copy, skipped: set[Copy]) -> bool:
+        """Return whether the history leaves it undecided if a record was stored or lost."""
+        if copy in self._disputed or copy in self._excused[Gap.RETENTION]:
+            return True
+        if copy.is_in_final:
+            return False
+        if copy.record.name[0] in self._open:
+            return copy.stored < NEVER or copy.is_acknowledged
+        if copy in skipped or copy in self._excused[Gap.RESUMED]:
+            return False
+        return (
+            copy.is_acknowledged if copy.delivered == NEVER else copy in self._excused[Gap.OUTSIDE]
+        )
+
+
+def may_hide(end: End, gap: Gap, copy: Copy) -> bool:
+    """Return whether `gap`, such as a reported skip, can explain why a reader lacks a record.
+
+    `end` is the last page of that reader's read to the end of the stream.
+    """
+    first, line = copy.record.copies[0], end.gaps.get(gap, 0)
+    if gap is Gap.RETENTION and not end.page.stream.promise.is_repeating:
+        return first.begun < min(line, end.oldest)
+    return (first.delivered if gap is Gap.RESUMED else first.begun) < line
+
+
+def ends_of(stream: Stream) -> Iterator[Page]:
+    """Yield each page with which a reader reached the end of a stream after all produces."""
+    stack = list(stream.roots)
+    while stack:
+        page = stack.pop()
+        if page.is_end:
+            yield page
+        if page.leads_to_final:
+            stack += page.children

@@ -1,0 +1,267 @@
+"""Detects the format of a client history, and passes the file to the judge for that format."""
+
+import csv
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from enum import Enum, auto
+from typing import Any
+
+import orjson
+
+from malachi_model.checker.observe.histories import kafka
+from malachi_model.checker.observe.histories.anomalies import Verdict, brief
+from malachi_model.checker.observe.histories.history_files import (
+    HEAD,
+    WHOLE_BYTES,
+    HistoryError,
+    Source,
+)
+from malachi_model.checker.observe.histories.history_judge import judge
+from malachi_model.checker.observe.histories.native import FORMAT, events
+from malachi_model.checker.support.inputs import encoding_of
+
+
+class Kind(Enum):
+    """The supported formats of client histories."""
+
+    NATIVE = auto()
+    VERIFIABLE = auto()
+    JEPSEN_EDN = auto()
+    JEPSEN_JSON = auto()
+
+
+class OtherFormatError(HistoryError):
+    """Raised for a file whose format is not a format of client histories."""
+
+    def __init__(self, message: str, looks: str) -> None:
+        super().__init__(message)
+        self.looks = looks
+        """What the file looks like, such as `XML or HTML`."""
+
+
+OPERATIONS = re.compile(r"(?:\s|;.*\n)*+[\[(]?(?:\s|;.*\n)*+(?:#[\w./-]+\s*)?\{\s*:")
+"""Matches the start of an EDN history, after any comments."""
+ARRAY = re.compile(r"\s*\[\s*\{")
+"""Matches the start of a JSON array of objects, with any whitespace."""
+INDENTED = re.compile(r"\s*\{[ \r]*\n")
+"""Matches the start of a JSON object that spans several lines, as jq prints it."""
+JSON_OBJECT = re.compile(r'\s*\[?\s*\{\s*"')
+"""Matches the start of a JSON object, alone or in an array."""
+CLUE = re.compile(
+    rf"(?P<VERIFIABLE>{kafka.EVENT})|(?P<JEPSEN_EDN>:f[\s,]+:(?:send|poll|txn)\b)"
+    r'|(?P<JEPSEN_JSON>"f\\*"\s*:\s*\\*":?(?:send|poll|txn)\b)'.encode()
+)
+"""Matches an event or an operation of another tool, in a group that is named after its `Kind`."""
+PACKED: Mapping[bytes, str] = {
+    b"\x1f\x8b": "a gzip archive: unpack it first",
+    b"\x28\xb5\x2f\xfd": "a Zstandard archive: unpack it first",
+    b"PK\x03\x04": "a zip archive: unpack it first",
+    b"BZh": "a bzip2 archive: unpack it first",
+    b"\xfd7zXZ": "an xz archive: unpack it first",
+    b"JEPSEN": "Jepsen's binary test file: take history.edn, which lies beside it",
+    b"SQLite format 3": "an SQLite database",
+    b"PAR1": "a Parquet file",
+    b"Obj\x01": "an Avro file",
+    b"%PDF": "a PDF document",
+}
+"""The magic bytes of binary file formats, each with a description for the error message."""
+
+BINARY = "a binary file, or text that is neither UTF-8 nor UTF-16 (save it as UTF-8)"
+
+OURS: Mapping[str, str] = {
+    "malachi-trace": "a recording of a frontend: `malachi-model judge FILE` judges it",
+    "malachi-case": "a case: `malachi-model judge FILE` judges it",
+}
+"""Describes this project's formats that are not histories, for error messages.
+
+The key is the beginning of the format's name.
+"""
+
+TEXTS: tuple[tuple[re.Pattern[str], str], ...] = (
+    (
+        re.compile(r"(?m)^(Dumping \S+|baseOffset: \d+ |\| offset: \d+ |Log starting offset: )"),
+        "what kafka-dump-log prints",
+    ),
+    (re.compile(r"(?m)^\d+\t:(invoke|ok|info|fail)\t"), "Jepsen's history.txt: take history.edn"),
+    (re.compile(r"(?m)^(CreateTime|LogAppendTime):\d+\t"), "what kafka-console-consumer prints"),
+    (
+        re.compile(r"(?m)^\[[\d-]+ [\d:,]+\] (TRACE|DEBUG|INFO|WARN|ERROR) "),
+        "the log of a server",
+    ),
+    (re.compile(r"\A\s*<(\?xml|!DOCTYPE|\w+[ >])"), "XML or HTML"),
+    (re.compile(r"(?m)^format = \"malachi-case/"), OURS["malachi-case"]),
+    (re.compile(r"(?m)^(\[[\w.\"-]+\]|\[\[[\w.\"-]+\]\]|[\w-]+ = .*)$"), "TOML"),
+    (re.compile(r"\A(---\n|[\w-]+:( .*)?\n)"), "YAML"),
+)
+"""Patterns that recognise unsupported text formats, each with a name for the error message.
+
+The most specific pattern comes first.
+"""
+
+
+def kind_of(source: Source) -> Kind:
+    """Detect the format of a file. Raises HistoryError for an unsupported format."""
+    head = source.head()
+    text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
+    found = next(objects_in(text), None)
+    is_ours = str((found or {}).get("format")).startswith("malachi-") or is_native_json(text)
+    if not is_ours and "\0" not in text and (kind := kind_of_lines(source)):
+        return kind
+    for magic, said in PACKED.items():
+        if head.startswith(magic):
+            raise unread(source, said)
+    if "\0" in text:
+        raise unread(source, BINARY)
+    first = next((line for line in text.splitlines() if line.strip()), "").strip()
+    if not first.strip("\ufffd"):
+        return Kind.NATIVE  # whose reader says what is wrong
+    if OPERATIONS.match(text) and (":type" in text or len(head) == HEAD):
+        return Kind.JEPSEN_EDN
+    if ARRAY.match(text):
+        return kind_of_start(source, text)
+    if found is not None:
+        return kind_of_object(source, found)
+    if first.startswith(("{", "[")):
+        return kind_of_start(source, text)
+    raise unread(source, kind_of_text(text))
+
+
+def kind_of_lines(source: Source) -> Kind | None:
+    """Return the tool whose lines a file has, whatever other lines are among them, or None.
+
+    Raises HistoryError if several lines are of a second tool: they would not be judged.
+    """
+    clues = (CLUE.search(line) for _, line in source.lines(WHOLE_BYTES))
+    counts = Counter(each.lastgroup or "" for each in clues if each).most_common()
+    if any(count > 1 for _, count in counts[1:]):
+        said = "mixes the formats of several tools: put each into a file of its own"
+        raise HistoryError(f"{source.name} {said}")
+    return Kind[counts[0][0]] if counts else None
+
+
+def is_native_json(text: str) -> bool:
+    """Return whether a text begins as a history of ours in an array, or with indented objects."""
+    return bool(ARRAY.match(text) or INDENTED.match(text)) and FORMAT in text.replace("\\/", "/")
+
+
+def objects_in(text: str) -> Iterator[dict[str, Any]]:
+    """Yield the JSON objects of a text that has one object per line, or is a single object."""
+    lines = [line.strip() for line in text.split("\n")]
+    for each in [*(line for line in lines if line.startswith("{")), text]:
+        try:
+            found = orjson.loads(each)
+        except orjson.JSONDecodeError:
+            continue
+        if isinstance(found, dict):
+            yield found
+
+
+def kind_of_object(source: Source, found: dict[str, Any]) -> Kind:
+    """Detect the format of a file from its first JSON object."""
+    if "format" in found and "type" not in found:
+        for ours, said in OURS.items():
+            if str(found["format"]).startswith(ours):
+                raise unread(source, said)
+        return Kind.NATIVE
+    if found.keys() >= {"type", "process"}:
+        return Kind.JEPSEN_JSON
+    if "#meta" in found or found.keys() >= {"vars", "states"}:
+        raise unread(source, "an ITF trace, as Apalache and Quint write it")
+    if found.keys() & {"invoke", "ok", "fail", "lost", "footer"}:
+        return Kind.NATIVE  # without its header, which the native reader asks for
+    raise unread(source, f"JSON with {brief(', '.join(list(found)[:3])) or 'nothing in it'}")
+
+
+def kind_of_start(source: Source, text: str) -> Kind:
+    """Detect a file's format from its beginning, `text`, if its first value cannot be parsed.
+
+    That value may be invalid, or longer than `text`.
+    """
+    is_json = ARRAY.match(text) or INDENTED.match(text)
+    if is_native_json(text):
+        return Kind.NATIVE
+    if is_json and re.search(r'"type"\s*:\s*":?(invoke|info)"', text):
+        return Kind.JEPSEN_JSON
+    if '"#meta"' in text or re.search(r'"vars"\s*:', text):
+        raise unread(source, "an ITF trace, as Apalache and Quint write it")
+    if re.match(r"[\[(]?\s*\{\s*:", text):
+        raise unread(source, "EDN without operations: Jepsen's history is in history.edn")
+    looks = kind_of_text(text)
+    if text.startswith("[") and looks != "plain text":
+        raise unread(source, looks)
+    return Kind.NATIVE
+
+
+def kind_of_text(text: str) -> str:
+    """Guess the format of a text that is neither JSON nor EDN, for the error message."""
+    for pattern, said in TEXTS:
+        if pattern.search(text):
+            return said
+    lines = text.splitlines()[:20]
+    for name, mark in (("CSV", ","), ("CSV with semicolons", ";"), ("a table with tabs", "\t")):
+        rows = [len(row) for row in csv.reader(lines, delimiter=mark) if row]
+        if len(rows) > 1 and rows[0] > 1 and len(set(rows[:-1])) == 1:
+            return name
+    return "plain text"
+
+
+def unread(source: Source, looks: str) -> HistoryError:
+    """Return the error for a file in an unsupported format, which `looks` describes."""
+    return OtherFormatError(
+        f"{source.name} looks like {looks}; it is no client history. "
+        f"`malachi-model schema history` prints the schema of {FORMAT}, and "
+        "docs/reference/histories.md lists the other formats that are read",
+        looks,
+    )
+
+
+def judge_native(source: Source) -> Verdict:
+    """Judge a history that has to be in our own format. Raises HistoryError."""
+    if kind_of(source) is not Kind.NATIVE:
+        raise HistoryError(
+            f"{source.name} is a history of another tool, and only {FORMAT} can be traced to "
+            "events: judge it with `malachi-model judge FILE`"
+        )
+    return judge(events(source))
+
+
+def named_kind(source: Source, tool: str) -> Kind:
+    """Return a file's format when the user has named its tool: `history`, `kafka` or `jepsen`."""
+    if tool != "jepsen":
+        return Kind.VERIFIABLE if tool == "kafka" else Kind.NATIVE
+    if (kind := kind_of_lines(source)) and kind is not Kind.VERIFIABLE:
+        return kind
+    head = source.head()
+    text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
+    return Kind.JEPSEN_JSON if JSON_OBJECT.match(text) else Kind.JEPSEN_EDN
+
+
+def judge_files(
+    sources: Sequence[Source], *, is_complete: bool = False, tool: str | None = None
+) -> Verdict:
+    """Judge a client history. Its format is detected, unless `tool` names it.
+
+    Raises HistoryError.
+    """
+    kinds = [named_kind(source, tool) if tool else kind_of(source) for source in sources]
+    if set(kinds) == {Kind.VERIFIABLE}:
+        return kafka.judge(sources, is_complete=is_complete)
+    pairs = zip(sources, kinds, strict=True)
+    source, kind = next(each for each in pairs if each[1] is not Kind.VERIFIABLE)
+    if len(sources) > 1:
+        said = "is no log" if source.head().strip() else "is empty, and no log"
+        raise HistoryError(
+            f"{source.name} {said} of Kafka's verifiable tools: "
+            "only their logs are read together, and any other history is judged alone"
+        )
+    if kind is Kind.NATIVE:
+        if is_complete:
+            raise HistoryError(
+                f"{source.name} marks the readings that reached the end with `final`: "
+                "leave out --complete, which is for formats without such a mark"
+            )
+        return judge(events(source))
+    from malachi_model.checker.observe.histories import jepsen  # noqa: PLC0415 - slow to import, and rare
+
+    return jepsen.judge_file(source, is_edn=kind is Kind.JEPSEN_EDN, is_complete=is_complete)

@@ -1,0 +1,173 @@
+"""Reads the files of a history as lines, as text, or as JSON values."""
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+from malachi_model.checker.observe.logs.json_documents import one_a_line
+from malachi_model.checker.support.inputs import (
+    DEPTH,
+    LINE_BYTES,
+    WHOLE,
+    UnreadableError,
+    is_deep,
+    read_lines,
+    rereadable,
+    values_in,
+)
+
+WHOLE_BYTES = 256 << 20
+"""The maximum length of a line. It is large because a whole history may be on one line."""
+HEAD = 1 << 16
+"""The number of bytes that are read to detect a file's format."""
+ARRAY = re.compile(rb"\s*\[\s*(\{|$)")
+SPACE = re.compile(r"\s*")
+
+
+class HistoryError(Exception):
+    """The file is not a valid history. The message says where and why."""
+
+
+class Cutoff(HistoryError):  # noqa: N818 # it is one of the errors above
+    """The history file is truncated: it ends before all of its events."""
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """An input file, with the name that messages use for it."""
+
+    path: Path
+    name: str
+    label: str = ""
+    """The file's short name for reports; empty if only one file is judged."""
+
+    def head(self) -> bytes:
+        """Return the first bytes of the file. Raises HistoryError."""
+        try:
+            with self.path.open("rb") as file:
+                return file.read(HEAD)
+        except OSError as error:
+            raise HistoryError(f"{self.name} cannot be read: {error.strerror}") from None
+
+    def lines(self, longest: int = LINE_BYTES) -> Iterator[tuple[int, bytes]]:
+        """Yield the lines that are not blank, in UTF-8, with their numbers. Raises HistoryError."""
+        try:
+            yield from read_lines(self.path, longest)
+        except UnreadableError as error:
+            raise self.error(error.line, str(error)) from None
+
+    def values(self) -> Iterator[tuple[int, Any]]:
+        """Yield the JSON value of each line, or of each element if the file is one array.
+
+        Each value comes with its line number. Elements on the same line get consecutive numbers, so
+        that the numbers keep increasing. Raises HistoryError.
+        """
+        try:
+            lines = read_lines(self.path, WHOLE_BYTES)
+            first = next(lines, None)
+            if first is None:
+                return
+            if ARRAY.match(first[1]):
+                yield from entries(joined(chain([first], lines)))
+            else:
+                batches = one_a_line([each] for each in short(chain([first], lines)))
+                for number, value, _ in values_in(chain.from_iterable(batches)):
+                    yield number, value
+        except UnreadableError as error:
+            if error.is_cut_off:
+                said = f"line {error.line} ends in the middle"
+                raise Cutoff(f"{self.name} was cut off: {said}") from None
+            raise HistoryError(error.located(Path(self.name))) from None
+
+    def error(self, line: int | None, said: str) -> HistoryError:
+        """Return a HistoryError that names this file and, if one is given, the line."""
+        if line is None:
+            return HistoryError(f"{self.name} cannot be read: {said}")
+        return HistoryError(f"{self.name}, line {line}: {said}")
+
+
+def short(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
+    """Yield the lines unchanged. Raises UnreadableError for a line longer than `LINE_BYTES`."""
+    for each in lines:
+        if len(each[1]) > LINE_BYTES:
+            raise UnreadableError(f"longer than {LINE_BYTES >> 20} MiB", each[0])
+        yield each
+
+
+def joined(lines: Iterator[tuple[int, bytes]]) -> str:
+    """Join numbered lines into one string, and restore the blank lines between them."""
+    text, last = bytearray(), 0
+    for number, line in lines:
+        text += b"\n" * (number - last - 1) + line
+        last = number
+    return text.decode("utf-8", "surrogateescape")
+
+
+def entries(text: str) -> Iterator[tuple[int, Any]]:
+    """Yield the entries of a JSON array, one at a time. Raises UnreadableError."""
+    at, counted, line, number = text.index("["), 0, 1, 0
+    start, window = 0, text[:LINE_BYTES]
+    while text[at : at + 1] != "]":
+        at = after_space(text, at + 1)
+        line, counted = line + text.count("\n", counted, at), at
+        number = max(number + 1, line)
+        if at - start > LINE_BYTES // 2:
+            start, window = at, text[at : at + LINE_BYTES]
+        try:
+            value, end = WHOLE.raw_decode(window, at - start)
+            if is_deep(window[at - start : end].encode("utf-8", "surrogateescape")):
+                raise UnreadableError(f"nested more than {DEPTH} deep")  # noqa: TRY301 - gets its line
+        except json.JSONDecodeError as error:
+            is_cut_off = not text.rstrip().endswith("]")
+            said = f"not JSON, or an entry of more than {LINE_BYTES >> 21} MiB: {error.msg}"
+            raise UnreadableError(said, line, is_cut_off=is_cut_off) from None
+        except RecursionError:
+            raise UnreadableError(f"nested more than {DEPTH} deep", line) from None
+        except UnreadableError as error:
+            raise UnreadableError(str(error), line) from None
+        except ValueError:
+            raise UnreadableError("a number has too many digits", line) from None
+        yield number, value
+        at = after_space(text, start + end)
+        if text[at : at + 1] not in {",", "]"}:
+            raise UnreadableError("not JSON: a comma is missing", line, is_cut_off=at == len(text))
+    if after_space(text, at + 1) < len(text):
+        raise UnreadableError("something follows the array", text.count("\n", 0, at) + 1)
+
+
+def after_space(text: str, at: int) -> int:
+    """Return the index of the next character, from `at` on, that is not whitespace."""
+    found = SPACE.match(text, at)
+    return found.end() if found else at
+
+
+@contextmanager
+def opened(
+    paths: Sequence[Path], copies: Mapping[Path, Path] | None = None
+) -> Iterator[list[Source]]:
+    """Open the paths as sources that can be read repeatedly.
+
+    Raises HistoryError. `-` is standard input. `copies` has a file with the content of each pipe
+    that was already read.
+    """
+    for at, path in enumerate(paths):
+        if any(path.exists() and path.samefile(each) for each in paths[:at] if each.exists()):
+            raise HistoryError(f"{path} is given twice: name each file once")
+    labels = [str(path) if path.is_fifo() else path.name for path in paths]
+    if len(set(labels)) < len(labels):
+        labels = list(map(str, paths))
+    with ExitStack() as stack:
+        sources = []
+        for path, label in zip(paths, labels, strict=True):
+            name, brief = ("standard input",) * 2 if str(path) == "-" else (str(path), label)
+            try:
+                kept = stack.enter_context(rereadable((copies or {}).get(path, path)))
+            except UnreadableError as error:
+                raise HistoryError(f"{name} cannot be read: {error}") from None
+            sources.append(Source(kept, name, brief if len(paths) > 1 else ""))
+        yield sources

@@ -1,0 +1,187 @@
+"""Judges a history in our own format: collects its events, then checks what the readers got."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from malachi_model.checker.observe.histories.anomalies import (
+    NEVER,
+    Anomalies,
+    Outcome,
+    Sighting,
+    Spot,
+    Verdict,
+    brief,
+)
+from malachi_model.checker.observe.histories.cursor_chains import Page, Stream
+from malachi_model.checker.observe.histories.history_files import Cutoff
+from malachi_model.checker.observe.histories.native import (
+    Commit,
+    Committed,
+    Consume,
+    Ended,
+    Event,
+    Fault,
+    Invoked,
+    Produce,
+    Promise,
+)
+from malachi_model.checker.observe.histories.records import Attempt, Ledger
+from malachi_model.checker.observe.histories.streams import Judge
+from malachi_model.checker.search.report import collector_paused
+
+Group = tuple[str, str, str]
+"""A consumer group, with a topic and a stream that it reads."""
+
+
+@dataclass(slots=True)
+class Commits:
+    """All calls in which one consumer group committed the same position."""
+
+    possible: int = 0
+    """How many of these commits may have taken effect, because they were not clearly refused."""
+    acknowledged: int = 0
+    last_acknowledged: float = NEVER
+
+    @property
+    def ended(self) -> float:
+        """The input line by which all these commits had taken effect; `NEVER` if it is unknown."""
+        return self.last_acknowledged if self.acknowledged == self.possible else NEVER
+
+
+@dataclass(slots=True)
+class Positions:
+    """Tracks the commits of each group, and checks the positions that nodes report."""
+
+    found: Anomalies
+    commits: dict[tuple[Group, str], Commits] = field(default_factory=dict)
+    own: dict[tuple[str | None, Group], int] = field(default_factory=dict)
+    """The input line on which the last acknowledged commit began, by node and consumer group."""
+
+    def begin(self, asked: Commit) -> None:
+        """Note that a commit begins."""
+        self.commits.setdefault((group_of(asked), asked.cursor), Commits()).possible += 1
+
+    def end(self, line: int, began: int, asked: Commit, outcome: Outcome) -> None:
+        """Record the outcome of a commit call."""
+        group = group_of(asked)
+        commits = self.commits[group, asked.cursor]
+        if outcome == "fail":
+            commits.possible -= 1
+        elif outcome == "ok":
+            commits.acknowledged += 1
+            commits.last_acknowledged = line
+            if asked.client.node is not None:
+                place = asked.client.node, group
+                self.own[place] = max(began, self.own.get(place, 0))
+
+    def own_before(self, asked: Committed) -> int:
+        """Return the line where the group's last acknowledged commit at this node began, or 0."""
+        return self.own.get((asked.client.node, group_of(asked)), 0)
+
+    def answered(self, line: int, own: int, asked: Committed, cursor: str) -> None:
+        """Check the committed position that a node reports for a consumer group.
+
+        It must have been committed, and no later commit at the same node may have replaced it.
+        """
+        commits = self.commits.get((group_of(asked), cursor))
+        is_known = commits is not None and commits.possible > 0
+        if commits is not None and is_known and commits.ended >= own:
+            return
+        seen = Sighting(Spot(line), asked.client, asked.stream)
+        how = f"group {brief(asked.group)!r} is at {brief(cursor)} in stream {brief(asked.stream)}"
+        how += f" of {brief(asked.topic)}, as {asked.client} is answered, and "
+        if is_known:
+            how += f"that node had acknowledged a later commit, from line {own}"
+            self.found.add("position", line, None, seen, how, Spot(own))
+        else:
+            self.found.add("position", line, None, seen, how + "nobody committed that")
+
+
+def group_of(asked: Commit | Committed) -> Group:
+    """Return the group, topic and stream whose position a call is about."""
+    return asked.group, asked.topic, asked.stream
+
+
+class History:
+    """Collects the events of a native history one by one, and then judges them."""
+
+    def __init__(self) -> None:
+        self._verdict = Verdict()
+        self._found = Anomalies()
+        self._promise = Promise()
+        self._ledger = Ledger(self._promise)
+        self._streams: dict[tuple[str, str], Stream] = {}
+        self._positions = Positions(self._found)
+        self._open: dict[int, tuple[Invoked, Attempt | Page | int]] = {}
+        """The calls that have not ended, by id, each with the data noted when it began."""
+
+    def take(self, line: int, event: Event) -> None:
+        """Process the next event of the history."""
+        if isinstance(event, Promise):
+            self._promise, self._ledger = event, Ledger(event)
+            return
+        self._verdict.events += 1
+        match event:
+            case Ended():
+                self._ended(line, event)
+            case Produce():
+                self._verdict.produced += len(event.records)
+                self._open[event.id] = event, self._ledger.begin(line, event)
+            case Consume():
+                self._open[event.id] = event, self._stream(event).ask(line, event)
+            case Commit():
+                self._positions.begin(event)
+                self._stream(event).committed(event.client.name, line)
+                self._open[event.id] = event, line
+            case Committed():
+                self._open[event.id] = event, self._positions.own_before(event)
+            case Fault(fields):
+                self._verdict.faults += fields.get("phase") != "end"
+
+    def _stream(self, asked: Consume | Commit) -> Stream:
+        name = asked.topic, asked.stream
+        if name not in self._streams:
+            self._streams[name] = Stream(*name, self._promise)
+        return self._streams[name]
+
+    def _ended(self, line: int, got: Ended) -> None:
+        asked, noted = self._open.pop(got.id)
+        self._verdict.calls[asked.op][got.outcome] += 1
+        if isinstance(noted, Attempt):
+            noted.outcome, noted.ended = got.outcome, line
+        elif isinstance(noted, Page):
+            if got.outcome == "ok" and isinstance(asked, Consume):
+                self._verdict.delivered += len(got.records)
+                records = [self._ledger.record(asked.topic, *each) for each in got.records]
+                noted.stream.answer(line, noted, asked.origin, got, tuple(records))
+        elif isinstance(asked, Commit):
+            self._positions.end(line, noted, asked, got.outcome)
+        elif isinstance(asked, Committed) and got.cursor is not None:
+            self._positions.answered(line, noted, asked, got.cursor)
+
+    def end(self) -> Verdict:
+        """Judge the events collected so far, and return the verdict."""
+        verdict = self._verdict
+        for asked, _ in self._open.values():
+            verdict.calls[asked.op]["lost"] += 1
+        Judge(self._ledger, self._promise, self._found, verdict).judge(list(self._streams.values()))
+        verdict.anomalies = self._found.in_order()
+        return verdict
+
+
+def judge(events: Iterable[tuple[int, Event]]) -> Verdict:
+    """Judge a client history; if it is truncated, judge the part that exists.
+
+    Raises HistoryError.
+    """
+    history = History()
+    cut = ""
+    with collector_paused():
+        try:
+            for line, event in events:
+                history.take(line, event)
+        except Cutoff as error:
+            cut = str(error)
+        verdict = history.end()
+    verdict.cut = cut
+    return verdict

@@ -1,0 +1,185 @@
+"""The verdict on a history, as text and as JSON."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+
+from malachi_model.checker.observe.histories.anomalies import (
+    Anomaly,
+    Client,
+    Kind,
+    Outcome,
+    Sighting,
+    Spot,
+    Subject,
+    Verdict,
+    brief,
+)
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.wording import counted
+
+SHOWN = 10
+"""The most anomalies of each kind, and the most readers, that the text report lists."""
+OUTCOMES: dict[Outcome, str] = {"ok": "acknowledged", "fail": "refused", "lost": "unknown"}
+RESULTS = {
+    Exit.OK: "no anomaly",
+    Exit.BROKEN: "anomalies",
+    Exit.USAGE: "cut off",
+    Exit.UNDETERMINED: "undecided",
+    Exit.NOTHING: "nothing to judge",
+}
+
+
+def lines(verdict: Verdict, shown: int = SHOWN) -> Iterator[str]:
+    """Yield the lines of the text report on a history.
+
+    It lists at most `shown` readers, and `shown` anomalies of each kind.
+    """
+    counts: Counter[Kind] = Counter()
+    readers: defaultdict[Client, Counter[Kind]] = defaultdict(Counter)
+    for each in verdict.anomalies:
+        counts[each.kind] += 1
+        for reader in each.sightings:
+            readers[reader][each.kind] += 1
+        if counts[each.kind] <= shown:
+            yield f"{each.first.spot}: {each.kind}: {each.text}"
+    for kind, count in sorted(counts.items()):
+        if count > shown:
+            yield f"and {count - shown:,} more {kind}"
+    for reader, own in list(readers.items())[:shown]:
+        yield f"seen by {reader}: {listed(own)}"
+    if len(readers) > shown:
+        yield f"and by {len(readers) - shown:,} more readers"
+    yield from reasons(verdict)
+    yield from verdict.notes
+    yield from summary(verdict)
+    result = listed(counts) or RESULTS[verdict.exit()]
+    yield f"{counted(verdict.events, 'event')}: {traffic(verdict)}; {result}"
+
+
+def traffic(verdict: Verdict) -> str:
+    """Say how many records were sent, and how often any reader got one."""
+    deliveries = "1 delivery" if verdict.delivered == 1 else f"{verdict.delivered:,} deliveries"
+    return f"{counted(verdict.produced, 'record')} sent, {deliveries} across all readers"
+
+
+def reasons(verdict: Verdict) -> list[str]:
+    """Return the reasons why the verdict is undecided.
+
+    If there are anomalies, a mere lack of evidence is not listed.
+    """
+    is_told = verdict.unread or verdict.unfinished or not (verdict.anomalies or verdict.is_empty)
+    return list(verdict.doubts()) if is_told else []
+
+
+CALLS_SAID = {
+    "commit": "calls that save a consumer's position",
+    "committed": "calls that read a saved position",
+}
+"""How the summary names the calls whose own names are easy to confuse."""
+
+
+def summary(verdict: Verdict) -> Iterator[str]:
+    """Yield summary lines: the outcomes of the calls, and how many records were judged."""
+    for op in sorted(verdict.calls, key=lambda each: (each != "produce", each != "consume", each)):
+        words = OUTCOMES if op in {"produce", "commit"} else OUTCOMES | {"ok": "answered"}
+        ended = ", ".join(f"{verdict.calls[op][each]:,} {word}" for each, word in words.items())
+        yield f"{CALLS_SAID.get(op, f'{op} calls')}: {ended}"
+    acknowledged = counted(verdict.acknowledged, "acknowledged record")
+    parts = [f"{verdict.confirmed:,} of {acknowledged} delivered"]
+    if verdict.final_readings:
+        readings = counted(verdict.final_readings, "final reading")
+        parts.append(f"{verdict.finished_readings:,} of {readings} reached the end")
+    else:
+        parts.append("no final reading")
+    for count, noun, what in (
+        (verdict.skipped, "record", "in reported skips"),
+        (verdict.earlier, "record", "from before the history left out"),
+        (verdict.unplaced, "reading", "from a cursor whose place is not known"),
+        (verdict.faults, "fault", "noted"),
+    ):
+        if count:
+            parts.append(f"{counted(count, noun)} {what}")
+    yield "judged: " + "; ".join(parts)
+
+
+def listed(counts: Counter[Kind]) -> str:
+    """Format the counts of anomalies, as in `2 lost, 1 phantom`."""
+    return ", ".join(f"{count:,} {kind}" for kind, count in sorted(counts.items()))
+
+
+def content(verdict: Verdict) -> dict[str, object]:
+    """Return the content of the JSON report on a history."""
+    return {
+        "result": RESULTS[verdict.exit()],
+        "events": verdict.events,
+        "faults": verdict.faults,
+        "calls": {
+            op: {word: ended[each] for each, word in OUTCOMES.items()}
+            for op, ended in sorted(verdict.calls.items())
+        },
+        "records": {
+            "sent": verdict.produced,
+            "acknowledged": verdict.acknowledged,
+            "confirmed": verdict.confirmed,
+            "delivered": verdict.delivered,
+            "skipped": verdict.skipped,
+            "undecided": verdict.unread,
+            "earlier": verdict.earlier,
+        },
+        "readings": {
+            "final": verdict.final_readings,
+            "finished": verdict.finished_readings,
+            "unplaced": verdict.unplaced,
+        },
+        "anomalies": [anomaly_content(each) for each in verdict.anomalies],
+        "undecided": reasons(verdict),
+        "notes": [*verdict.notes, *filter(None, [verdict.cut])],
+    }
+
+
+def anomaly_content(anomaly: Anomaly) -> dict[str, object]:
+    """Return an anomaly as JSON.
+
+    Its first observation is at the top level, and all its observations are in `seen`.
+    """
+    seen: Iterable[Sighting] = sorted(anomaly.sightings.values(), key=lambda each: each.spot)
+    return {
+        "kind": anomaly.kind,
+        **sighting_content(anomaly.first),
+        "text": anomaly.text,
+        "record": anomaly.record and record_content(anomaly.record),
+        "seen": [sighting_content(each) for each in seen],
+        "related": [spot_content(each) for each in anomaly.related],
+    }
+
+
+def record_content(record: Subject) -> dict[str, object]:
+    """Return a record, with the attempts to produce it, as JSON."""
+    return {
+        "topic": brief(record.topic),
+        "key": record.key and brief(record.key),
+        "value": brief(record.value),
+        "offset": record.offset,
+        "sends": [
+            {
+                **spot_content(each.spot),
+                "producer": brief(each.producer.name),
+                "node": each.producer.node and brief(each.producer.node),
+                "outcome": OUTCOMES[each.outcome],
+                "ended": each.ended and each.ended.line,
+            }
+            for each in record.sends
+        ],
+    }
+
+
+def sighting_content(seen: Sighting) -> dict[str, object]:
+    """Return one observation of an anomaly as JSON: its reader, its stream and its line."""
+    name, node = seen.reader
+    said = {"reader": brief(name), "node": node and brief(node), "stream": brief(seen.stream)}
+    return spot_content(seen.spot) | said
+
+
+def spot_content(spot: Spot) -> dict[str, object]:
+    """Return a line number as JSON, with its file if there are several files."""
+    return {"line": spot.line, "file": spot.file or None}

@@ -1,0 +1,417 @@
+"""Reads histories of the kafka workload of Jepsen and Maelstrom, in EDN or JSON.
+
+Two entries of the same process begin and end an operation. Sends and polls carry offsets. A process
+continues where its last poll ended, until it is reassigned keys or an operation fails.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from malachi_model.checker.observe.histories import offsets
+from malachi_model.checker.observe.histories.anomalies import (
+    Client,
+    Outcome,
+    Sighting,
+    Spot,
+    Verdict,
+    brief,
+)
+from malachi_model.checker.observe.histories.edn import forms, name_of
+from malachi_model.checker.observe.histories.envelopes import Object, parts
+from malachi_model.checker.observe.histories.history_files import WHOLE_BYTES, HistoryError, Source
+from malachi_model.checker.observe.histories.offsets import Log, Page, Run, Sent
+from malachi_model.checker.support.wording import counted
+
+OUTCOMES: Mapping[str, Outcome] = {"ok": "ok", "fail": "fail", "info": "lost"}
+TRANSACTIONS = frozenset({"send", "poll", "txn"})
+ASSIGNMENTS = frozenset({"assign", "subscribe"})
+KNOWN = TRANSACTIONS | ASSIGNMENTS | {"crash", "debug-topic-partitions"}
+EMPTY_POLLS = 3
+"""After this many empty polls in a row, a process counts as having read to the end."""
+
+FIELD = re.compile(r"(?<![\w:]):(type|process)[\s,]")
+BEGINNING = re.compile(r"\{\s*:")
+REMAINS = re.compile(
+    rf'(:f |"f\\*":)\s*[\\":]+({"|".join(KNOWN)})\b|(:type |"type\\*":)\s*[\\":]+invoke\b'
+)
+"""Matches what is left of a damaged operation, or of one that spans several lines."""
+PUNCTUATION = re.compile(r"[\s\[\](),]*(#[\w./-]+\s*)?")
+"""Matches what a history itself may have around an operation."""
+
+Operation = Mapping[str, Any]
+
+
+def judge_file(source: Source, *, is_edn: bool, is_complete: bool) -> Verdict:
+    """Judge a history, or a log that has one operation a line. Raises HistoryError."""
+    try:
+        found = in_edn(forms(source)) if is_edn else source.values()
+        return judge(source, found, is_complete=is_complete)
+    except HistoryError:
+        log = Printed(source)
+        if not (log.has_other_text and (log.edn if is_edn else log.json)):
+            raise
+    if log.damaged:
+        raise source.error(log.damaged, "it has only a part of an operation, or a damaged one")
+    found = in_edn(forms(source, iter(log.edn))) if is_edn else iter(log.json)
+    verdict = judge(source, found, is_complete=is_complete)
+    if skipped := log.lines - len({line for line, _ in (log.edn if is_edn else log.json)}):
+        verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an operation")
+    return verdict
+
+
+def in_edn(found: Iterable[tuple[int, Any]]) -> Iterator[tuple[int, Any]]:
+    """Yield EDN values with their lines. The keys of each operation become strings."""
+    for line, form in found:
+        is_map = isinstance(form, Mapping)
+        yield line, {name_of(key): value for key, value in form.items()} if is_map else form
+
+
+class Printed:
+    """The operations in a log that has prefixes, wrappers or other lines. Raises HistoryError."""
+
+    def __init__(self, source: Source) -> None:
+        self.json: list[tuple[int, Object]] = []
+        self.edn: list[tuple[int, bytes]] = []
+        self.lines = 0
+        self.damaged = 0
+        """The first line that has a part of an operation, or 0."""
+        self.has_other_text = False
+        for number, line in source.lines(WHOLE_BYTES):
+            self.lines += 1
+            if line.lstrip().startswith(b";") or line.strip() in {b"[", b"("}:
+                continue  # a comment, or the beginning of a history that is one list
+            before = len(self.json) + len(self.edn)
+            for content, context in parts(line, is_operation):
+                self.has_other_text |= not PUNCTUATION.fullmatch(context)
+                if isinstance(content, str):
+                    self._take(number, content, is_last=not line.endswith(b"\n"))
+                else:
+                    self.json.append((number, content))
+            if before == len(self.json) + len(self.edn):
+                if REMAINS.search(line.decode(errors="replace")):
+                    self.damaged = self.damaged or number
+                self.has_other_text |= self.damaged != number
+
+    def _take(self, number: int, text: str, *, is_last: bool) -> None:
+        begun = BEGINNING.search(text)
+        if begun and set(FIELD.findall(text, begun.start())) == {"type", "process"}:
+            end = len(text) if text.rfind("{") > text.rfind("}") else text.rfind("}") + 1
+            form = text[begun.start() : end].rstrip() + "\n"
+            self.edn.append((number, form.encode("utf-8", "surrogateescape")))
+            text = text[: begun.start()]
+        if REMAINS.search(text) or (is_last and text.count("{") > text.count("}")):
+            self.damaged = self.damaged or number
+        else:
+            self.has_other_text |= not PUNCTUATION.fullmatch(text)
+
+
+def judge(source: Source, operations: Iterable[tuple[int, Any]], *, is_complete: bool) -> Verdict:
+    """Judge the operations of a history. Raises HistoryError."""
+    history = History(source)
+    try:
+        for line, operation in operations:
+            try:
+                history.take(line, operation)
+            except (AttributeError, IndexError, KeyError, TypeError, ValueError) as error:
+                named = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+                said = f"it is not an operation of the kafka workload: {brief(named)}"
+                raise source.error(line, said) from None
+            except RecursionError:
+                raise source.error(line, "it is nested too deeply") from None
+    except RecursionError:
+        raise source.error(None, "a key is nested too deeply") from None
+    return history.verdict(is_complete=is_complete)
+
+
+@dataclass(slots=True, eq=False)
+class Position:
+    """The progress of one process in reading one key."""
+
+    run: Run
+    polls: list[tuple[int, Spot]]
+    """The start time and the last line of each poll, while the process has this position.
+
+    All keys of the process share the list, so a poll costs nothing for a key without records.
+    """
+    since: int = 0
+    """The index of the first poll after the last one that returned records of this key."""
+    time: int = 0
+    """The time at which the process started to read the key from its beginning."""
+
+
+@dataclass(slots=True)
+class Consumer:
+    """The positions of one process, until it is reassigned keys or an operation fails."""
+
+    positions: dict[str, Position] = field(default_factory=dict)
+    polls: list[tuple[int, Spot]] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class Key:
+    """The sends and readings of one Jepsen key, which corresponds to a partition."""
+
+    sent: list[Sent] = field(default_factory=list)
+    runs: list[Run] = field(default_factory=list)
+    acknowledged: int = 0
+    """The time of the latest successful send."""
+    finals: dict[Client, Position] = field(default_factory=dict)
+    """For each process, how far its latest read from the beginning of the key has come."""
+
+    def log(self, name: str, *, unlogged: bool) -> Log:
+        """Return the sends and reads of this key as a `Log`.
+
+        A read counts as complete only if it ended with `EMPTY_POLLS` empty polls after the last
+        successful send.
+        """
+        for each in self.finals.values():
+            is_idle = len(each.polls) - each.since >= EMPTY_POLLS
+            if is_idle and (began := each.polls[each.since][0]) > self.acknowledged:
+                each.run.end, each.run.ended = each.polls[-1][1], began
+        return Log(f"key {name}", self.sent, self.runs, unlogged)
+
+
+class History:
+    """Collects the entries of a Jepsen history one by one, and then judges them."""
+
+    def __init__(self, source: Source) -> None:
+        self._source = source
+        self._keys: defaultdict[str, Key] = defaultdict(Key)
+        self._open: dict[str, tuple[int, int, Operation]] = {}
+        self._consumers: defaultdict[str, Consumer] = defaultdict(Consumer)
+        self._subscribed: set[str] = set()
+        self._others: dict[str, int] = {}
+        """The names of the operations that the workload does not have, with their first lines."""
+        self._is_kafka = False
+        self._time = 0
+        self._verdict = Verdict()
+        self._last: dict[Client, Sighting] = {}
+        """The last poll of each process."""
+
+    def take(self, line: int, entry: object) -> None:
+        """Process the next entry. Raises KeyError, IndexError, TypeError or ValueError."""
+        if not isinstance(entry, Mapping):
+            raise TypeError("it is not a map")
+        self._time += 1
+        who, kind = name_of(entry["process"]), name_of(entry["type"])
+        is_note = type(entry["process"]) is not int and kind == "info" and who not in self._open
+        if (is_note or who == "nemesis") and name_of(entry.get("f")) not in TRANSACTIONS:
+            self._verdict.faults += 1
+            return
+        if kind == "invoke":
+            if who in self._open:
+                raise ValueError(f"process {who} begins it before its last one ended")
+            self._open[who] = line, self._time, entry
+            return
+        if kind not in OUTCOMES:
+            raise ValueError(f"its type is {kind}, and not one of invoke, {', '.join(OUTCOMES)}")
+        if who not in self._open:
+            raise ValueError(f"process {who} ends an operation that it did not begin")
+        self._ended(who, line, kind, entry)
+
+    def _ended(self, who: str, line: int, kind: str, entry: Operation) -> None:
+        began_line, began, asked = self._open.pop(who)
+        name = name_of(asked["f"])
+        if name not in KNOWN:
+            self._others.setdefault(name, began_line)
+            self._leave(who)
+        elif name_of(entry.get("f", name)) != name:
+            raise ValueError(f"process {who} began {name} and ends {name_of(entry['f'])}")
+        elif name in TRANSACTIONS:
+            self._is_kafka = True
+            steps = steps_of(asked, entry)
+            self._sent(Spot(began_line), began, asked, kind, steps, Spot(line))
+            if kind != "ok" and name != "send":
+                self._leave(who)
+            if name == "poll" or any(name_of(each[0]) == "poll" for each in steps):
+                self._polled(who, Spot(line), began, kind, {**asked, **entry, "value": steps})
+            elif any(rebalanced(entry)):
+                self._leave(who)
+        elif name in ASSIGNMENTS or name == "crash":
+            self._assigned(who, name, kind, asked)
+
+    def _assigned(self, who: str, name: str, kind: str, asked: Operation) -> None:
+        """Record an operation after which a process reads other keys, or from other offsets."""
+        self._leave(who)
+        if name == "subscribe":
+            self._subscribed.add(who)
+        elif name == "assign" and kind == "ok":
+            self._subscribed.discard(who)
+            if asked.get("seek-to-beginning?"):
+                self._begin(who, client_of(asked), map(name_of, asked["value"]))
+
+    def _begin(self, who: str, reader: Client, keys: Iterable[str]) -> None:
+        """Note that a process starts to read each of these keys from its beginning."""
+        consumer = self._consumers[who]
+        for key in keys:
+            position = Position(Run(reader, is_from_start=True), consumer.polls, time=self._time)
+            consumer.positions[key] = position
+            self._keys[key].runs.append(position.run)
+            self._keys[key].finals[reader] = position
+
+    def _leave(self, who: str) -> None:
+        """Forget a process's positions, because its next poll may start at any offset."""
+        self._consumers.pop(who, None)
+
+    def _sent(
+        self,
+        spot: Spot,
+        began: int,
+        asked: Operation,
+        kind: str,
+        steps: Sequence[Any],
+        end: Spot | None,
+    ) -> None:
+        """Record the sends of an operation, with their offsets if the answer has them."""
+        names = {name_of(each[0]) for each in steps} or {name_of(asked["f"])}
+        for name, op in (("send", "produce"), ("poll", "consume")):
+            if name in names:
+                self._verdict.calls[op][OUTCOMES[kind]] += 1
+        for at, each in enumerate(steps):
+            name = name_of(each[0])
+            if name == "poll":
+                continue
+            if name != "send":
+                raise ValueError(f"{name} is neither send nor poll")
+            offset, value = pair_of(each[2])
+            sent = Sent(client_of(asked), name_of(value), spot, OUTCOMES[kind], offset)
+            sent.began, sent.answered, sent.index = began, end, at
+            key = self._keys[name_of(each[1])]
+            key.sent.append(sent)
+            if kind == "ok":
+                sent.ended = key.acknowledged = self._time
+
+    def _polled(self, who: str, spot: Spot, began: int, kind: str, entry: Operation) -> None:
+        """Record the polls of an operation. After a failure, the process's position is unknown."""
+        moved, reader = set(rebalanced(entry)), client_of(entry)
+        consumer = self._consumers[who]
+        positions = consumer.positions
+        if kind == "ok":
+            consumer.polls.append((began, spot))
+            self._last[reader] = Sighting(spot, reader, "")
+        for key, cells in polls(entry):
+            runs = self._keys[key].runs
+            if key in moved:
+                runs += (Run(reader, pages=[Page(spot, [one], self._time)]) for one in cells)
+            else:
+                if key not in positions:
+                    positions[key] = Position(Run(reader), consumer.polls)
+                    runs.append(positions[key].run)
+                positions[key].run.pages.append(Page(spot, cells, self._time))
+            if key in positions:
+                positions[key].since = len(consumer.polls)
+        if moved or who in self._subscribed or kind != "ok":
+            self._leave(who)
+
+    def verdict(self, *, is_complete: bool) -> Verdict:
+        """Judge the entries collected so far. Raises HistoryError."""
+        for line, began, asked in self._open.values():
+            try:
+                if (name := name_of(asked["f"])) in TRANSACTIONS:
+                    self._is_kafka = True
+                    self._sent(Spot(line), began, asked, "info", steps_of(asked, {}), None)
+                elif name not in KNOWN:
+                    self._others.setdefault(name, line)
+            except (LookupError, RecursionError, TypeError, ValueError):
+                raise self._source.error(
+                    line, "it is not an operation of the kafka workload"
+                ) from None
+        if not self._is_kafka:
+            others = brief(", ".join(sorted(self._others)))
+            raise HistoryError(
+                f"{self._source.name} is not a history of the kafka workload, whose operations are "
+                f"send, poll and txn{others and ': its operations are '}{others}"
+            )
+        verdict = self._verdict
+        verdict.events = self._time
+        if self._others:
+            line, name = min((line, name) for name, line in self._others.items())
+            more = f" (and {len(self._others) - 1:,} more)" if len(self._others) > 1 else ""
+            verdict.unclear.append(
+                f"line {line}: {brief(name)}{more} is no operation of the kafka workload, and may "
+                "have sent or read records: rename it, or remove it if it does neither"
+            )
+        logs = [key.log(name, unlogged=bool(self._others)) for name, key in self._keys.items()]
+        for key in self._keys.values():
+            finals = [each for each in key.finals.values() if each.time > key.acknowledged]
+            verdict.final_readings += len({*finals, *filter(is_finished, key.finals.values())})
+            verdict.finished_readings += sum(map(is_finished, key.finals.values()))
+        offsets.judge(logs, verdict, list(self._last.values()) if is_complete else [])
+        if verdict.unread:
+            verdict.notes.append(
+                f"a reading from the beginning reaches the end with {EMPTY_POLLS} empty polls in a "
+                "row: let the final polls of the workload run longer"
+            )
+        return verdict
+
+
+def is_finished(position: Position) -> bool:
+    """Return whether a process has read its key, which is a partition, to the end."""
+    return position.run.end is not None
+
+
+def client_of(entry: Operation) -> Client:
+    """Return the process of an operation, with its node if the entry names one."""
+    node = entry.get("node")
+    return Client(f"process {name_of(entry['process'])}", None if node is None else name_of(node))
+
+
+def is_operation(found: Object) -> bool:
+    """Return whether a JSON object in a log is an operation."""
+    return found.keys() >= {"type", "process"} and ("f" in found or "value" in found)
+
+
+def steps_of(asked: Operation, entry: Operation) -> list[Any]:
+    """Return the sends and polls of an operation, each with its result if the answer has one.
+
+    Raises ValueError if the answer is about other steps than the request.
+    """
+    steps, answers = asked.get("value") or (), entry.get("value") or ()
+    is_list = isinstance(answers, Sequence) and not isinstance(answers, str)
+    if not is_list and name_of(entry["type"]) != "ok":
+        return list(steps)  # the value is an error
+    for step, answer in zip(steps, answers, strict=False):
+        if subject_of(step) != subject_of(answer):
+            raise ValueError(f"it answers {subject_of(answer)}, and not {subject_of(step)}")
+    return [*answers, *steps[len(answers) :]]
+
+
+def subject_of(step: Sequence[Any]) -> str:
+    """Return what a step does, without its result."""
+    name = name_of(step[0])
+    return f"send {name_of(step[1])} {name_of(pair_of(step[2])[1])}" if name == "send" else name
+
+
+def rebalanced(entry: Operation) -> Iterator[str]:
+    """Yield the keys that were assigned to or revoked from a process during an operation."""
+    for change in entry.get("rebalance-log") or ():
+        for name, keys in change.items():
+            if name_of(name) == "keys":
+                yield from map(name_of, keys)
+
+
+def polls(entry: Operation) -> Iterator[tuple[str, list[tuple[int, str]]]]:
+    """Yield each key with its (offset, value) pairs, for each poll of an operation."""
+    for each in entry.get("value") or ():
+        if name_of(each[0]) == "poll" and len(each) > 1 and each[1]:
+            for key, pairs in each[1].items():
+                if pairs:
+                    yield name_of(key), [(whole(at), name_of(value)) for at, value in pairs]
+
+
+def pair_of(term: Any) -> tuple[int | None, Any]:  # noqa: ANN401 # whatever the file holds
+    """Return the offset and value of a sent record. The offset is None until it is stored."""
+    if isinstance(term, Sequence) and not isinstance(term, str):
+        offset, value = term
+        return None if offset is None else whole(offset), value
+    return None, term
+
+
+def whole(offset: object) -> int:
+    """Return an offset unchanged. Raises TypeError if it is not an integer."""
+    if type(offset) is not int:
+        raise TypeError(f"the offset {offset} is not an integer")
+    return offset

@@ -1,0 +1,458 @@
+"""Reads the logs of Kafka's VerifiableProducer and VerifiableConsumer: one JSON event a line.
+
+A producer logs a record only when its send ends. So no log has the sends that were in flight when a
+producer stopped, and only offsets show the order between the records of two producers.
+"""
+
+import re
+from bisect import bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from malachi_model.checker.observe.histories import offsets
+from malachi_model.checker.observe.histories.anomalies import (
+    NEVER,
+    Client,
+    Sighting,
+    Spot,
+    Verdict,
+    brief,
+)
+from malachi_model.checker.observe.histories.envelopes import Object, Writers, parts
+from malachi_model.checker.observe.histories.history_files import HistoryError, Source
+from malachi_model.checker.observe.histories.native import content, shown
+from malachi_model.checker.observe.histories.offsets import Log, Page, Run, Sent
+from malachi_model.checker.support.wording import counted
+
+Partition = tuple[str, int]
+
+PRODUCER = frozenset({"producer_send_success", "producer_send_error"})
+CONSUMER = frozenset(
+    {"record_data", "records_consumed", "partitions_assigned", "partitions_revoked"}
+    | {"offsets_committed"}
+)
+BOTH = frozenset({"startup_complete", "shutdown_complete", "tool_data"})
+NAMES = PRODUCER | CONSUMER | BOTH
+SHARED = "offsets_acknowledged"
+"""The event name that shows a consumer to be in a Kafka share group, which keeps no order."""
+PRODUCING = Client("a producer")
+EVENT = r'"name\\*"\s*:\s*\\*"(?:{})\\*"'.format("|".join([*NAMES, SHARED]))
+"""The pattern of the event name in a log line, even if its JSON is escaped inside a string."""
+REMAINS = re.compile(
+    EVENT + r'|\{"timestamp":\s*\d+(,\s*"(n|$)|,?\s*$)|"partition":\s*\d+,\s*"offset":\s*\d+\}'
+)
+"""Matches what is left of a damaged event: its name, its beginning or its end."""
+OF_RECORD = frozenset({"timestamp", "name", "key", "value", "topic", "partition", "offset"})
+
+
+def judge(sources: Iterable[Source], *, is_complete: bool) -> Verdict:
+    """Judge the logs of producers and consumers together. Raises HistoryError."""
+    logs = Logs()
+    for source in sources:
+        read(logs, source)
+    return logs.judged(is_complete=is_complete)
+
+
+def read(logs: "Logs", source: Source) -> None:
+    """Read every event of a file into `logs`. The file may mix the logs of several containers."""
+    tools: dict[str, OneLog] = {}
+    writers, skipped = Writers(), 0
+    for number, line in source.lines():
+        found = list(events_in(source, number, line))
+        skipped += not found
+        for context, event in found:
+            writer = writers.name(context, number, is_start=event["name"] == "startup_complete")
+            if writer not in tools:
+                tools[writer] = OneLog(logs, source, writer)
+            try:
+                tools[writer].take(number, event)
+            except (AttributeError, KeyError, TypeError) as error:
+                named = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+                said = f"it is no event of Kafka's verifiable tools: {named}"
+                raise source.error(number, said) from None
+        is_cut = not line.endswith(b"\n") and b"{" in line and not line.rstrip().endswith(b"}")
+        if is_cut and any(each.is_sending for each in tools.values()):
+            said = f"{source.name} ends in the middle of line {number}"
+            logs.verdict.unclear.append(f"{said}, which may acknowledge a record")
+    if not tools:
+        said = "has no event of Kafka's verifiable tools: give the output of the tool"
+        raise HistoryError(f"{source.name} {said}")
+    for each in tools.values():
+        each.end()
+    if skipped:
+        logs.verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an event")
+
+
+def events_in(source: Source, number: int, line: bytes) -> Iterator[tuple[str, Object]]:
+    """Yield each event of a line, after the context that tells who wrote it.
+
+    The tools log other text between their events. Raises HistoryError for a damaged event, unless
+    the file ends in the middle of it.
+    """
+    for found, context in parts(line, lambda each: is_event(each) or is_record(each)):
+        if isinstance(found, str):
+            if REMAINS.search(found) and (line.endswith(b"\n") or line.rstrip().endswith(b"}")):
+                raise source.error(number, "it is not JSON")
+        elif is_event(found):
+            yield context, found
+        else:
+            said = f"it has a record, and {shown(found.get('name'))} is no event"
+            raise source.error(number, f"{said} of Kafka's verifiable tools")
+
+
+def is_event(found: Object) -> bool:
+    """Return whether an object has the name of one of the tools' events."""
+    name = found.get("name")
+    return isinstance(name, str) and (name in NAMES or name == SHARED)
+
+
+def is_record(found: Object) -> bool:
+    """Return whether an object has the fields of a sent or delivered record, and no others."""
+    return {"topic", "value"} <= found.keys() <= OF_RECORD
+
+
+class Stop(NamedTuple):
+    """Where a Kafka consumer stopped in one of its partitions, and what it had read there."""
+
+    run: Run
+    spot: Spot
+    time: int
+    is_orderly: bool
+    """Whether the consumer shut down cleanly, and its last commit did not fail.
+
+    If so, its group resumes where it stopped.
+    """
+
+
+@dataclass(slots=True)
+class Logs:
+    """The sends, reads and consumer stops that were collected from all files so far."""
+
+    sent: defaultdict[Partition, list[Sent]] = field(default_factory=lambda: defaultdict(list))
+    uncertain: defaultdict[str, list[Sent]] = field(default_factory=lambda: defaultdict(list))
+    """The sends that ended with an error.
+
+    They are grouped by topic, as their partition is unknown.
+    """
+    runs: defaultdict[Partition, list[Run]] = field(default_factory=lambda: defaultdict(list))
+    stops: defaultdict[Partition, list[Stop]] = field(default_factory=lambda: defaultdict(list))
+    acknowledged: dict[Partition, int] = field(default_factory=dict)
+    """The time of the last acknowledgement in each partition that has one."""
+    verdict: Verdict = field(default_factory=Verdict)
+    sessions: int = 0
+    producers: set[int] = field(default_factory=set)
+    """The ids of the producer sessions that sent a record. A session is one start of the tool."""
+    consumers: list[Sighting] = field(default_factory=list)
+    """For each consumer, the location of the last line that it logged."""
+    open_producers: set[str] = field(default_factory=set)
+    """The files in which a producer may have sent records that it did not log."""
+    open_topics: set[str | None] = field(default_factory=set)
+    """The topics of those producers; None for a producer that logged no send."""
+
+    def judged(self, *, is_complete: bool) -> Verdict:
+        """Judge the partitions. Raises HistoryError."""
+        if not self.producers:
+            raise HistoryError(
+                "the logs of consumers alone do not say what was acknowledged: "
+                "give the log of the VerifiableProducer as well"
+            )
+        if not self.consumers:
+            raise HistoryError(
+                "the logs of producers alone do not say what was delivered: "
+                "give the log of a VerifiableConsumer that ran with --verbose as well"
+            )
+        self._place_uncertain()
+        logs, verdict = [], self.verdict
+        unclear: list[str] = []
+        for partition in sorted(self.sent.keys() | self.runs.keys()):
+            name = f"{partition[0]}-{partition[1]}"
+            log = Log(name, self.sent[partition], self.runs[partition], topic=partition[0])
+            log.unlogged = not self.open_topics.isdisjoint((partition[0], None))
+            log.counted_alike = len(self.producers) > 1
+            logs.append(log)
+            if is_complete and partition in self.acknowledged:
+                stops = self.stops[partition]
+                unclear += judge_stops(log, stops, self.acknowledged[partition])
+        if unclear:
+            more = f" (and {len(unclear) - 1:,} more)" if len(unclear) > 1 else ""
+            verdict.unclear.append(
+                f"{min(unclear)}{more}: if it had a group of its own, judge it without the other "
+                "consumers; if not, leave out --complete"
+            )
+        logs += (Log(topic, left) for topic, left in self.uncertain.items())
+        offsets.judge(logs, verdict, self.consumers if is_complete else [])
+        if is_complete:
+            verdict.final_readings = verdict.finished_readings = 1
+        if self.open_producers:
+            verdict.notes.append(
+                f"{' and '.join(sorted(self.open_producers))} has a producer without "
+                "shutdown_complete, or with sends that never ended: it may have stored records "
+                "that no line shows, so a record without a sender is no anomaly"
+            )
+        if verdict.unread and not is_complete:
+            verdict.notes.append(
+                "if the consumers ran until no more records came, --complete reports these as lost"
+            )
+        return verdict
+
+    def _place_uncertain(self) -> None:
+        """Assign each send that ended with an error to the partition where its record was read."""
+        if not any(self.uncertain.values()):
+            return
+        known = {
+            (partition, each.offset) for partition, found in self.sent.items() for each in found
+        }
+        seen: defaultdict[tuple[str, str], set[tuple[Partition, int]]] = defaultdict(set)
+        for partition, runs in self.runs.items():
+            for offset, value in (cell for run in runs for cell in run.cells()):
+                if (partition, offset) not in known:
+                    seen[partition[0], value].add((partition, offset))
+        firsts = {
+            partition: min(each.offset or 0 for each in found)
+            for partition, found in self.sent.items()
+        }
+
+        def likelihood(place: tuple[Partition, int]) -> tuple[bool, int, Partition]:
+            """Return a sort key for how likely a failed send's record is at a partition and offset.
+
+            An offset below the first acknowledged one ranks lower, because its record may be from
+            an earlier test.
+            """
+            return place[1] >= firsts.get(place[0], NEVER), place[1], place[0]
+
+        free = {record: sorted(places, key=likelihood) for record, places in seen.items()}
+        for topic, found in self.uncertain.items():
+            left = []
+            for each in found:
+                places = free.get((topic, each.value))
+                if places:
+                    self.sent[places.pop()[0]].append(each)
+                else:
+                    left.append(each)
+            self.uncertain[topic] = left
+
+
+def judge_stops(log: Log, stops: list[Stop], acknowledged: int) -> list[str]:
+    """Decide for each stopped consumer whether it should have read a partition to its end.
+
+    If so, its `Run` is marked as ended. Returns a sentence for each stop that stays undecided. Each
+    stop is compared with all reads of the partition, so the order of the files does not matter.
+    `acknowledged` is the time of the partition's last acknowledgement.
+    """
+    runs = sorted(log.runs, key=lambda run: run.first)
+    firsts = [run.first for run in runs]
+    delivered = sorted({offset for run in log.runs for offset, _ in run.cells()})
+    highest = max((each.offset for each in log.sent if each.offset is not None), default=-1)
+    unclear = []
+    for run, spot, when, is_orderly in stops:
+        beyond = bisect_right(delivered, run.last)
+        if when < acknowledged or beyond == len(delivered):
+            continue
+        later = range(bisect_right(firsts, run.first), bisect_right(firsts, delivered[beyond]))
+        if any(runs[at].began >= run.began for at in later):
+            continue  # another member of its group went on from there
+        # If the others read before it did, only the clocks of two machines speak against that.
+        if run.pages and is_orderly and run.last < highest and not later:
+            run.end = spot
+        else:
+            got = f"stops after offset {run.last}" if run.pages else "gets no record"
+            unclear.append(
+                f"{run.reader} {got} of {brief(log.name)}, and another consumer got more"
+            )
+    return unclear
+
+
+class OneLog:
+    """Parses the log of one Kafka producer or consumer, which may have been restarted."""
+
+    def __init__(self, logs: Logs, source: Source, container: str) -> None:
+        self._logs, self._source = logs, source
+        file = source.label or source.name
+        self._client = Client(f"{container} in {file}" if container else file)
+        self._runs: dict[Partition, Run] = {}
+        self._revoked: dict[Partition, Run] = {}
+        """The consumer's reads of the partitions that were revoked since the last assignment.
+
+        They are kept because a consumer also revokes its partitions when it shuts down.
+        """
+        self._is_assigned = self._is_commit_refused = False
+        self._unsummed: Counter[Partition] = Counter()
+        """The number of records read per partition since the last `records_consumed` event."""
+        self._sends: Counter[str] = Counter()
+        """The number of successful and of failed sends in the current session."""
+        self._topics: set[str | None] = set()
+        """The topics of the sends in the current session."""
+        self._is_verbose = False
+        self._counted = 0
+        self._hole: HistoryError | None = None
+        """The error to raise if a summary event counts other records than the log shows."""
+        self._is_consumer = False
+        self.is_sending = False
+        """Whether a producer has sent something, and has not ended yet."""
+        self._is_ended = False
+        self._session = self._line = self._time = 0
+        self._begin()
+
+    def _begin(self) -> None:
+        self._session = self._logs.sessions = self._logs.sessions + 1
+
+    def take(self, line: int, found: dict[str, Any]) -> None:
+        """Process one event. Raises AttributeError, KeyError, TypeError or HistoryError."""
+        name, self._line = found["name"], line
+        self._logs.verdict.events += 1
+        if name != "startup_complete" and type(found.get("timestamp")) is int:
+            self._time = found["timestamp"]
+        self._is_consumer |= name in CONSUMER
+        if name == SHARED:
+            said = "it is the log of a share group, whose consumers are promised no order"
+            raise self._source.error(line, said)
+        if name in PRODUCER:
+            self._sent(line, found)
+        elif name == "record_data":
+            self._delivered(line, found)
+        elif name == "records_consumed":
+            self._summed(line, found)
+        elif name == "tool_data":
+            self._totalled(line, found)
+        elif name in {"partitions_assigned", "partitions_revoked"}:
+            moved = [partition_of(each) for each in found["partitions"]]
+            self._rebalanced(moved, is_assigned=name == "partitions_assigned")
+        elif name == "offsets_committed":
+            self._is_commit_refused = found.get("success") is False
+        elif name in {"startup_complete", "shutdown_complete"}:
+            self._turn(line, is_end=name == "shutdown_complete")
+
+    def end(self) -> None:
+        """Process the end of the log file. Raises HistoryError."""
+        logs, source = self._logs, self._source
+        if self._counted and not self._is_verbose:
+            raise HistoryError(
+                f"{source.name} counts {self._counted:,} records and shows none of them: "
+                "run the VerifiableConsumer with --verbose"
+            )
+        if self._hole is not None:
+            raise self._hole
+        if self._is_consumer:
+            logs.consumers.append(Sighting(Spot(self._line, source.label), self._client, ""))
+        if self.is_sending:
+            self._left_open()
+        self._stop(is_orderly=False)
+
+    def _left_open(self) -> None:
+        """Note that the producer may have sent records that it did not log."""
+        self._logs.open_producers.add(self._source.name)
+        self._logs.open_topics |= self._topics or {None}
+
+    def _rebalanced(self, moved: list[Partition], *, is_assigned: bool) -> None:
+        """End the consumer's current read of each partition that a rebalance assigns or revokes."""
+        self._revoked |= {each: self._runs.pop(each) for each in moved if each in self._runs}
+        if is_assigned:
+            self._revoked.clear()
+            if not self._is_assigned:  # a partition that comes later may have been read by then
+                self._runs |= {each: Run(self._client) for each in moved}
+            self._is_assigned = True
+
+    def _stop(self, *, is_orderly: bool) -> None:
+        """Note where the consumer is in each of its partitions when its session ends."""
+        spot = Spot(self._line, self._source.label)
+        is_orderly = is_orderly and not self._is_commit_refused
+        for partition, run in (self._revoked | self._runs).items():
+            self._logs.stops[partition].append(Stop(run, spot, self._time, is_orderly))
+        self._runs, self._revoked = {}, {}
+        self._is_assigned = self._is_commit_refused = False
+
+    def _turn(self, line: int, *, is_end: bool) -> None:
+        """Handle an event in which the Kafka tool starts or shuts down.
+
+        A tool that is killed logs no shutdown.
+        """
+        if is_end and self._is_ended:
+            said = "a second tool ends where one had begun: give the log of each by itself"
+            raise self._source.error(line, said)
+        if not is_end:
+            if self.is_sending:
+                self._left_open()
+            self._sends.clear()
+            self._topics.clear()
+        self._is_ended, self.is_sending = is_end, False
+        self._begin()
+        self._stop(is_orderly=is_end)
+        self._unsummed.clear()
+
+    def _sent(self, line: int, found: dict[str, Any]) -> None:
+        """Record a finished send. After an error, the record may still have been stored."""
+        logs, spot = self._logs, Spot(line, self._source.label)
+        self.is_sending = True
+        self._sends[found["name"]] += 1
+        self._topics.add(topic_of(found))
+        logs.producers.add(self._session)
+        sent = Sent(PRODUCING, content(found["value"]), spot, clock=self._session, answered=spot)
+        is_error = found["name"] == "producer_send_error"
+        if is_error or whole(found, "offset") < 0:  # with acks=0 nobody said that it is stored
+            logs.uncertain[topic_of(found)].append(sent)
+        else:
+            sent.outcome, sent.offset, sent.began, sent.ended = "ok", found["offset"], line, line
+            partition = partition_of(found)
+            logs.sent[partition].append(sent)
+            logs.acknowledged[partition] = max(self._time, logs.acknowledged.get(partition, 0))
+        logs.verdict.calls["produce"][sent.outcome] += 1
+
+    def _totalled(self, line: int, found: dict[str, Any]) -> None:
+        """Check a producer's totals against its logged sends, to detect missing lines."""
+        acknowledged, successes = found.get("acked"), self._sends["producer_send_success"]
+        self._logs.producers.update(() if self._sends else [self._session])
+        if type(acknowledged) is int and acknowledged > successes:
+            said = f"it counts {acknowledged} acknowledged, and the lines before it show"
+            raise self._source.error(line, f"{said} {successes}: lines are missing")
+        if type(found.get("sent")) is int and found["sent"] > self._sends.total():
+            self._left_open()
+
+    def _delivered(self, line: int, found: dict[str, Any]) -> None:
+        """Add a record that the consumer received to its current read of that partition."""
+        self._is_verbose = True
+        partition, offset = partition_of(found), whole(found, "offset")
+        run = self._runs.get(partition)
+        if run is None or not run.pages:
+            run = self._runs[partition] = Run(self._client, began=self._time)
+            self._logs.runs[partition].append(run)
+        run.pages.append(Page(Spot(line, self._source.label), [(offset, content(found["value"]))]))
+        self._unsummed[partition] += 1
+
+    def _summed(self, line: int, found: dict[str, Any]) -> None:
+        """Check a `records_consumed` summary against the logged records, to find lost lines."""
+        count = whole(found, "count")
+        self._counted += count
+        self._logs.verdict.calls["consume"]["ok"] += 1
+        counts = []
+        for each in found.get("partitions", ()):
+            topic, number = partition = partition_of(each)
+            of = f" of {brief(topic)}-{number}"
+            counts.append((of, each.get("count"), self._unsummed[partition]))
+        for of, due, got in counts or [("", count, self._unsummed.total())]:
+            if type(due) is int and due != got and self._hole is None:
+                said = f"it counts {due} records{of}, and the lines before it show {got}"
+                self._hole = self._source.error(line, f"{said}: lines are missing")
+        self._unsummed.clear()
+
+
+def topic_of(found: dict[str, Any]) -> str:
+    """Return the topic of an event. Raises TypeError if it is not a string."""
+    topic = found["topic"]
+    if not isinstance(topic, str):
+        raise TypeError(f"topic is {shown(topic)}, and not a string")
+    return topic
+
+
+def partition_of(found: dict[str, Any]) -> Partition:
+    """Return the topic and the partition number of an event."""
+    return topic_of(found), whole(found, "partition")
+
+
+def whole(found: dict[str, Any], name: str) -> int:
+    """Return an integer field of an event. Raises TypeError if it has another type."""
+    value = found[name]
+    if type(value) is not int:
+        raise TypeError(f"{name} is {shown(value)}, and not an integer")
+    return value

@@ -1,0 +1,388 @@
+"""The events of a client history, in the format malachi-history/1."""
+
+import json
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from difflib import get_close_matches
+from pathlib import Path
+from typing import Any, ClassVar, Literal, cast, get_args
+
+from malachi_model.checker.observe.histories.anomalies import Client, Outcome
+from malachi_model.checker.observe.histories.history_files import Cutoff, HistoryError, Source
+
+FORMAT = "malachi-history/1"
+START = "start"
+UNKNOWN = "unknown"
+OUTCOMES = ("ok", "fail", "lost")
+KINDS = {"invoke", *OUTCOMES}
+WIDTH = 60
+
+
+Delivery = Literal["exactly-once", "at-least-once"]
+WithoutKey = Literal["one-queue", "spread"]
+Retention = Literal["reported", "unreported"]
+Topics = Literal["new", "used"]
+SETTINGS = {
+    "delivery": Delivery,
+    "without_key": WithoutKey,
+    "retention": Retention,
+    "topics": Topics,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Promise:
+    """The guarantees that the tested system claims, as the history's header declares them.
+
+    This is the first event of a history.
+    """
+
+    delivery: Delivery = "exactly-once"
+    """Whether a reader may receive the same record more than once."""
+    without_key: WithoutKey = "one-queue"
+    """Whether records without a key keep their order, or are spread over several streams."""
+    retention: Retention = "reported"
+    """Whether the system tells a reader when a page skips expired records."""
+    topics: Topics = "new"
+    """Whether the topics may hold records from before the history."""
+
+    @property
+    def is_repeating(self) -> bool:
+        """Return whether a reader may be given a record again."""
+        return self.delivery == "at-least-once"
+
+
+@dataclass(frozen=True, slots=True)
+class Produce:
+    """The start of a produce call, in which a client sends a list of records."""
+
+    op: ClassVar[str] = "produce"
+    id: int
+    client: Client
+    topic: str
+    records: tuple[tuple[str | None, str], ...]
+    """The key and the value of each record."""
+
+
+@dataclass(frozen=True, slots=True)
+class Consume:
+    """The start of a consume call, in which a client asks for a page of a stream."""
+
+    op: ClassVar[str] = "consume"
+    id: int
+    client: Client
+    topic: str
+    stream: str
+    origin: str | None
+    """The cursor that the read starts from: `start` for the beginning, None if unknown."""
+    is_final: bool = False
+    """Whether the call belongs to a read to the stream's end, made after all produces."""
+
+
+@dataclass(frozen=True, slots=True)
+class Commit:
+    """The start of a call in which a consumer group commits its position in a stream."""
+
+    op: ClassVar[str] = "commit"
+    id: int
+    client: Client
+    group: str
+    topic: str
+    stream: str
+    cursor: str
+
+
+@dataclass(frozen=True, slots=True)
+class Committed:
+    """The start of a call in which a client asks for a consumer group's committed position."""
+
+    op: ClassVar[str] = "committed"
+    id: int
+    client: Client
+    group: str
+    topic: str
+    stream: str
+
+
+Invoked = Produce | Consume | Commit | Committed
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """The end of a call: it succeeded, certainly failed, or has an unknown outcome."""
+
+    outcome: Outcome
+    id: int
+    records: tuple[tuple[str | None, str], ...] = ()
+    cursor: str | None = None
+    skipped: float = 0
+    """The number of records reported as skipped; infinite if the number is unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """A line of a history that belongs to no call, such as a note that a node was killed."""
+
+    fields: Mapping[str, Any]
+
+
+Event = Promise | Invoked | Ended | Fault
+"""An event of a history.
+
+The start and the end of a call are two events with the same unique `id`, which has no other
+meaning.
+"""
+
+
+def events(file: Path | Source) -> Iterator[tuple[int, Event]]:
+    """Yield the events of a file with the numbers of their lines. Raises HistoryError."""
+    source = Source(file, str(file)) if isinstance(file, Path) else file
+    return read(source.values(), source.name)
+
+
+def read(
+    lines: Iterator[tuple[int, Any]], name: str = "the history"
+) -> Iterator[tuple[int, Event]]:
+    """Yield the events parsed from JSON values with line numbers. Raises HistoryError."""
+    calls, count, faults = Calls(), -1, 0
+    for number, found in lines:
+        try:
+            event = promise(found) if count < 0 else event_of(found, calls)
+        except HistoryError as error:
+            raise HistoryError(f"{name}, line {number}: {error}") from None
+        if isinstance(event, int):
+            if event not in {count, count - faults}:
+                said = f"its footer counts {shown(event)} events, and there are {count}"
+                raise Cutoff(f"{name} was cut off: {said}")
+            if next(lines, None) is not None:
+                raise HistoryError(f"{name}, line {number}: something follows the footer")
+            return
+        count += 1
+        faults += isinstance(event, Fault)
+        yield number, event
+    said = "it is empty" if count < 0 else f"it has no footer after {count} events"
+    raise Cutoff(f"{name} was cut off: {said}")
+
+
+def promise(header: object) -> Promise:
+    """Parse the guarantees that the header of a history declares."""
+    if not isinstance(header, dict) or header.get("format") != FORMAT:
+        raise HistoryError(f"it is not a header of {FORMAT}")
+    given = {name: header[name] for name in SETTINGS if header.get(name) is not None}
+    for name, value in given.items():
+        known = get_args(SETTINGS[name])
+        if value not in known:
+            raise HistoryError(f"{name} is {shown(value)}, and not one of {', '.join(known)}")
+    return Promise(**given)
+
+
+class Calls:
+    """Tracks the unfinished calls of a history, and pairs each result line with its call.
+
+    Calls are paired by number. Several recorders may each number their own calls. If two open calls
+    have the same number, the `client` or `process` field of the result line decides.
+    """
+
+    def __init__(self) -> None:
+        self._open: dict[int, list[tuple[int, object, object]]] = {}
+        self._count = 0
+        self._clients: dict[Client, Client] = {}
+
+    def client(self, name: str, node: str | None) -> Client:
+        """Return the shared `Client` object for a client name and a node."""
+        client = Client(name, node)
+        return self._clients.setdefault(client, client)
+
+    def begin(self, found: dict[str, Any]) -> int:
+        """Register the start of a call, and return a unique id for it."""
+        number = number_of(found["invoke"], "invoke")
+        client, process = found.get("client"), found.get("process")
+        same = self._open.get(number)
+        if same is None:
+            same = self._open[number] = []
+        elif any(each[1:] == (client, process) for each in same):
+            raise HistoryError(f"invoke {number} of {shown(client)} is there, and has not ended")
+        self._count += 1
+        same.append((self._count, client, process))
+        return self._count
+
+    def end(self, outcome: str, found: dict[str, Any]) -> int:
+        """Find the open call that a line ends, close it, and return its id."""
+        number = number_of(found[outcome], outcome)
+        same = self._open.get(number, [])
+        if len(same) == 1 and "client" not in found and "process" not in found:
+            return self._open.pop(number)[0][0]
+        own = [
+            each
+            for each in same
+            if found.get("client", each[1]) == each[1] and found.get("process", each[2]) == each[2]
+        ]
+        if not own:
+            raise HistoryError(f"{outcome} {number} ends a call that is not open")
+        if len(own) > 1:
+            clients = " or ".join(shown(each[1]) for each in own)
+            said = f"{outcome} {number} may end a call of {clients}"
+            raise HistoryError(f"{said}: say `client` (or `process`) in it")
+        if len(same) > 1:
+            same.remove(own[0])
+        else:
+            del self._open[number]
+        return own[0][0]
+
+
+def event_of(found: object, calls: Calls) -> Event | int:
+    """Parse a line into an event, or into the count of a footer. Unknown fields are ignored."""
+    if not isinstance(found, dict):
+        raise HistoryError("it is not an object")
+    if "footer" in found:
+        return footer(found)
+    kinds = KINDS & found.keys()
+    if not kinds and is_fault(found):
+        return Fault(found)
+    if len(kinds) != 1:
+        both = " and ".join(each for each in found if each in KINDS)
+        said = f"has both {both}" if both else f"has none of invoke, {', '.join(OUTCOMES)}, footer"
+        named = f": it has {', '.join(map(shown, list(found)[:9]))}" if found and not kinds else ""
+        raise HistoryError(f"it {said}{named}")
+    (kind,) = kinds
+    return invoked(found, calls) if kind == "invoke" else ended(cast("Outcome", kind), found, calls)
+
+
+def footer(found: dict[str, Any]) -> int:
+    """Return the number of events that a history's footer declares."""
+    match found:
+        case {"footer": {"events": int(count), **more}, **others} if not more and not others:
+            return count
+        case _:
+            raise HistoryError('a footer is {"footer": {"events": COUNT}}')
+
+
+def is_fault(found: dict[str, Any]) -> bool:
+    """Return whether a line that belongs to no call is a note, for example on a killed node.
+
+    Returns False if the line looks like a mistyped start or end of a call.
+    """
+    if "fault" in found:
+        return True
+    if not found or found.keys() & {"records", "cursor", "format"} or found.get("op") in [*INVOKED]:
+        return False
+    numbered = (name[:WIDTH].lower() for name, value in found.items() if type(value) is int)
+    return not any(get_close_matches(name, KINDS, cutoff=0.65) for name in numbered)
+
+
+def invoked(found: dict[str, Any], calls: Calls) -> Invoked:
+    """Parse an `invoke` line into the event that begins a call."""
+    if "op" not in found:
+        raise HistoryError(missing("op", found))
+    op = found["op"]
+    if not isinstance(op, str) or op not in INVOKED:
+        raise HistoryError(f"op is {shown(op)}, and not one of {', '.join(INVOKED)}")
+    make, needed, optional = INVOKED[op]
+    try:
+        name = text(found["client"], "client")
+        given = [READERS[each](found[each], each) for each in needed]
+    except KeyError as error:
+        raise HistoryError(missing(error.args[0], found)) from None
+    given += (
+        default if found.get(each) is None else READERS[each](found[each], each)
+        for each, default in optional.items()
+    )
+    node = found.get("frontend")
+    if node is None and isinstance(found.get("node"), str | int):
+        node = found["node"]
+    client = calls.client(name, None if node is None else text(node, "frontend"))
+    return make(calls.begin(found), client, *given)
+
+
+def missing(name: str, found: dict[str, Any]) -> str:
+    """Return the error message for a missing field. It names any field that may be a typo of it."""
+    strange = next((each for each in found if each not in FIELDS), None)
+    return f"{name} is missing" + ("" if strange is None else f", and {shown(strange)} is unknown")
+
+
+def ended(outcome: Outcome, found: dict[str, Any], calls: Calls) -> Ended:
+    """Parse an `ok`, `fail` or `lost` line into the event that ends a call."""
+    number = calls.end(outcome, found)
+    if outcome != "ok" or len(found) == 1:
+        return Ended(outcome, number)
+    got = () if found.get("records") is None else records(found["records"], "records")
+    to = found.get("cursor")
+    skipped = 0 if found.get("skipped") is None else found["skipped"]
+    if skipped == UNKNOWN:
+        skipped = float("inf")
+    elif type(skipped) is not int or not 0 <= skipped < 1 << 64:
+        raise HistoryError(f"skipped is {shown(skipped)}, and neither a count nor {UNKNOWN!r}")
+    return Ended(outcome, number, got, None if to is None else cursor(to, "cursor"), skipped)
+
+
+def records(value: object, name: str) -> tuple[tuple[str | None, str], ...]:
+    """Parse a list of records into pairs of key and value."""
+    if not isinstance(value, list):
+        raise HistoryError(f"{name} is {shown(value)}, and not a list")
+    made = []
+    for each in value:
+        if not isinstance(each, dict) or "value" not in each:
+            raise HistoryError(f"a record is {shown(each)}, and has no value")
+        key = each.get("key")
+        made.append((None if key is None else content(key), content(each["value"])))
+    return tuple(made)
+
+
+def content(value: object) -> str:
+    """Return a key or a value as a string, using its JSON if it is not a string."""
+    return value if isinstance(value, str) else json.dumps(value, sort_keys=True)
+
+
+def number_of(value: object, name: str) -> int:
+    """Return the value as a non-negative integer, or raise HistoryError."""
+    if type(value) is not int or value < 0:
+        raise HistoryError(f"{name} is {shown(value)}, and not an integer of 0 or more")
+    return value
+
+
+def flag(value: object, name: str) -> bool:
+    """Return the value as a boolean, or raise HistoryError."""
+    if not isinstance(value, bool):
+        raise HistoryError(f"{name} is {shown(value)}, and neither true nor false")
+    return value
+
+
+def text(value: object, name: str) -> str:
+    """Convert a name, which may be a string or an integer, to a string. Raises HistoryError."""
+    if not isinstance(value, str) and type(value) is not int:
+        raise HistoryError(f"{name} is {shown(value)}, and neither a string nor an integer")
+    return str(value)
+
+
+def cursor(value: object, name: str) -> str:
+    """Return a cursor as an opaque string, or `START` if it denotes the beginning."""
+    if isinstance(value, str):
+        return START if value == "0" else value
+    numbers = value if isinstance(value, list) else [value]
+    if any(type(each) is not int for each in numbers):
+        said = "a cursor is a string, an integer or a list of integers"
+        raise HistoryError(f"{name} is {shown(value)}: {said}")
+    return str(value) if any(numbers) or not numbers else START
+
+
+def shown(value: object) -> str:
+    """Format a value as JSON for an error message, truncated if it is long."""
+    said = json.dumps(value, ensure_ascii=False)
+    return said if len(said) <= WIDTH else said[: WIDTH - 3] + "..."
+
+
+POSITION = ("group", "topic", "stream")
+INVOKED: Mapping[str, tuple[Callable[..., Invoked], tuple[str, ...], Mapping[str, object]]] = {
+    "produce": (Produce, ("topic", "records"), {}),
+    "consume": (Consume, ("topic", "stream"), {"from": None, "final": False}),
+    "commit": (Commit, (*POSITION, "cursor"), {}),
+    "committed": (Committed, POSITION, {}),
+}
+"""For each operation: its event class, its required fields, and its optional fields' defaults."""
+READERS: Mapping[str, Callable[[object, str], Any]] = {
+    **dict.fromkeys(("topic", "group", "stream"), text),
+    **dict.fromkeys(("from", "cursor"), cursor),
+    "records": records,
+    "final": flag,
+}
+FIELDS = {"invoke", "op", "client", "frontend", "node", *READERS}

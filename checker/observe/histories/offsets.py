@@ -1,0 +1,450 @@
+"""Judges client logs in which records have offsets, as in Kafka and similar systems.
+
+A partition has one order, and an offset with a value identifies a record in it. So equal values at
+different offsets are different records.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from itertools import groupby
+
+from malachi_model.checker.observe.histories.anomalies import (
+    NEVER,
+    Anomalies,
+    Client,
+    Effort,
+    Kind,
+    Outcome,
+    Send,
+    Sighting,
+    Spot,
+    Subject,
+    TooMuchWorkError,
+    Verdict,
+    brief,
+)
+from malachi_model.checker.support.wording import counted
+
+Cell = tuple[int, str]
+"""An offset, and the value of the record at that offset."""
+
+
+@dataclass(slots=True, eq=False)
+class Sent:
+    """An attempt to append one record."""
+
+    client: Client
+    value: str
+    spot: Spot
+    outcome: Outcome = "lost"
+    offset: int | None = None
+    clock: int = 0
+    """The id of the clock that measured `began` and `ended`.
+
+    Times from different clocks cannot be compared.
+    """
+    began: int = 0
+    ended: float = NEVER
+    answered: Spot | None = None
+    index: int = 0
+    """The record's place among those that one operation sent, in their order."""
+
+
+@dataclass(slots=True)
+class Page:
+    """The records that one poll returned from one partition."""
+
+    spot: Spot
+    cells: list[Cell]
+    time: int = 0
+    """When the poll ended, on the clock of the sends; 0 if the reader has a clock of its own."""
+
+
+@dataclass(slots=True, eq=False)
+class Run:
+    """A continuous read: one reader's polls of one partition, with no jump in its position."""
+
+    reader: Client
+    is_from_start: bool = False
+    """Whether this read certainly starts at the beginning of the partition."""
+    pages: list[Page] = field(default_factory=list)
+    end: Spot | None = None
+    """The line at which this read reached the partition's end after the last send, or None."""
+    ended: float = NEVER
+    """The time at which this read reached the partition's end."""
+    began: int = 0
+    """The time of this read's first record, on the reader's own clock; 0 if it is unknown."""
+
+    @property
+    def first(self) -> float:
+        """The offset at which this read started; -1 for the beginning of the partition."""
+        return -1 if self.is_from_start else self.pages[0].cells[0][0] if self.pages else NEVER
+
+    @property
+    def last(self) -> int:
+        """The highest offset that the reader received in this read, or -1 if there is none."""
+        return max((at for at, _ in self.cells()), default=-1)
+
+    def cells(self) -> Iterator[Cell]:
+        """Yield the offset and value of each record that the reader received in this read."""
+        for page in self.pages:
+            yield from page.cells
+
+
+@dataclass(slots=True)
+class Log:
+    """All sends to one partition, and all reads of it."""
+
+    name: str
+    sent: list[Sent] = field(default_factory=list)
+    runs: list[Run] = field(default_factory=list)
+    """The continuous reads of the partition. The reads of each reader are in time order."""
+    unlogged: bool = False
+    """Whether a producer may have sent records that are missing from its log."""
+    counted_alike: bool = False
+    """Whether unlogged records may have the same values as logged ones."""
+    topic: str | None = None
+    """The partition's topic, if an earlier test may have used it. Jepsen makes its own topics."""
+
+
+@dataclass(slots=True, eq=False)
+class Record:
+    """A record that was acknowledged or delivered."""
+
+    offset: int | None
+    value: str
+    sent: Sent | None
+    seen: Sighting | None = None
+    """The record's first delivery."""
+    due: float = NEVER
+    """The time from which every read to the partition's end must include the record.
+
+    It is 0 if the record was acknowledged. Otherwise it is the record's first delivery in a read
+    that does not cover the whole partition.
+    """
+    began: int = 0
+    """The earliest time at which the record can have been sent."""
+    stored: float = NEVER
+    """The time of the record's acknowledgement."""
+    delivered: float = NEVER
+    """The time of the record's first delivery, on the clock of the sends."""
+    is_certain: bool = True
+    """Whether `sent` is the only send that can have stored the record."""
+
+
+def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> Verdict:
+    """Judge the sends and reads of each partition, and write the result into the verdict.
+
+    If the readers are known to have read everything between them, `everybody` holds the last line
+    of each, and a record that none received is lost. Otherwise `everybody` is empty.
+    """
+    logs, found = list(logs), Anomalies()
+    verdict.produced = sum(len(log.sent) for log in logs)
+    verdict.delivered = sum(
+        len(page.cells) for log in logs for run in log.runs for page in run.pages
+    )
+    effort = Effort(verdict.events + verdict.produced + verdict.delivered)
+    earlier: list[tuple[Log, int]] = []
+    for log in logs:
+        partition = Partition(log, found, effort)
+        try:
+            partition.judge(everybody)
+        except TooMuchWorkError as error:
+            verdict.unfinished = str(error)
+        partition.count(verdict)
+        if partition.earlier:
+            earlier.append((log, len(partition.earlier)))
+    count_earlier(earlier, verdict)
+    verdict.anomalies = found.in_order()
+    return verdict
+
+
+def count_earlier(earlier: list[tuple[Log, int]], verdict: Verdict) -> None:
+    """Count the records that no send explains, and that no acknowledged record precedes.
+
+    They are left out if their topic is known to be used: one of its partitions has such records
+    below an acknowledged one. Otherwise the log of their producer may be missing.
+    """
+    used = {log.topic for log, _ in earlier if any(each.outcome == "ok" for each in log.sent)}
+    for log, count in earlier:
+        if log.topic in used or log.unlogged:
+            verdict.earlier += count
+        else:
+            verdict.unclear.append(
+                f"{brief(log.name)} delivered {counted(count, 'record')} and acknowledged none, "
+                "so nothing shows who wrote there: give every producer's log, or use a new topic"
+            )
+
+
+class Partition:
+    """Checks the sends and the reads of one partition for anomalies."""
+
+    def __init__(self, log: Log, found: Anomalies, effort: Effort) -> None:
+        self._log, self._found, self._effort = log, found, effort
+        self._cells: dict[Cell, Record] = {}
+        self._records: list[Record] = []
+        """The records that match a logged send.
+
+        If two were acknowledged at the same offset, both are listed, and one of them is lost.
+        """
+        self._unplaced: defaultdict[str, list[Sent]] = defaultdict(list)
+        """For each value, its sends whose offset is unknown.
+
+        The send that most likely stored the value comes last.
+        """
+        for each in sorted(log.sent, key=lambda each: ("fail", "lost", "ok").index(each.outcome)):
+            if each.outcome == "ok" and each.offset is not None:
+                self._records.append(Record(each.offset, each.value, each, due=0))
+                self._cells.setdefault((each.offset, each.value), self._records[-1])
+            else:
+                self._unplaced[each.value].append(each)
+        self.earlier: list[Cell] = []
+        """The records that may be from an earlier test."""
+        self._strangers: list[Record] = []
+        self._disputed: set[Record] = set()
+        self._identify()
+        self._ordered = sorted(
+            (each for each in self._records if each.offset is not None), key=offset_of
+        )
+
+    def _deliveries(self) -> Iterator[tuple[Run, Page, Cell]]:
+        for run in self._log.runs:
+            for page in run.pages:
+                for cell in page.cells:
+                    yield run, page, cell
+
+    def _identify(self) -> None:
+        """Match each delivered (offset, value) pair to the send that stored it."""
+        first = min((at for at, _ in self._cells), default=NEVER)
+        others = sorted({cell for _, _, cell in self._deliveries()} - self._cells.keys())
+        below = [cell for cell in others if cell[0] < first]
+        if self._log.topic is not None and not self._explains(below):
+            self.earlier, others = below, others[len(below) :]
+            self._cells |= {cell: Record(*cell, None) for cell in below}
+        for record in self._records:
+            assert record.sent
+            record.began, record.stored = record.sent.began, record.sent.ended
+        self._place(others)
+        for run, page, cell in self._deliveries():
+            record = self._cells[cell]
+            if record.seen is None or 0 < page.time < record.delivered:
+                record.seen, record.delivered = self._sighting(run, page.spot), page.time or NEVER
+            if run.end is None or not run.is_from_start:
+                record.due = min(record.due, page.time)
+
+    def _place(self, cells: list[Cell]) -> None:
+        """Match records, in the order of their offsets, to the sends whose offset is unknown."""
+        begins = {
+            value: sorted((each.began for each in attempts if each.outcome != "fail"), reverse=True)
+            for value, attempts in self._unplaced.items()
+        }
+        repeated = {value for value, times in begins.items() if len(times) > 1}
+        for offset, value in cells:
+            attempts = self._unplaced.get(value)
+            sent = attempts.pop() if attempts else None
+            record = self._cells[offset, value] = Record(offset, value, sent)
+            if sent is None or sent.outcome == "fail":
+                self._strangers.append(record)
+                continue
+            self._records.append(record)
+            record.began, record.is_certain = begins[value].pop(), value not in repeated
+            record.stored = sent.ended if record.is_certain else NEVER
+            record.due = 0 if sent.outcome == "ok" else NEVER
+        for attempts in self._unplaced.values():
+            self._records += (
+                Record(None, each.value, each, due=0) for each in attempts if each.outcome == "ok"
+            )
+
+    def _explains(self, cells: list[Cell]) -> bool:
+        """Return whether all these records can come from sends whose offset is unknown."""
+        needed: defaultdict[str, int] = defaultdict(int)
+        for _, value in cells:
+            needed[value] += 1
+        return all(count <= len(self._unplaced.get(value, ())) for value, count in needed.items())
+
+    def judge(self, everybody: list[Sighting]) -> None:
+        """Report the anomalies. Raises TooMuchWorkError."""
+        for run in self._log.runs:
+            self._judge_run(run)
+        self._judge_offsets()
+        for record in self._records if everybody else ():
+            if record.seen is None and not self._found.has("lost", record):
+                self._effort.spend(len(everybody))
+                for each in everybody:
+                    how = f"is missing where {each.reader} stops, and no other reader got it"
+                    self._add("lost", record, each._replace(stream=self._log.name), how)
+        self._judge_times()
+        self._judge_strangers()
+
+    def _judge_run(self, run: Run) -> None:
+        """Check that a continuous read gets every record between its offsets once, and in order."""
+        got: dict[Record, Spot] = {}
+        at_offset: dict[int, Record] = {}
+        steps: list[tuple[int, Spot]] = []
+        """Each new highest offset of this read, with the input line that shows it."""
+        for page in run.pages:
+            for cell in page.cells:
+                offset, record = cell[0], self._cells[cell]
+                is_ahead = not steps or offset > steps[-1][0]
+                if is_ahead:
+                    steps.append((offset, page.spot))
+                else:
+                    self._went_back(run, page, record, got, at_offset.get(offset), steps[-1])
+                got.setdefault(record, page.spot)
+                at_offset[offset] = record
+        last = steps[-1][0] if steps else -1
+        start = bisect_left(self._ordered, run.first, key=offset_of)
+        stop = bisect_right(self._ordered, last, key=offset_of)
+        self._effort.spend(max(stop - start, 0))
+        for record in self._ordered[start:stop]:
+            if record not in got:
+                offset, spot = steps[bisect_left(steps, offset_of(record), key=lambda at: at[0])]
+                what = "another record there" if offset == record.offset else f"offset {offset}"
+                self._lost(record, run, spot, f"is given {what}")
+        if run.end is not None:
+            self._judge_end(run, run.end, self._ordered[stop:])
+
+    def _went_back(
+        self,
+        run: Run,
+        page: Page,
+        record: Record,
+        got: dict[Record, Spot],
+        replaced: Record | None,
+        highest: tuple[int, Spot],
+    ) -> None:
+        """Report a record that a reader got at an offset that it had already reached or passed.
+
+        This shows a duplicated, a replaced or a reordered record.
+        """
+        seen = self._sighting(run, page.spot)
+        if record in got:
+            how = f"is delivered to {run.reader} again without a rebalance: first on {got[record]}"
+            self._add("duplicated", record, seen, how, got[record])
+        elif replaced is not None:
+            self._lost(replaced, run, page.spot, "is given another record there")
+        else:
+            how = f"is delivered to {run.reader} after offset {highest[0]}"
+            self._add("reordered", record, seen, how, highest[1])
+
+    def _judge_end(self, run: Run, end: Spot, beyond: list[Record]) -> None:
+        """Report stored records as lost if a reader reached the end before their offsets.
+
+        A record counts as stored if it was acknowledged, or delivered earlier in a read that does
+        not cover the whole partition.
+        """
+        self._effort.spend(len(self._records) - len(self._ordered) + len(beyond))
+        for record in (*beyond, *self._records[len(self._ordered) :]):
+            if record.due < run.ended:
+                self._lost(record, run, end, "reaches the end")
+            elif record.due == NEVER and record.sent and record.sent.began < run.ended:
+                self._disputed.add(record)
+
+    def _judge_offsets(self) -> None:
+        """Report a loss where two records have one offset, even if no reader passed it."""
+        for _, group in groupby(self._ordered, key=offset_of):
+            *others, last = group
+            if others and not any(self._found.has("lost", each) for each in (*others, last)):
+                for each in others:
+                    how = f"has the same offset as {self._subject(last)}"
+                    self._add("lost", each, self._witness(last), how)
+
+    def _judge_times(self) -> None:
+        """Report a record that was read before it was sent, or is stored after a later one.
+
+        Offsets and times show this, whichever clients sent and read the records.
+        """
+        latest: dict[int, Record] = {}
+        """For each clock, the record that was sent last among those at lower offsets."""
+        batches: dict[Spot, tuple[int, Record]] = {}
+        for record in self._ordered:
+            sent = record.sent
+            assert sent
+            if record.delivered < record.began:
+                seen = self._witness(record)
+                how = f"is delivered to {seen.reader} before it was sent"
+                self._add("phantom", record, seen, how)
+                continue
+            if self._found.has("lost", record):
+                continue
+            other = latest.setdefault(sent.clock, record)
+            is_late = min(record.stored, record.delivered) < other.began
+            if record.began > other.began:
+                latest[sent.clock] = record
+            if record.is_certain:
+                index, ahead = batches.get(sent.spot, (0, record))
+                if sent.index >= index:
+                    batches[sent.spot] = sent.index, record
+                elif not is_late:
+                    is_late, other = True, ahead
+            if is_late and other.offset != record.offset:
+                how = f"is stored after {self._subject(other)}, which was sent later"
+                self._add("reordered", record, self._witness(record), how)
+
+    def _witness(self, record: Record) -> Sighting:
+        """Return where a client learned a record's offset: its first reader, or its producer."""
+        sent = record.sent
+        assert sent
+        return record.seen or Sighting(sent.answered or sent.spot, sent.client, self._log.name)
+
+    def _judge_strangers(self) -> None:
+        """Report the delivered records that no send explains, as phantoms or duplicates."""
+        log = self._log
+        namesakes: defaultdict[str, list[Record]] = defaultdict(list)
+        for record in self._records if self._strangers else ():
+            namesakes[record.value].append(record)
+        strangers = set(self._strangers)
+        values: defaultdict[tuple[Client, str], set[int]] = defaultdict(set)
+        for run, _, (offset, value) in self._deliveries() if strangers else ():
+            values[run.reader, value].add(offset)
+        for run, page, cell in self._deliveries() if strangers else ():
+            record, others = self._cells[cell], namesakes.get(cell[1], [])
+            if record not in strangers or (log.unlogged and (log.counted_alike or not others)):
+                continue
+            self._effort.spend(len(others))
+            seen, how = self._sighting(run, page.spot), f"is delivered to {run.reader}, and "
+            own = [each for each in others if each.offset in values[run.reader, record.value]]
+            lost = any(self._found.has("lost", each) for each in others)
+            if record.sent is not None:
+                self._add("phantom", record, seen, how + "its send was refused for certain")
+            elif own or (not lost and any(each.seen for each in others)):
+                other = (own or [each for each in others if each.seen])[0]
+                self._add("duplicated", record, seen, how + f"is a copy of {self._subject(other)}")
+            elif not lost:
+                self._add("phantom", record, seen, how + "nobody had sent it at that offset")
+
+    def count(self, verdict: Verdict) -> None:
+        """Add this partition's counts of judged and unjudged records to the verdict."""
+        for each in self._records:
+            is_acknowledged = each.sent is not None and each.sent.outcome == "ok"
+            verdict.acknowledged += is_acknowledged
+            verdict.confirmed += is_acknowledged and each.seen is not None
+            is_open = each.seen is None or each in self._disputed
+            verdict.unread += is_open and not self._found.has("lost", each)
+
+    def _lost(self, record: Record, run: Run, spot: Spot, where: str) -> None:
+        self._effort.spend(Effort.KEPT)
+        how, seen = f"is missing where {run.reader} {where}", record.seen
+        if seen is None:
+            self._add("lost", record, self._sighting(run, spot), how)
+        else:
+            how += f"; it was delivered on {seen.spot}"
+            self._add("lost", record, self._sighting(run, spot), how, seen.spot)
+
+    def _sighting(self, run: Run, spot: Spot) -> Sighting:
+        return Sighting(spot, run.reader, self._log.name)
+
+    def _subject(self, record: Record) -> Subject:
+        sent = record.sent
+        sends = () if sent is None else (Send(sent.client, sent.spot, sent.outcome, sent.answered),)
+        return Subject(self._log.name, None, record.value, sends, record.offset)
+
+    def _add(self, kind: Kind, record: Record, seen: Sighting, how: str, *related: Spot) -> None:
+        self._found.add(kind, record, self._subject(record), seen, how, *related)
+
+
+def offset_of(record: Record) -> int:
+    """Return the offset of a record that has one."""
+    return record.offset or 0

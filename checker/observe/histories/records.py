@@ -1,0 +1,215 @@
+"""Tracks the produced records, their attempts, and the times by which they were stored.
+
+Topic, key and value identify a record. A client that sends it again makes another attempt, and each
+attempt may store one copy. A time is a line number.
+"""
+
+from bisect import bisect_left
+from dataclasses import dataclass, field
+
+from malachi_model.checker.observe.histories.anomalies import (
+    NEVER,
+    Client,
+    Outcome,
+    Send,
+    Spot,
+    Subject,
+)
+from malachi_model.checker.observe.histories.native import Produce, Promise
+
+SENDS = 10
+"""The most attempts to produce a record that the report of an anomaly lists."""
+Name = tuple[str, str | None, str]
+
+
+@dataclass(slots=True, eq=False)
+class Attempt:
+    """One produce call: an attempt to store each of its records."""
+
+    client: Client
+    begun: int
+    records: list["Record"]
+    outcome: Outcome = "lost"
+    ended: int = 0
+
+    def send(self) -> Send:
+        """Return the attempt as a `Send`, for use in an anomaly."""
+        ended = Spot(self.ended) if self.ended else None
+        return Send(self.client, Spot(self.begun), self.outcome, ended)
+
+
+@dataclass(slots=True, eq=False)
+class Queue:
+    """The records that have the same key, and so must keep their order."""
+
+    stored: list["Copy"] = field(default_factory=list)
+    """This key's records that are known to be stored, sorted by the time by which each was."""
+
+
+@dataclass(slots=True, eq=False)
+class Record:
+    """A record that was sent or delivered."""
+
+    name: Name
+    queue: Queue
+    attempts: tuple[Attempt, ...] | list[Attempt] = ()
+    copies: tuple["Copy", ...] = ()
+    """The copies of this record that the log may hold: one for each send that was not refused.
+
+    They are in the order of the sends.
+    """
+
+    def subject(self) -> Subject:
+        """Return the record as a `Subject`, for use in an anomaly."""
+        return Subject(*self.name, tuple(each.send() for each in self.attempts[:SENDS]))
+
+
+@dataclass(slots=True, eq=False)
+class Copy:
+    """One possible occurrence of a record in the log: each attempt to send it may store a copy."""
+
+    record: Record
+    number: int
+    """The index of this copy among the record's copies, from 0."""
+    begun: int
+    """The earliest time at which the copy can have been stored."""
+    is_single: bool
+    """Whether only one attempt can have stored the record."""
+    batch: Attempt | None = None
+    """The produce call that stored this copy of the record, if only one call can have done so."""
+    index: int = 0
+    """The record's index in the batch of the produce call that stored it."""
+    previous: "Copy | None" = None
+    """The stored record with the same key that comes before this one in its batch, if known."""
+    is_acknowledged: bool = False
+    delivered: float = NEVER
+    """The time of the copy's first delivery."""
+    last_asked: int = 0
+    """The start time of the latest consume call that returned this copy of the record."""
+    due: float = NEVER
+    """The time from which every read to the stream's end must include this copy of the record.
+
+    It is the time of its acknowledgement, or of its first delivery by a consume call not marked as
+    final, whichever is earlier.
+    """
+    stored: float = NEVER
+    """When this copy of the record was first known to be stored: acknowledged or delivered."""
+    is_in_final: bool = False
+    """Whether a read to the stream's end, made after all produces, received this record copy."""
+
+    @property
+    def ended(self) -> float:
+        """The time by which all copies of the record had been stored; `NEVER` if it is unknown."""
+        return self.stored if self.is_single else NEVER
+
+    def precedes(self, other: "Copy") -> bool:
+        """Return whether the produce calls prove that this record was stored before `other`.
+
+        It was if it comes first in the same batch, or was stored before the other record was first
+        sent.
+        """
+        if self.batch is not None and self.batch is other.batch:
+            return self.index < other.index
+        return self.ended < other.record.copies[0].begun
+
+
+class Ledger:
+    """All records of a history, by topic, key and value."""
+
+    def __init__(self, promise: Promise) -> None:
+        self._promise = promise
+        self.records: dict[Name, Record] = {}
+        self._queues: dict[tuple[str, str | None], Queue] = {}
+        self._attempts: list[Attempt] = []
+
+    def record(self, topic: str, key: str | None, value: str) -> Record:
+        """Return the record with this topic, key and value, creating it if needed.
+
+        A record that nobody sent has no attempts.
+        """
+        name = topic, key, value
+        record = self.records.get(name)
+        if record is None:
+            queue = self._queues.get((topic, key))
+            if queue is None or self._is_spread(name):
+                queue = self._queues[topic, key] = Queue()
+            record = self.records[name] = Record(name, queue)
+        return record
+
+    def _is_spread(self, name: Name) -> bool:
+        return name[1] is None and self._promise.without_key == "spread"
+
+    def begin(self, line: int, asked: Produce) -> Attempt:
+        """Note that a produce call begins. The caller sets its outcome."""
+        records = [self.record(asked.topic, key, value) for key, value in asked.records]
+        attempt = Attempt(asked.client, line, records)
+        for record in records:
+            if isinstance(record.attempts, list):
+                record.attempts.append(attempt)
+            else:  # a tuple is smaller, and most records are sent once
+                record.attempts = [*record.attempts, attempt] if record.attempts else (attempt,)
+        self._attempts.append(attempt)
+        return attempt
+
+    def make_copies(self) -> None:
+        """Give each record one possible copy in the log for each send that was not refused.
+
+        Call this once the outcomes of all produce calls are known.
+        """
+        for record in self.records.values():
+            begins = [each.begun for each in record.attempts if each.outcome != "fail"]
+            record.copies = tuple(
+                Copy(record, number, begun, len(begins) == 1) for number, begun in enumerate(begins)
+            )
+
+    def settle(self) -> None:
+        """Compute the time by which each copy of each record was certainly stored.
+
+        Call this once all deliveries are known.
+        """
+        for record in self.records.values():
+            self._acknowledge(record)
+            for copy in record.copies:
+                copy.stored = min(copy.due, copy.delivered)
+                if copy.number and self._is_spread(record.name):
+                    copy.due = copy.stored = NEVER  # it may be in another stream than the first
+                if copy.stored < NEVER:
+                    record.queue.stored.append(copy)
+        for queue in self._queues.values():
+            queue.stored.sort(key=lambda each: each.stored)
+        for attempt in self._attempts:
+            if attempt.outcome != "fail" and len(attempt.records) > 1:
+                link_batch(attempt)
+
+    def _acknowledge(self, record: Record) -> None:
+        """Mark as stored as many copies of a record as its acknowledged sends prove.
+
+        Each acknowledged send proves one more copy than had been delivered before it began.
+        """
+        copies = record.copies[:1] if self._promise.is_repeating else record.copies
+        answers = sorted(
+            (each.ended, each.begun) for each in record.attempts if each.outcome == "ok"
+        )
+        count = latest = 0
+        for number, (ended, begun) in enumerate(answers[: len(copies)]):
+            copies[number].is_acknowledged = True
+            before, count = count, max(count, number + 1)
+            if begun >= latest:
+                seen = bisect_left(copies, float(begun), key=lambda each: each.delivered)
+                count, latest = max(before, seen) + 1, begun
+            for copy in copies[before:count]:
+                copy.due = min(copy.due, ended)
+
+
+def link_batch(attempt: Attempt) -> None:
+    """Note the order of the records of one produce call."""
+    last: dict[Queue, Copy] = {}
+    for index, record in enumerate(attempt.records):
+        copy = record.copies[0]
+        if copy.is_single:
+            copy.batch, copy.index = attempt, index
+        elif attempt.outcome != "ok" or attempt.ended > record.copies[1].begun:
+            continue  # another attempt may have stored the first copy
+        copy.previous = last.get(record.queue)
+        if copy.stored < NEVER:
+            last[record.queue] = copy

@@ -1,0 +1,108 @@
+"""Producer streams in generation G3 of the client protocol.
+
+A stream numbers its appends, limits how many are unacknowledged, and matches each with its
+acknowledgement.
+"""
+
+import asyncio
+from collections.abc import Sequence
+
+from malachi_model.checker.observe.live.connections import (
+    CallError,
+    Connection,
+    Node,
+    RefusedError,
+    UnsentError,
+)
+from malachi_model.checker.observe.live.frames import Fields, Key, Push, word_of
+
+NOT_STORED = frozenset(
+    {
+        *("unknown_stream", "permission_denied", "not_primary", "sealed", "key_outside_range"),
+        *("window_exceeded", "tombstone_unsupported", "batch_too_large", "batch_size_mismatch"),
+        *("batch_count_mismatch", "malformed_batch", "rate_limited", "quota_too_small"),
+        *("overloaded", "no_such_topic", "sequence_gap"),
+    }
+)
+"""The errors that prove an append was not stored. After other errors, its outcome is unknown."""
+WINDOW = {"window_appends": 64, "window_bytes": 16 << 20}
+
+
+class Opened:
+    """One open producer stream. It is kept until all its appends are answered."""
+
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+        self.number, self.window, self.sequence = 0, 1, 0
+        self.is_ended = False
+        self.under_way: dict[int, asyncio.Future[Fields]] = {}
+
+    def take(self, push: Fields | None) -> None:
+        """Handle a frame that the server pushes on the stream.
+
+        Pending appends are still answered after the stream has ended.
+        """
+        if push is not None and push["kind"] == Push.APPEND_ACK:
+            self.window = push["appends"]
+            errors = {each["sequence"]: each["reason"] or "nil" for each in push["errors"]}
+            for sequence, answer in self.under_way.items():
+                if answer.done():
+                    continue
+                if sequence in errors:
+                    answer.set_exception(RefusedError(errors[sequence]))
+                elif sequence < push["n"]:
+                    answer.set_result({})
+            self.is_ended |= any(word_of(each).startswith("sequence_") for each in errors.values())
+        else:
+            self.is_ended = True
+
+    async def append(self, records: Sequence[Fields]) -> None:
+        """Send an append, and wait for its acknowledgement or its error frame."""
+        sequence, self.sequence = self.sequence, self.sequence + 1
+        batch = [{"flags": 0, "record": each} for each in records]
+        fields = {"stream": self.number, "sequence": sequence, "batch": batch}
+        self.under_way[sequence] = self.connection.send(Key.APPEND, fields)
+        try:
+            await self.connection.wait(self.under_way[sequence])
+        except RefusedError as error:
+            self.is_ended |= error.word in {"unknown_stream", "malformed_request"}
+            raise
+        finally:
+            del self.under_way[sequence]
+
+
+class AppendStream:
+    """The append stream to one range at one node, which all producers share.
+
+    It reopens when it ends.
+    """
+
+    def __init__(self, node: Node) -> None:
+        self._node, self._lock = node, asyncio.Lock()
+        self._opened: list[Opened] = []
+        """The open streams: the last one takes new appends, and the others wait for answers."""
+
+    async def append(self, routed: Fields, records: Sequence[Fields]) -> None:
+        """Send records once. Raises CallError unless they are acknowledged."""
+        async with self._lock:
+            while True:
+                if not self._opened or self._opened[-1].is_ended:
+                    await self._open(routed)
+                stream = self._opened[-1]
+                if len(stream.under_way) < max(1, stream.window):
+                    break
+                await asyncio.wait(stream.under_way.values(), return_when=asyncio.FIRST_COMPLETED)
+        await stream.append(records)
+
+    async def _open(self, routed: Fields) -> None:
+        for each in [each for each in self._opened if not each.under_way]:
+            each.connection.forget(each.take)
+            self._opened.remove(each)
+        stream = Opened(await self._node.connection("writes"))
+        fields = {**routed, **WINDOW, "codec": 0, "producer_id": None, "label": None}
+        try:
+            answer = await stream.connection.ask(Key.OPEN_STREAM, stream.take, **fields)
+        except CallError as error:
+            raise UnsentError(str(error)) from None
+        stream.number, stream.window = answer["stream"], answer["appends"]
+        self._opened.append(stream)

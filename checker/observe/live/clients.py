@@ -1,0 +1,73 @@
+"""The client interface that the workload uses, for any generation of the protocol."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+
+from malachi_model.checker.observe.live.connections import Node, Nodes
+from malachi_model.checker.observe.live.frames import Fields, Key
+from malachi_model.checker.observe.live.history_recorder import Recorder
+
+GROUP = "conform"
+WHOLE = "all-ranges"
+"""The stream name that the history uses when a reader reads all ranges of the topic."""
+NO_TOPIC = "no_such_topic"
+MARKER, AUDITOR = "marker", "auditor"
+"""How the names of the clients begin that write the last records, and read the topic anew."""
+PAGES = 3
+"""The number of pages that a consumer group's member reads before the next member takes over."""
+
+
+class Reader(ABC):
+    """A consumer that reads the whole topic from its beginning."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.got: set[str] = set()
+        """The record values that this reader has received."""
+        self.error = ""
+        """The error of this reader's last read in the final check; empty if that read succeeded."""
+
+    @abstractmethod
+    async def read(self, most: int, *, is_final: bool = False) -> bool:
+        """Read the next page of every range; return whether all were empty. Raises CallError."""
+
+
+class Client(ABC):
+    """A client of one topic, which records its calls in the history."""
+
+    repeats_after_splits = False
+    """Whether a reader is given old records again when its range is split or merged."""
+
+    def __init__(self, nodes: Nodes, recorder: Recorder) -> None:
+        self.nodes, self.recorder, self.topic = nodes, recorder, recorder.topic
+
+    async def ask(self, node: Node, key: Key, **fields: object) -> Fields:
+        """Send a request about the topic without recording it in the history. Raises CallError."""
+        await self.recorder.pace()
+        return await node.ask(key, topic=self.topic, **fields)
+
+    @abstractmethod
+    async def produce(self, name: str, records: Sequence[Fields]) -> None:
+        """Send records once. Raises CallError unless all are acknowledged."""
+
+    @abstractmethod
+    def reader(self, name: str) -> Reader:
+        """Return a new reader."""
+
+    @abstractmethod
+    def auditors(self) -> list[Reader]:
+        """Return new readers for the final check of the topic.
+
+        Together they ask every node that may serve its records.
+        """
+
+    @abstractmethod
+    async def take_turn(self, name: str, most: int) -> None:
+        """Read a few pages as a member of the consumer group, and commit the new position.
+
+        The read starts at the group's committed position. Raises CallError.
+        """
+
+    @abstractmethod
+    async def active_ranges(self) -> list[int]:
+        """Return the numbers of the topic's active ranges. Raises CallError."""

@@ -1,0 +1,398 @@
+"""Connections to the nodes of a cluster: TLS, the login and its limit, requests and pushes."""
+
+import asyncio
+import os
+import re
+import ssl
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from malachi_model.checker.observe.histories.anomalies import brief
+from malachi_model.checker.observe.live import frames
+from malachi_model.checker.observe.live.clock import monotonic
+from malachi_model.checker.observe.live.frames import Fields, FrameError, Key
+from malachi_model.checker.support.exits import CommandError
+
+PASSWORD = "MALACHI_PASSWORD"  # noqa: S105 - the name of the variable
+LOGIN_BYTES, FRAME_BYTES = 1 << 16, 32 << 20
+"""The size limits for the reply to a login and for any other frame. Pages are far smaller."""
+LOGIN_WINDOW = 61.0
+"""The period, in seconds, over which the server limits logins: a minute, plus a margin.
+
+The margin of one second allows for network delay.
+"""
+RETRY_SECONDS, BUSY_SECONDS = 0.25, 5.0
+"""The seconds to wait before reconnecting: after a failure, and after a node says it is busy."""
+BUSY = frozenset({"rate_limit_exceeded", "connection_limit_exceeded", "global_limit_exceeded"})
+"""The login errors that mean that the node is busy. Only these logins are retried."""
+TLS_ALERT = b"\x15\x03"
+ADVICE: Mapping[str, str] = {
+    "invalid_credentials": f"check --user and {PASSWORD}",
+    "account_locked": "wait until the lock ends, by default 5 minutes",
+    "rate_limit_exceeded": "wait a minute",
+    "connection_limit_exceeded": "close other clients, or raise the node's limit",
+    "mtls_auth_disabled": f"give --user and {PASSWORD}",
+}
+UNTRUSTED: Mapping[int, str] = {
+    **dict.fromkeys((2, 18, 19, 20, 21), "give the CA that signed it with --ca"),
+    **dict.fromkeys((9, 10), "check its dates, those of its CA, and this machine's clock"),
+    **dict.fromkeys((62, 64), "give the name that it has with --server-name"),
+}
+"""Advice on a node's certificate, by OpenSSL's verification code (`X509_V_ERR_...`)."""
+ABOUT_CERTIFICATE = re.compile(r"alert .*(certificate|unknown ca|access denied|decrypt error)")
+"""Matches the TLS alerts with which a server refuses a client certificate, or the lack of one."""
+CLOSED = "the connection was closed"
+HANG_UPS = (CLOSED, "connection reset by peer", "broken pipe")
+Lane = Literal["writes", "reads"]
+"""Selects one of the two connections to a node: one for writes, and one for reads.
+
+They are separate because a server stops reading a connection while a stream on it has too many
+unacknowledged appends.
+"""
+OnPush = Callable[[Fields | None], None]
+"""A callback for each frame that the server pushes on a stream. It gets None on a failure."""
+
+
+class CallError(Exception):
+    """Raised when a call fails; the call may still have taken effect."""
+
+
+class UnsentError(CallError):
+    """Raised when a call could not be sent, and so had no effect."""
+
+
+class RefusedError(CallError):
+    """Raised when the server answers a call with an error."""
+
+    @property
+    def word(self) -> str:
+        """Return the first word of the server's error, such as `sealed`."""
+        return frames.word_of(str(self))
+
+
+class Address(NamedTuple):
+    """The host and port on which a node listens."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """The credentials and connection settings for the nodes."""
+
+    user: str | None
+    """The user name; None if the client certificate names the user."""
+    password: str = field(repr=False)
+    tls: ssl.SSLContext | None = None
+    server_name: str | None = None
+    mapped: Mapping[Address, Address] = field(default_factory=dict)
+    timeout: float = 10
+    logins: int = 10
+    """The number of logins that a node allows per minute."""
+    cert: Path | None = None
+    """The file of the client certificate in `tls`."""
+
+    def quoted(self, text: str) -> str:
+        """Return the output of a server or a command, shortened and with the password masked."""
+        return brief(text.replace(self.password, "***") if self.password else text)
+
+
+class Connection:
+    """One connection to a node. Requests may overlap: replies are matched by correlation id."""
+
+    def __init__(
+        self, node: "Node", reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        self._node, self._writer = node, writer
+        self._correlation = 0
+        self._waiting: dict[int, tuple[Key, asyncio.Future[Fields], OnPush | None]] = {}
+        self._streams: dict[int, OnPush] = {}
+        self._longest = LOGIN_BYTES
+        self.ended = ""
+        """Why the connection was closed; empty while it is open."""
+        self._listener = asyncio.create_task(self._listen(reader))
+
+    def send(
+        self, key: Key, fields: Fields, on_push: OnPush | None = None
+    ) -> asyncio.Future[Fields]:
+        """Send a request and return a future for its reply.
+
+        If it opens a stream, `on_push` receives the stream's pushes.
+        """
+        if self.ended:
+            raise UnsentError(self.ended)
+        self._correlation += 1
+        answer: asyncio.Future[Fields] = asyncio.get_running_loop().create_future()
+        self._waiting[self._correlation] = key, answer, on_push
+        correlation = self._correlation
+        answer.add_done_callback(lambda _: self._waiting.pop(correlation))
+        self._writer.write(frames.request(key, correlation, fields))
+        return answer
+
+    async def wait(self, answer: asyncio.Future[Fields]) -> Fields:
+        """Wait for a reply and return it. Raises CallError; a timeout closes the connection."""
+        seconds = self._node.access.timeout
+        silent = f"no answer in {seconds:g} s"
+        timer = asyncio.get_running_loop().call_later(seconds, self.close, silent)
+        try:
+            return await answer
+        finally:
+            timer.cancel()
+
+    async def ask(self, key: Key, on_push: OnPush | None = None, /, **fields: object) -> Fields:
+        """Send a request and return its answer. Raises CallError."""
+        return await self.wait(self.send(key, fields, on_push))
+
+    def forget(self, on_push: OnPush) -> None:
+        """Stop passing a stream's pushed frames to the callback `on_push`."""
+        self._streams = {own: each for own, each in self._streams.items() if each != on_push}
+
+    def close(self, why: str) -> None:
+        """Close the connection. The outcome of each pending call is then unknown."""
+        if self.ended:
+            return
+        self.ended = why
+        self._node.rest(RETRY_SECONDS, why)
+        self._writer.transport.abort()
+        self._listener.cancel()
+        for _, answer, _ in self._waiting.values():
+            if not answer.done():
+                answer.set_exception(CallError(why))
+        for on_push in self._streams.values():
+            on_push(None)
+
+    async def _listen(self, reader: asyncio.StreamReader) -> None:
+        head = b""
+        try:
+            while True:
+                head = await reader.readexactly(frames.LENGTH.size)
+                if (size := int.from_bytes(head)) > self._longest:
+                    raise FrameError(f"it would have {size:,} bytes")  # noqa: TRY301
+                self._take(*frames.split(frames.RESPONSE, await reader.readexactly(size)))
+                self._longest = FRAME_BYTES
+        except FrameError as error:
+            if head.startswith(TLS_ALERT):
+                self._node.give_up("wants TLS: add --tls")
+            else:
+                said = f"sends a frame that is not of Malachi's protocol ({error})"
+                self._node.give_up(f"{said}: is this the client port of a node?")
+            self.close("the answer was unreadable")
+        except (asyncio.IncompleteReadError, OSError) as error:
+            self.close(reason_of(error))
+
+    def _take(self, correlation: int, code: int, payload: bytes) -> None:
+        if code > 1 or correlation > self._correlation or not (code or correlation):
+            raise FrameError("it answers no request")
+        key, answer, on_push = self._waiting.get(correlation, (Key.AUTH, None, None))
+        is_awaited = answer is not None and not answer.done()
+        if code:
+            reason = frames.decoded(frames.ERROR, payload)["reason"] or "nil"
+            self._refused(correlation, RefusedError(reason), answer if is_awaited else None)
+        elif answer is not None and is_awaited:
+            answer.set_result(frames.decoded(frames.LAYOUTS[key][1], payload))
+            if on_push is not None:
+                self._streams[correlation] = on_push
+        elif correlation in self._streams:
+            self._streams[correlation](frames.decoded(frames.PUSH, payload))
+
+    def _refused(
+        self, correlation: int, error: RefusedError, answer: asyncio.Future[Fields] | None
+    ) -> None:
+        if error.word == "permission_denied":
+            self._node.give_up("answers permission_denied: the user needs `produce` and `consume`")
+        if answer is not None:
+            answer.set_exception(error)
+        elif correlation in self._streams:
+            self._streams.pop(correlation)(None)
+        elif not correlation:
+            self.close(self._node.access.quoted(str(error)))
+
+
+class Node:
+    """One node of the tested cluster, and the connections to it."""
+
+    def __init__(self, nodes: "Nodes", address: Address, certified: str) -> None:
+        self._nodes, self.access = nodes, nodes.access
+        self.address, self.name = address, str(address)
+        self._certified = nodes.access.server_name or certified
+        self._connections: dict[Lane, Connection] = {}
+        self._logins: deque[float] = deque(maxlen=nodes.access.logins)
+        self._lock = asyncio.Lock()
+        self._rests_until, self._why = 0.0, ""
+
+    @property
+    def login_at(self) -> float:
+        """The earliest time at which another login may be sent to this node."""
+        is_full = len(self._logins) == self._logins.maxlen
+        return max(self._rests_until, self._logins[0] + LOGIN_WINDOW if is_full else 0)
+
+    @property
+    def is_resting(self) -> bool:
+        """Return whether a connection to this node failed, and it is too early to retry."""
+        is_whole = not any(each.ended for each in self._connections.values())
+        return not is_whole and (self._lock.locked() or self.login_at > monotonic())
+
+    def rest(self, seconds: float, why: str) -> None:
+        """Make no new connection to this node for `seconds`."""
+        self._rests_until, self._why = max(self._rests_until, monotonic() + seconds), why
+
+    def give_up(self, why: str) -> None:
+        """End the run because of a problem with this node that the user must fix."""
+        self._nodes.trouble = self._nodes.trouble or f"{self.name} {why}"
+
+    async def connection(self, lane: Lane) -> Connection:
+        """Return a connection that is logged in. Raises UnsentError."""
+        found = self._connections.get(lane)
+        if found is not None and not found.ended and not self._lock.locked():
+            return found
+        async with self._lock:  # one login at a time, so that a wrong password is sent once
+            if lane not in self._connections or self._connections[lane].ended:
+                await self._connect(lane)
+        return self._connections[lane]
+
+    async def ask(self, key: Key, /, **fields: object) -> Fields:
+        """Send a request over the connection for reads, and return its answer."""
+        return await (await self.connection("reads")).ask(key, **fields)
+
+    async def _connect(self, lane: Lane) -> None:
+        access = self.access
+        if self._nodes.trouble:
+            raise UnsentError("the run has ended")
+        if monotonic() < self.login_at:
+            is_limited = self.login_at > self._rests_until
+            raise UnsentError(
+                f"{access.logins} logins a minute are used" if is_limited else self._why
+            )
+        try:
+            async with asyncio.timeout(access.timeout):
+                streams = await asyncio.open_connection(
+                    *self.address, ssl=access.tls, server_hostname=access.tls and self._certified
+                )
+        except (OSError, ValueError) as error:
+            self.rest(RETRY_SECONDS, reason_of(error))
+            raise UnsentError(self._why) from error
+        self._logins.append(monotonic())
+        connection = self._connections[lane] = Connection(self, *streams)
+        key = Key.MTLS_AUTH if access.user is None else Key.AUTH
+        try:
+            await connection.ask(key, user=access.user, password=access.password)
+        except CallError as error:
+            connection.close(access.quoted(str(error)))
+            if isinstance(error, RefusedError) and error.word in BUSY:
+                self.rest(BUSY_SECONDS, error.word)
+            elif isinstance(error, RefusedError):
+                self.give_up(self._explained(error))
+            raise UnsentError(connection.ended) from error
+
+    async def check(self, advice: str = "check the address, and that the node runs") -> None:
+        """Log in to the node for the first time. Raises CommandError."""
+        try:
+            await self.connection("reads")
+        except UnsentError as error:
+            said = f"{self.name} {self._explained(error.__cause__ or error, advice)}"
+            raise CommandError(self._nodes.trouble or said) from None
+
+    def _explained(self, error: BaseException, advice: str = "") -> str:
+        """Return why a connection or a login failed, and what to do."""
+        said, is_plain = self.access.quoted(reason_of(error)), self.access.tls is None
+        if isinstance(error, RefusedError) or said in BUSY:
+            word = frames.word_of(str(error))
+            return f"refuses the login with {said}: {ADVICE.get(word, 'see its log')}"
+        if isinstance(error, ssl.SSLCertVerificationError):
+            advice = UNTRUSTED.get(error.verify_code, "it, or its CA, has to be issued again")
+            return f"has a certificate that fails the check ({said}): {advice}"
+        if not is_plain and (why := self._tls_refusal(error, said)):
+            return why
+        if isinstance(error, CallError):
+            lacking = " It may want --tls" if is_plain else ""
+            return f"does not answer the login ({said}): is it Malachi?{lacking}"
+        return f"cannot be reached ({said}): {advice}"
+
+    def _tls_refusal(self, error: BaseException, said: str) -> str:
+        """Return why the node broke off a TLS connection, and what to do; empty if it did not.
+
+        A node may refuse a client certificate without an alert. It then hangs up: with TLS 1.3
+        after the handshake, and with TLS 1.2 during it, like a node that has no TLS.
+        """
+        cert, is_in_handshake = (
+            self.access.cert,
+            isinstance(error, ssl.SSLError | ConnectionResetError),
+        )
+        check = "check its dates, and that the node trusts its CA"
+        if ABOUT_CERTIFICATE.search(said):
+            if cert:
+                return f"rejects the client certificate {cert} ({said}): {check}"
+            return f"wants a client certificate ({said}): give --cert"
+        guess = f"rejected the client certificate {cert}" if cert else "expected --cert"
+        if is_in_handshake:
+            if said in HANG_UPS or "handshake failure" in said:
+                return f"ends the TLS handshake ({said}): it has no TLS, or it {guess}"
+            advice = "see its log" if "alert" in said else "leave out --tls if the node has none"
+            return f"fails the TLS handshake ({said}): {advice}"
+        if said in HANG_UPS:
+            return f"hangs up after the TLS handshake: it probably {guess}" + f"; {check}" * bool(
+                cert
+            )
+        return ""
+
+    def close(self) -> None:
+        """Close the connections to this node."""
+        for each in self._connections.values():
+            each.close("the run has ended")
+
+
+class Nodes:
+    """The nodes of a cluster."""
+
+    def __init__(self, addresses: Sequence[Address], access: Access) -> None:
+        self.access = access
+        self.trouble = ""
+        """Why the run cannot continue, such as a refused password. Once set, no login is tried."""
+        self.known: dict[Address, Node] = {}
+        self.in_use = list(dict.fromkeys(map(self.at, addresses)))
+        self._turns = count()
+
+    def at(self, address: Address) -> Node:
+        """Return the node at an address.
+
+        An address that the user has remapped is translated first.
+        """
+        target = self.access.mapped.get(address, address)
+        if target not in self.known:
+            self.known[target] = Node(self, target, address.host)
+        return self.known[target]
+
+    def next(self) -> Node:
+        """Return the next node in round-robin order, skipping nodes that await a reconnect."""
+        ready = [each for each in self.in_use if not each.is_resting] or self.in_use
+        return ready[next(self._turns) % len(ready)]
+
+    def close(self) -> None:
+        """Close every connection."""
+        for each in self.known.values():
+            each.close()
+
+
+def reason_of(error: BaseException) -> str:
+    """Return a short description of a connection error."""
+    match error:
+        case ssl.SSLCertVerificationError():
+            return error.verify_message
+        case ssl.SSLError():
+            return (error.reason or "TLS failed").lower().replace("_", " ")
+        case TimeoutError():
+            return "no connection in time"
+        case OSError(errno=int(number)) if number > 0:
+            return os.strerror(number).lower()
+        case asyncio.IncompleteReadError():
+            return CLOSED
+        case _:
+            return getattr(error, "strerror", None) or str(error) or CLOSED

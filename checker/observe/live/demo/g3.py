@@ -1,0 +1,383 @@
+"""A demo node for generation G3 of the client protocol, in which clients talk to primaries.
+
+It serves routing tables, streams to and from a range's primary, and members of consumer groups.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from hashlib import sha256
+from itertools import accumulate, count, takewhile
+
+from malachi_model.checker.observe.live import frames
+from malachi_model.checker.observe.live.demo.groups import SESSION_MS
+from malachi_model.checker.observe.live.demo.real_time import BITS, BROKERS, RequestError
+from malachi_model.checker.observe.live.demo.sessions import (
+    LARGEST_WINDOW,
+    POLL,
+    Handler,
+    Session,
+    Shared,
+    fields_of,
+    page_size,
+    record_of,
+    topic_of,
+)
+from malachi_model.checker.observe.live.frames import Fields, Key, Push, Start
+from malachi_model.checker.observe.live.positions import position_in, token_of
+from malachi_model.reference.controlplane import active_segment
+from malachi_model.reference.hashing import position_of
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Cursor, Group, Offset, Range, RangeId, Sequence, State
+
+WINDOW = {"appends": 64, "bytes": 16 << 20}
+DEAD = 2
+BEGINNING = Cursor(0, Offset(0))
+
+
+@dataclass(slots=True)
+class Producer:
+    """The server's state of one producer stream."""
+
+    correlation: int
+    range_id: RangeId
+    window: Fields
+    segment: int | None
+    """The segment that the stream writes to; None until its first append has opened one."""
+    sequence: int = 0
+    answered: int = 0
+    """The sequence number below which every append of this stream has been answered."""
+    ended: dict[int, str] = field(default_factory=dict)
+    """The results of the appends that finished out of order, by sequence number.
+
+    A result is an error, or an empty string for success.
+    """
+
+
+@dataclass(slots=True)
+class Consumer:
+    """The server's state of one consumer stream."""
+
+    correlation: int
+    range_id: RangeId
+    window: int
+    unacknowledged: list[tuple[Cursor, int]] = field(default_factory=list)
+    """The end cursor and the record count of each page that is not yet acknowledged."""
+
+
+def with_version(key: Key, fields: Fields) -> Fields:
+    """Return a response with its `version` field set to a hash of the response itself."""
+    payload = frames.LAYOUTS[key][1].write({**fields, "version": 0})
+    return {**fields, "version": int.from_bytes(sha256(payload).digest()[:8])}
+
+
+class G3Session(Session):
+    """A client connection that is served in protocol generation G3: API keys 1, 7 and 24 to 34."""
+
+    def __init__(self, shared: Shared, front: str, writer: asyncio.StreamWriter) -> None:
+        super().__init__(shared, front, writer)
+        self._streams: dict[int, Producer | Consumer] = {}
+        self._numbers = count(1)
+
+    def handlers(self) -> dict[int, Handler]:
+        """Return the handler for each API key."""
+        return super().handlers() | {
+            Key.CLUSTER_STATE: self._cluster_state,
+            Key.TOPIC_ROUTES: self._topic_routes,
+            Key.OPEN_STREAM: self._open_stream,
+            Key.APPEND: self._append,
+            Key.CLOSE_STREAM: self._close_stream,
+            Key.OPEN_CONSUME: self._open_consume,
+            Key.CONSUME_ACK: self._consume_ack,
+            Key.FETCH_RANGE: self._fetch_range,
+            Key.JOIN_GROUP: self._join,
+            Key.GROUP_HEARTBEAT: self._heartbeat,
+            Key.COMMIT_OFFSETS: self._commit,
+        }
+
+    # Routes
+
+    async def _cluster_state(self, _: Fields) -> Fields:
+        brokers = [
+            {"id": BROKERS[front], **address._asdict()}
+            | {"status": 0 if self.cluster.is_up(BROKERS[front]) else DEAD}
+            for front, address in self.shared.addresses.items()
+        ]
+        return with_version(Key.CLUSTER_STATE, {"streams_on": 1, "brokers": brokers, "vnodes": [0]})
+
+    async def _topic_routes(self, asked: Fields) -> Fields:
+        return self._routes(asked)
+
+    def _routes(self, asked: Fields) -> Fields:
+        topic = topic_of(asked)
+        ranges = [
+            {
+                "range": at.seq,
+                "key_start": each.key_start,
+                "key_end": each.key_end,
+                "state": int(each.state is not State.ACTIVE),
+                "seg": self._head(at),
+            }
+            for at, each in sorted(self.cluster.listed(topic).ranges.items())
+            if at.topic == topic
+        ]
+        return with_version(Key.TOPIC_ROUTES, {"topic": topic, "bits": BITS, "ranges": ranges})
+
+    def _head(self, range_id: RangeId) -> Fields | None:
+        found = active_segment(self.cluster.listed(range_id.topic), range_id)
+        if found is None or not found[1].replica_set:
+            return None
+        return {"segment_number": found[0].seq, "primary": found[1].replica_set[0]}
+
+    def _block(self, range_id: RangeId) -> Range:
+        block = self.cluster.listed(range_id.topic).ranges.get(range_id)
+        if block is None:
+            raise RequestError("no_such_range")
+        return block
+
+    def _is_here(self, range_id: RangeId) -> bool:
+        """Return whether this node serves a range: it is the primary, or the range has none."""
+        head = self._head(range_id)
+        is_own = head is None or head["primary"] == BROKERS[self.front]
+        return is_own and self._block(range_id).state is State.ACTIVE
+
+    def _routed(self, asked: Fields) -> RangeId:
+        """Return the range that a request names.
+
+        Raises RequestError if the client's routing table is stale, or this node does not serve the
+        range.
+        """
+        if asked["routes_version"] != self._routes(asked)["version"]:
+            raise RequestError("stale_routes")
+        range_id = RangeId(topic_of(asked), Sequence(asked["range"]))
+        if not self._is_here(range_id):
+            raise RequestError("moved")
+        return range_id
+
+    # Streams
+
+    async def _push(self, correlation: int, kind: Push, number: int, **fields: object) -> None:
+        push = {"kind": kind, "stream": number, **fields}
+        await self.send(frames.success(frames.PUSH, correlation, push))
+
+    async def _end_if_moved(self, number: int) -> None:
+        """End a stream if another node now serves its range, or if its segment is closed."""
+        if (stream := self._streams.get(number)) is None:
+            return
+        range_id, is_rolled = stream.range_id, False
+        if isinstance(stream, Producer):
+            segment = (self._head(range_id) or {}).get("segment_number")
+            is_rolled, stream.segment = stream.segment not in {None, segment}, segment
+        if self._is_here(range_id) and not is_rolled:
+            return
+        del self._streams[number]
+        targets = [
+            {"range": each.seq, "seg": self._head(each)}
+            for each in self.cluster.active(range_id.topic)
+            if range_id in (each, *self._block(each).parents)
+        ]
+        reason = "sealed" if self._block(range_id).state is State.ACTIVE else "retired"
+        version = self._routes({"topic": range_id.topic})["version"]
+        moved = {"reason": reason, "routes_version": version, "targets": targets}
+        await self._push(stream.correlation, Push.MOVED, number, **moved)
+
+    async def _close_stream(self, asked: Fields) -> Fields:
+        if self._streams.pop(asked["stream"], None) is None:
+            raise RequestError("unknown_stream")
+        return {}
+
+    # Appends
+
+    async def _open_stream(self, asked: Fields) -> Fields:
+        range_id, number = self._routed(asked), next(self._numbers)
+        if asked["codec"]:
+            raise RequestError("unsupported_codec")
+        window = {name: min(most, asked[f"window_{name}"]) for name, most in WINDOW.items()}
+        segment = (self._head(range_id) or {}).get("segment_number")
+        self._streams[number] = Producer(self.correlation, range_id, window, segment)
+        version = asked["routes_version"]
+        return {"stream": number, "segment": segment or 0, "routes_version": version, **window}
+
+    async def _append(self, asked: Fields) -> None:
+        number, sequence = asked["stream"], asked["sequence"]
+        await self._end_if_moved(number)
+        if not isinstance(stream := self._streams.get(number), Producer):
+            raise RequestError("unknown_stream")
+        if sequence != stream.sequence:
+            del self._streams[number]
+            reason = "sequence_gap" if sequence > stream.sequence else "sequence_repeat"
+            await self._acknowledge(number, stream, [{"sequence": sequence, "reason": reason}])
+            return
+        records = [record_of(each["record"]) for each in asked["batch"]]
+        answer = asyncio.get_running_loop().create_future()
+        if refusal := next(self._refusals(stream, asked["batch"]), None):
+            answer.set_result(refusal)
+        else:
+            answer = self.cluster.produce(self.front, stream.range_id.topic, records)
+        stream.sequence += 1
+        self.start(self._answer_append(number, stream, sequence, answer))
+
+    def _refusals(self, stream: Producer, batch: list[Fields]) -> Iterator[str]:
+        block = self._block(stream.range_id)
+        if stream.sequence - stream.answered - len(stream.ended) >= stream.window["appends"]:
+            yield "window_exceeded"
+        if (
+            sum(1 + len(frames.RECORD.write(each["record"])) for each in batch)
+            > stream.window["bytes"]
+        ):
+            yield "window_exceeded"
+        for each in batch:
+            if each["flags"]:
+                yield "tombstone_unsupported"
+            if not block.key_start <= position_of(each["record"]["key"], 1 << BITS) < block.key_end:
+                yield "key_outside_range"
+
+    async def _answer_append(
+        self, number: int, stream: Producer, sequence: int, answer: asyncio.Future[str]
+    ) -> None:
+        stream.ended[sequence], errors = await answer, []
+        await self.running()
+        while stream.answered in stream.ended:
+            if reason := stream.ended.pop(stream.answered):
+                errors.append({"sequence": stream.answered, "reason": reason})
+            stream.answered += 1
+        await self._acknowledge(number, stream, errors)
+        await self._end_if_moved(number)
+
+    async def _acknowledge(self, number: int, stream: Producer, errors: list[Fields]) -> None:
+        ack = {"n": stream.answered, "errors": errors, **stream.window}
+        await self._push(stream.correlation, Push.APPEND_ACK, number, **ack)
+
+    # Reads
+
+    def _sources(self, range_id: RangeId) -> tuple[RangeId, ...]:
+        return (*self._block(range_id).parents, range_id)
+
+    def _cursor_of(self, range_id: RangeId, token: bytes) -> Cursor:
+        """Convert a client's position token to a cursor in a range. Raises RequestError.
+
+        The token must come from the range itself, or from an ancestor that covers all its keys.
+        """
+        number, (source, offset) = position_in(token, range_id.topic) or (-1, BEGINNING)
+        issuer, sources = RangeId(range_id.topic, Sequence(number)), self._sources(range_id)
+        if issuer in sources:
+            wide, narrow, named = self._block(issuer), self._block(range_id), self._sources(issuer)
+            is_within = wide.key_start <= narrow.key_start and narrow.key_end <= wide.key_end
+            if is_within and source < len(named):
+                return Cursor(sources.index(named[source]), Offset(offset))
+        raise RequestError("invalid_position")
+
+    def _start(self, range_id: RangeId, asked: Fields) -> Cursor:
+        start = asked["start"]
+        if not asked["accept"] & 1:
+            raise RequestError("unsupported_codec")
+        if start["kind"] == Start.TOKEN:
+            return self._cursor_of(range_id, start["token"])
+        if start["kind"] == Start.LATEST:
+            end = self.cluster.end_of(self.front, range_id)
+            return Cursor(len(self._block(range_id).parents), Offset(end))
+        if start["kind"] == Start.COMMIT:
+            found = self.cluster.committed(self.front, range_id.topic, Group(start["group"] or ""))
+            if isinstance(cursor := found.get(range_id), Cursor):
+                return cursor
+        return BEGINNING
+
+    def _page(self, range_id: RangeId, cursor: Cursor, most: int, most_bytes: int) -> Fields:
+        page, homes = self.cluster.page(self.front, range_id, cursor, most)
+        sizes = accumulate((len(each.value) for each in page.records), initial=0)
+        fitting = max(1, len(list(takewhile(lambda size: size < most_bytes, sizes))))
+        if fitting < len(page.records):
+            page, homes = self.cluster.page(self.front, range_id, cursor, fitting)
+        sources = self._sources(range_id)
+        after = page.cursor if isinstance(page.cursor, Cursor) else BEGINNING
+        ends = [self.cluster.end_of(self.front, each) for each in sources[after.source :]]
+        entries = [
+            {"pos": {"source": sources.index(home), "offset": each.offset}}
+            | {"flags": 0, "record": fields_of(each)}
+            for each, home in zip(page.records, homes, strict=True)
+        ]
+        is_exact = all(each.offsets and each.source_range_id == range_id for each in page.skips)
+        return {
+            "next": token_of(range_id.topic, range_id.seq, after),
+            "ack": after._asdict(),
+            "skip": 0,
+            "backlog": max(0, sum(ends) - after.offset),
+            "expired": sum(each.offsets or 0 for each in page.skips),
+            "exact": int(is_exact),
+            "batch": entries,
+        }
+
+    async def _fetch_range(self, asked: Fields) -> Fields:
+        range_id = self._routed(asked)
+        cursor = self._start(range_id, asked)
+
+        def look() -> tuple[Fields, object]:
+            if not self._is_here(range_id):
+                raise RequestError("moved")
+            page = self._page(range_id, cursor, page_size(asked), asked["max_bytes"])
+            return page, page["batch"]
+
+        return {"page": await self.waited(asked["wait_ms"], look)}
+
+    async def _open_consume(self, asked: Fields) -> Fields:
+        range_id, number = self._routed(asked), next(self._numbers)
+        cursor = self._start(range_id, asked)
+        stream = Consumer(self.correlation, range_id, min(asked["window"], LARGEST_WINDOW))
+        self._streams[number] = stream
+        self.start(self._feed(number, stream, cursor, asked))
+        return {"stream": number, "token": token_of(range_id.topic, range_id.seq, cursor)}
+
+    async def _feed(self, number: int, stream: Consumer, cursor: Cursor, asked: Fields) -> None:
+        while number in self._streams:
+            await asyncio.sleep(POLL)
+            await self.running()
+            await self._end_if_moved(number)
+            room = stream.window - sum(size for _, size in stream.unacknowledged)
+            if room < 1 or number not in self._streams:
+                continue
+            most = min(room, page_size(asked))
+            try:
+                page = self._page(stream.range_id, cursor, most, asked["max_bytes"])
+            except RequestError:
+                continue
+            cursor = Cursor(**page["ack"])
+            if page["batch"] or page["expired"]:
+                stream.unacknowledged.append((cursor, len(page["batch"])))
+                await self._push(stream.correlation, Push.RECORDS, number, page=page)
+
+    async def _consume_ack(self, asked: Fields) -> None:
+        if not isinstance(stream := self._streams.get(asked["stream"]), Consumer):
+            raise RequestError("unknown_stream")
+        reached = Cursor(**asked["pos"])
+        stream.unacknowledged = [each for each in stream.unacknowledged if each[0] > reached]
+        stream.window = min(asked["window"] or stream.window, LARGEST_WINDOW)
+
+    # Groups
+
+    async def _join(self, asked: Fields) -> Fields:
+        self.cluster.listed(topic_of(asked))
+        group, active = self.group_of(asked)
+        ranges = group.join(asked["member"] or "", active)
+        return {"generation": group.generation, "session_ms": SESSION_MS, "ranges": ranges}
+
+    async def _heartbeat(self, asked: Fields) -> Fields:
+        group, active = self.group_of(asked)
+        group.assign(active)
+        if (asked["member"] or "") not in group.heard:
+            raise RequestError("unknown_member")
+        return await self._join(asked)
+
+    async def _commit(self, asked: Fields) -> Fields:
+        (group, active), member, topic = (
+            self.group_of(asked),
+            asked["member"] or "",
+            topic_of(asked),
+        )
+        tokens = {RangeId(topic, each["range"]): each["token"] for each in asked["positions"]}
+        group.assign(active)
+        if refusal := group.refusal(member, asked["generation"], [each.seq for each in tokens]):
+            raise RequestError(refusal)
+        positions = {at: self._cursor_of(at, token) for at, token in tokens.items()}
+        self.cluster.commit(self.front, topic, Group(asked["group"] or ""), Map(positions))
+        group.join(member, active)
+        return {}

@@ -1,0 +1,284 @@
+"""Runs the simulated cluster in real time, driven by clients and timers, with message delays."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from itertools import count
+from random import Random
+from typing import Concatenate
+
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.cluster import coordinating, producing, refreshing, rolling
+from malachi_model.checker.model.cluster.cluster import ARRIVING, Cluster, Given, error_of
+from malachi_model.checker.model.cluster.consuming import read_copy
+from malachi_model.checker.model.cluster.state import Request, Setup, Task
+from malachi_model.checker.model.cluster.stepping import first_parts
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.facts import Fact
+from malachi_model.checker.observe.live.clock import monotonic
+from malachi_model.reference import vnodes
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.frontend import Options
+from malachi_model.spec.commands import Positions
+from malachi_model.spec.replies import ReadReply, Records, Refusal
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    ConsumeCursor,
+    Count,
+    Group,
+    Millis,
+    Offset,
+    Page,
+    RangeId,
+    Record,
+    SegmentId,
+    State,
+    TopicName,
+)
+
+BROKERS: Mapping[str, Broker] = {f"f{number}": Broker(f"b{number}") for number in (1, 2, 3)}
+"""Maps each frontend to the storage broker on the same node."""
+BITS = 8
+SETUP = Setup(
+    frontends=tuple(BROKERS),
+    options=Options(
+        brokers=tuple(BROKERS.values()), replication_factor=3, segment_max_bytes=ByteSize(64 << 10)
+    ),
+    ring=((vnodes.DEFAULT_VNODE, 0),),
+    unreliable=frozenset({"batches", "followers", "fences", "commands", "replies", "reads"}),
+    topics=(),
+    window=Millis(100),
+)
+TICK, DELAY, LATE = 0.03, 0.004, 0.2
+"""The period of a node's timers, and the longest delay of a normal and of a late message.
+
+All are in seconds.
+"""
+LOSS = 0.1
+"""The fraction of messages that are lost while the demo's network fault is on."""
+UNANSWERED = frozenset({"timeout", "lost", "unanswered"})
+"""The simulated cluster's errors for a missing reply. Clients get them as `unreachable`.
+
+They do not get `timeout`, because in the client protocol that means that nothing is stored.
+"""
+
+
+class RequestError(Exception):
+    """Raised when a request fails; the message is the reason that is sent to the client."""
+
+
+@dataclass(slots=True)
+class Producing:
+    """A produce request in which some records are not yet acknowledged or refused."""
+
+    left: int
+    answer: asyncio.Future[str]
+    error: str = ""
+
+
+class RunningCluster(Cluster):
+    """A simulated three-node cluster that runs in real time.
+
+    It adds a serial number to each record as a last header, which clients never see.
+    """
+
+    def __init__(self, rules: Rules, seed: int, roll_ms: int) -> None:
+        super().__init__(SETUP, rules, first_parts(SETUP)[:-1])
+        self._random = Random(seed)  # noqa: S311 - delays are no secret
+        self._roll_ms = roll_ms
+        self._began, self._serials = monotonic(), count()
+        self._producing: dict[bytes, Producing] = {}
+        self._created: dict[TopicName, Millis] = {}
+        self.halted: set[str] = set()
+        """The frontends that are killed or paused."""
+        self.is_lossy = False
+        self.crash: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        """A future that gets the first exception that the simulation raises.
+
+        It is cancelled when the cluster ends.
+        """
+
+    # Acts
+
+    def do(
+        self,
+        act: Callable[Concatenate[Cluster, Given], None],
+        front: str,
+        *given: Given.args,
+        **_: Given.kwargs,
+    ) -> None:
+        """Start an action, such as a produce or a refresh, at a simulated frontend."""
+        self._step(Task(act.__name__, front, given))
+
+    def _step(self, task: Task) -> None:
+        if self.crash.done():
+            return
+        if task.incarnation is not None and task.front in self.halted and task.name not in ARRIVING:
+            asyncio.get_running_loop().call_later(TICK, self._step, task)
+            return
+        self._begin(task.front)
+        try:
+            self.perform(task)
+        except Exception as error:  # noqa: BLE001 - it is raised where the cluster was started
+            self.crash.set_exception(error)
+        self._send()
+
+    def _begin(self, front: str) -> None:
+        self.surround(now=Millis(1 + int((monotonic() - self._began) * 1000)))
+        self.turn_to(front)
+        self.is_stale = False
+
+    def _send(self) -> None:
+        """Schedule each message of the last step for delivery after a random delay.
+
+        Also drop the data that only invariant checks need.
+        """
+        loop = asyncio.get_running_loop()
+        for tasks, longest in ((self.following, DELAY), (self.late, LATE)):
+            for each in tasks:
+                loop.call_later(self._random.random() * longest, self._step, each)
+        self.following, self.late, self.possible = [], [], []
+
+    async def run_timers(self, front: str) -> None:
+        """Run a node's periodic tasks: refresh, roll and repair."""
+        for tick in count():
+            # A round takes the longer the more topics there are, so there are fewer rounds then.
+            topics = list(self._created.items())
+            await asyncio.sleep(TICK * max(1, len(topics) / 4) * self._random.uniform(0.5, 1.5))
+            if front in self.halted:
+                continue
+            if topics:
+                topic, created = topics[tick % len(topics)]
+                age = self._roll_ms + (self.surroundings.now - created) // 10
+                self.do(rolling.sweep, front, str(age), topic)
+            self.do(rolling.send_fences, front)
+            self.do(producing.release, front)
+            self.do(refreshing.refresh, front)
+            if tick % 4 == 0 and front == min(BROKERS.keys() - self.halted):
+                self.do(coordinating.fail_over, front, None)
+                self.do(coordinating.seal_orphans, front)
+
+    def chooses(self, _kind: str) -> bool:
+        """Decide at random whether a message is lost."""
+        return self.is_lossy and self._random.random() < LOSS
+
+    def report(self, fact: Fact) -> None:
+        """Pass an acknowledgement or a refusal to the produce request that waits for it.
+
+        No invariant is checked here, because this cluster is judged by its clients' history.
+        """
+        if isinstance(fact, facts.Acknowledged | facts.Refused):
+            for record in fact.records:
+                if request := self._producing.pop(record.headers[-1][1], None):
+                    request.left -= 1
+                    if isinstance(fact, facts.Refused):
+                        request.error = request.error or reason_for(fact.error)
+                    if not request.left and not request.answer.done():
+                        request.answer.set_result(request.error)
+
+    def count_copies(self) -> None:
+        """Do nothing: counting each record's copies is slow, and only invariant checks need it."""
+        self._has_lost = False
+
+    def fenced_end(self, _record: Record) -> None:
+        """Return None without scanning the records; only invariant checks need the real answer."""
+
+    # Requests
+
+    def listed(self, topic: TopicName) -> Metadata:
+        """Return the control plane's metadata for a topic. Raises RequestError."""
+        metadata = vnodes.metadata_of(self.control, topic)
+        if topic not in metadata.topics:
+            raise RequestError("no_such_topic")
+        return metadata
+
+    def active(self, topic: TopicName) -> list[RangeId]:
+        """Return the ranges of a topic that the control plane lists as active."""
+        ranges = vnodes.metadata_of(self.control, topic).ranges.items()
+        return sorted(at for at, each in ranges if at.topic == topic and each.state is State.ACTIVE)
+
+    def known_ranges(self, front: str, topic: TopicName) -> tuple[RangeId, ...]:
+        """Return the ranges of a topic that a frontend believes to be active."""
+        self.turn_to(front)
+        return self.rules.active_range_ids(self.front, topic)
+
+    def create(self, front: str, topic: TopicName) -> None:
+        """Create a topic. Raises RequestError."""
+        self._begin(front)
+        self.front, reply = self.rules.create_topic(self.front, topic, BITS, self.tell)
+        self._created.setdefault(topic, self.surroundings.now)
+        self._answer(reply)
+
+    def produce(self, front: str, topic: TopicName, records: list[Record]) -> asyncio.Future[str]:
+        """Start a produce, and return a future for its error, which is empty on success."""
+        request = Producing(len(records), asyncio.get_running_loop().create_future())
+        numbered = []
+        for each in records:
+            serial = b"%d" % next(self._serials)
+            self._producing[serial] = request
+            numbered.append(replace(each, headers=(*each.headers, (b"", serial))))
+        if records:
+            self.do(producing.plan, front, Request(topic, tuple(numbered)))
+            self.do(rolling.send_fences, front)
+        else:
+            request.answer.set_result("")
+        return request.answer
+
+    def page(
+        self, front: str, range_id: RangeId, cursor: ConsumeCursor, most: int
+    ) -> tuple[Page, list[RangeId]]:
+        """Read a page of records; return it with the range that each record came from.
+
+        Raises RequestError.
+        """
+        sources: dict[bytes, RangeId] = {}
+        self._begin(front)
+        serve = partial(self._read, sources)
+        page = self.rules.read_consume(self.front, range_id, cursor, Count(most), serve)
+        if self.rules.after_page is not None:
+            self.front = self.rules.after_page(self.front, range_id, page)
+        self._answer(page)
+        assert not isinstance(page, Refusal), "it was raised"
+        return page, [sources.get(each.headers[-1][1], range_id) for each in page.records]
+
+    def _read(
+        self,
+        sources: dict[bytes, RangeId],
+        broker: Broker,
+        at: SegmentId,
+        offset: Offset,
+        most: Count,
+    ) -> ReadReply:
+        reply = read_copy(self, broker, at, offset, most)
+        for each in reply.records if isinstance(reply, Records) else ():
+            sources[each.headers[-1][1]] = at.range_id
+        return reply
+
+    def end_of(self, front: str, range_id: RangeId) -> int:
+        """Return the end offset of a range according to a frontend's counter."""
+        self.turn_to(front)
+        return self.front.offsets.get(range_id, 0)
+
+    def commit(self, front: str, topic: TopicName, group: Group, positions: Positions) -> None:
+        """Commit the positions of a group. Raises RequestError."""
+        self._begin(front)
+        self.front, reply = self.rules.commit_offset(self.front, group, topic, positions, self.tell)
+        self._answer(reply)
+
+    def committed(self, front: str, topic: TopicName, group: Group) -> Positions:
+        """Return the positions of a group, as a frontend knows them."""
+        self.turn_to(front)
+        return self.rules.committed_offsets(self.front, group, topic)
+
+    def _answer(self, reply: object) -> None:
+        self._send()
+        if error := error_of(reply):
+            raise RequestError(reason_for(error))
+
+
+def reason_for(error: str) -> str:
+    """Translate an error of the simulated cluster to the reason that is sent to clients."""
+    return "unreachable" if error in UNANSWERED else error.replace(" ", "_")

@@ -1,0 +1,244 @@
+"""Starts the demo's three local nodes, makes their TLS certificate, and injects their faults."""
+
+import asyncio
+import ssl
+import subprocess
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import combinations
+from pathlib import Path
+
+from malachi_model.checker.model.calls.repairs import repaired
+from malachi_model.checker.model.calls.rules import RAFT, Rules, exchanged
+from malachi_model.checker.model.cluster import coordinating, refreshing, rolling
+from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
+from malachi_model.checker.observe.live.connections import Address, reason_of
+from malachi_model.checker.observe.live.demo.g1 import G1Session
+from malachi_model.checker.observe.live.demo.g3 import G3Session
+from malachi_model.checker.observe.live.demo.real_time import BROKERS, RunningCluster
+from malachi_model.checker.observe.live.demo.sessions import Session, Shared
+from malachi_model.checker.observe.live.fault_commands import Fault, FaultError, Plan
+from malachi_model.checker.support.exits import CommandError, unknown_name
+from malachi_model.reference.keyspace import are_buddies
+from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
+
+HOST = "127.0.0.1"
+SESSIONS: Mapping[str, type[Session]] = {"G1": G1Session, "G3": G3Session}
+FAULTS = 14
+"""The approximate number of faults in a demo run, however long it is.
+
+The number is limited because each fault leaves more segments behind.
+"""
+RESHAPE_TRIES, RESHAPE_SECONDS = 50, 0.04
+Variables = Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class Wanted:
+    """The settings with which a demo cluster is started."""
+
+    generation: str = "G3"
+    wrong: str | None = None
+    """The name of the defect to seed into the demo cluster, if any."""
+    login: tuple[str, str] | None = field(default=None, repr=False)
+    tls: ssl.SSLContext | None = None
+    port: int = 0
+    """The port of the first node; the others use the following ports. 0 selects free ports."""
+    seed: int = 1
+    roll_ms: int = 100
+    """The base age, in milliseconds, at which a segment is closed.
+
+    A tenth of the topic's age is added. So a short run closes many segments, and a long run does
+    not pile up too many.
+    """
+
+
+def rules_with(wrong: str | None) -> Rules:
+    """Return the repaired protocol, with a seeded defect if one is named. Raises CommandError."""
+    if wrong is None:
+        return repaired(RAFT)
+    defect = defect_named(wrong)
+    if defect is None:
+        raise unknown_name(
+            "defect", wrong, [each.name for each in DEFECTS], "malachi-model defects"
+        )
+    return exchanged(repaired(RAFT), defect.changes)
+
+
+class Demo:
+    """A demo cluster of three nodes that listen on the loopback."""
+
+    def __init__(self, wanted: Wanted) -> None:
+        self.cluster = RunningCluster(rules_with(wanted.wrong), wanted.seed, wanted.roll_ms)
+        self.shared = Shared(self.cluster, wanted.login)
+        self._session = SESSIONS[wanted.generation]
+        self._sessions: dict[Session, None] = {}
+        self._killed: set[str] = set()
+
+    @property
+    def addresses(self) -> list[Address]:
+        """The addresses on which the nodes listen."""
+        return list(self.shared.addresses.values())
+
+    def accept(
+        self, front: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        """Serve a new connection, or abort it if the node is killed.
+
+        A killed node keeps listening so that no other process takes its port.
+        """
+        if front in self._killed or self.cluster.crash.done():
+            writer.transport.abort()
+            return
+        session = self._session(self.shared, front, writer)
+        self._sessions[session] = None
+        session.start(session.serve(reader)).add_done_callback(lambda _: self._drop(session))
+
+    def _drop(self, session: Session) -> None:
+        self._sessions.pop(session, None)
+        session.close()
+
+    def hang_up(self, front: str | None = None) -> None:
+        """Close the client connections of one node, or of all nodes."""
+        for each in [each for each in self._sessions if front in {None, each.front}]:
+            self._drop(each)
+
+    # Faults
+
+    def plan(self, seconds: float) -> Plan:
+        """Return the fault plan for a run of the given duration."""
+        faults = (
+            Fault("kill", self.kill, self.start),
+            Fault("pause", self.pause, self.resume),
+            Fault("cut-off", self.cut_off, self.resume),
+            Fault("lose-messages", self.lose_messages, self.resume),
+            Fault("split", self.split, needs_range=True),
+            Fault("split", self.split, needs_range=True),
+            Fault("merge", self.merge),
+        )
+        share = seconds / FAULTS / 2
+        return Plan(faults, [str(each) for each in self.addresses], share, min(share, 2))
+
+    def _front(self, variables: Variables) -> str:
+        addresses = self.shared.addresses.items()
+        return next(front for front, each in addresses if str(each) == variables["NODE"])
+
+    async def pause(self, variables: Variables) -> None:
+        """Pause a node."""
+        front = self._front(variables)
+        self.cluster.halted.add(front)
+        self.cluster.do(coordinating.stop, front, BROKERS[front])
+
+    async def resume(self, variables: Variables) -> None:
+        """Resume a node, and restore the network."""
+        front = self._front(variables)
+        self.cluster.halted.discard(front)
+        self.cluster.is_lossy = False
+        self.cluster.do(coordinating.come_back, front, BROKERS[front])
+
+    async def kill(self, variables: Variables) -> None:
+        """Stop a node, and close its connections."""
+        await self.pause(variables)
+        self._killed.add(self._front(variables))
+        self.hang_up(self._front(variables))
+
+    async def start(self, variables: Variables) -> None:
+        """Restart a node with its disk intact and its memory lost."""
+        await self.resume(variables)
+        self.cluster.do(refreshing.restart, self._front(variables))
+        self._killed.discard(self._front(variables))
+
+    async def cut_off(self, variables: Variables) -> None:
+        """Cut the network between a node and the followers that it replicates to."""
+        front = self._front(variables)
+        self.cluster.do(coordinating.isolate, front, BROKERS[front])
+
+    async def lose_messages(self, _: Variables) -> None:
+        """Lose some of the messages between the nodes."""
+        self.cluster.is_lossy = True
+
+    async def split(self, variables: Variables) -> None:
+        """Split a range."""
+        range_id = RangeId(TopicName(variables["TOPIC"]), Sequence(int(variables["RANGE"])))
+        await self._reshape(self._front(variables), (range_id,))
+
+    async def merge(self, variables: Variables) -> None:
+        """Merge two ranges that are the halves of one key interval.
+
+        If there are no such ranges, split a range first.
+        """
+        topic = TopicName(variables["TOPIC"])
+        if len(active := self.cluster.active(topic)) == 1:
+            await self._reshape(self._front(variables), tuple(active))
+        blocks = self.cluster.listed(topic).ranges
+        for pair in combinations(self.cluster.active(topic), 2):
+            if are_buddies(blocks[pair[0]], blocks[pair[1]]):
+                return await self._reshape(self._front(variables), pair)
+        raise FaultError("no two ranges are buddies")
+
+    async def _reshape(self, front: str, parents: tuple[RangeId, ...]) -> None:
+        """Retry a split or a merge until the new ranges have replaced the old ones.
+
+        An attempt fails if a producer opens a segment in the middle of it.
+        """
+        for _ in range(RESHAPE_TRIES):
+            self.cluster.do(rolling.next_parent, front, parents, (), False)
+            await asyncio.sleep(RESHAPE_SECONDS)
+            if parents[0] not in self.cluster.active(parents[0].topic):
+                return
+        raise FaultError("the cluster refuses")
+
+
+@asynccontextmanager
+async def started(wanted: Wanted) -> AsyncIterator[Demo]:
+    """Run a demo cluster while the `with` block runs.
+
+    Raises CommandError, and re-raises any exception from the simulated cluster.
+    """
+    demo = Demo(wanted)
+    crash = demo.cluster.crash
+    async with AsyncExitStack() as stack:
+        stack.callback(demo.hang_up)
+        stack.callback(crash.cancel)
+        for number, front in enumerate(BROKERS):
+            port = wanted.port and wanted.port + number
+            try:
+                accept = partial(demo.accept, front)
+                server = await asyncio.start_server(accept, HOST, port, ssl=wanted.tls)
+            except OSError as error:
+                said = f"{HOST}:{port} cannot be listened on ({reason_of(error)})"
+                raise CommandError(f"{said}: give another --port") from None
+            stack.callback(server.close)
+            demo.shared.addresses[front] = Address(HOST, server.sockets[0].getsockname()[1])
+            stack.callback(asyncio.create_task(demo.cluster.run_timers(front)).cancel)
+        try:
+            yield demo
+        finally:
+            if crash.done() and wanted.wrong:
+                said = f"with the defect {wanted.wrong} a node raises {crash.exception()!r}"
+                hint = "docs/reference/live.md lists defects that the demo can run"
+                raise CommandError(f"{said}: {hint}")
+            if crash.done():
+                crash.result()
+
+
+def make_certificate(folder: Path) -> tuple[Path, Path]:
+    """Write a self-signed certificate for the loopback address, and its private key.
+
+    Raises CommandError.
+    """
+    certificate, key = folder / "demo.pem", folder / "demo.key"
+    command = [
+        *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2"),
+        *("-subj", "/CN=demo", "-addext", f"subjectAltName=IP:{HOST}"),
+        *("-addext", "keyUsage=digitalSignature,keyCertSign"),
+        *("-keyout", str(key), "-out", str(certificate)),
+    ]
+    try:
+        subprocess.run(command, check=True, capture_output=True)  # noqa: S603 - no user's words
+    except (OSError, subprocess.CalledProcessError):
+        said = "the demo makes its certificate with `openssl`, which failed or is missing"
+        raise CommandError(f"{said}: install it, or leave out --tls") from None
+    return certificate, key

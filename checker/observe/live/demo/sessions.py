@@ -1,0 +1,192 @@
+"""One client's connection to a demo node: framing, login, and the basic requests.
+
+These are the requests that the protocol generations G1 and G3 have in common.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from hmac import compare_digest
+from secrets import token_urlsafe
+from typing import Any, TypeVar
+
+from malachi_model.checker.observe.live import frames
+from malachi_model.checker.observe.live.clock import monotonic
+from malachi_model.checker.observe.live.connections import Address
+from malachi_model.checker.observe.live.demo.groups import Membership
+from malachi_model.checker.observe.live.demo.real_time import TICK, RequestError, RunningCluster
+from malachi_model.checker.observe.live.frames import Fields, FrameError, Key
+from malachi_model.spec.vocabulary import Millis, Record, TopicName
+
+FRAME_BYTES = 16 << 20
+DEFAULT_PAGE, LARGEST_PAGE, LARGEST_WINDOW, LONGEST_WAIT_MS = 100, 1000, 10_000, 30_000
+FIRST_FRAME: Mapping[int, str] = {Key.AUTH: "", Key.MTLS_AUTH: "mtls_auth_disabled"}
+"""For each kind of login request, the reason for which it is refused; empty if it is allowed."""
+POLL = 0.01
+"""The interval in seconds at which a waiting reader polls for records."""
+
+Handler = Callable[[Fields], Awaitable[Fields | None]]
+"""Handles a request and returns its response, or None if it has none. Raises RequestError."""
+Found = TypeVar("Found")
+
+
+@dataclass(slots=True)
+class Shared:
+    """The state that all demo nodes share."""
+
+    cluster: RunningCluster
+    login: tuple[str, str] | None
+    """The user name and the password that clients must give; None accepts any login."""
+    addresses: dict[str, Address] = field(default_factory=dict)
+    """The address of each node, by the name of its frontend."""
+    groups: defaultdict[tuple[str, str], Membership] = field(
+        default_factory=lambda: defaultdict(Membership)
+    )
+
+
+class Session:
+    """Serves one client connection of a demo node, and answers its requests in order."""
+
+    def __init__(self, shared: Shared, front: str, writer: asyncio.StreamWriter) -> None:
+        self.shared, self.cluster, self.front = shared, shared.cluster, front
+        self._writer = writer
+        self._tasks: dict[asyncio.Task[None], None] = {}
+        self.correlation = 0
+        """The correlation id of the request that is being handled."""
+        self._handlers: Mapping[int, Handler] = {}
+        """The handler for each API key; empty until the login has succeeded."""
+
+    def handlers(self) -> dict[int, Handler]:
+        """Return the handler for each API key."""
+        return {Key.CREATE_TOPIC: self._create, Key.LEAVE_GROUP: self._leave}
+
+    def refusal_of(self, key: int) -> str:
+        """Return why an API key is refused now, or an empty string if it is served."""
+        return "" if key in self._handlers else "unknown_api_key"
+
+    def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Start a background task that is cancelled when the connection closes."""
+        task = asyncio.create_task(work)
+        self._tasks[task] = None
+        task.add_done_callback(self._ended)
+        return task
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        del self._tasks[task]
+        error = None if task.cancelled() else task.exception()
+        if error and not isinstance(error, OSError) and not self.cluster.crash.done():
+            self.cluster.crash.set_exception(error)
+
+    def close(self) -> None:
+        """Close the connection and cancel its background tasks."""
+        self._writer.close()
+        for each in self._tasks:
+            each.cancel()
+
+    async def send(self, frame: bytes) -> None:
+        """Send a frame to the client. If the node is paused, first wait until it resumes."""
+        await self.running()
+        self._writer.write(frame)
+        await self._writer.drain()
+
+    async def running(self) -> None:
+        """Wait while the node is paused."""
+        while self.front in self.cluster.halted:  # noqa: ASYNC110 - the cluster has no events
+            await asyncio.sleep(TICK)
+
+    async def serve(self, reader: asyncio.StreamReader) -> None:
+        """Answer frames until either side ends the connection."""
+        with suppress(asyncio.IncompleteReadError):
+            while True:
+                size = int.from_bytes(await reader.readexactly(frames.LENGTH.size))
+                if size > FRAME_BYTES:
+                    await self.send(frames.error(0, "frame_too_large"))
+                    return
+                body = await reader.readexactly(size)
+                await self.running()
+                if answer := await self._answer(body):
+                    await self.send(answer)
+                if not self._handlers:
+                    return
+
+    async def _answer(self, body: bytes) -> bytes | None:
+        self.correlation = 0
+        try:
+            key, self.correlation, payload = frames.split(frames.REQUEST, body)
+            if refusal := self._refusal(key):
+                return frames.error(self.correlation, refusal)
+            asked, answered = frames.LAYOUTS[key]
+            answer = await self._handlers.get(key, self._log_in)(frames.decoded(asked, payload))
+        except FrameError:
+            return frames.error(self.correlation, "malformed_request")
+        except RequestError as error:
+            return frames.error(self.correlation, str(error))
+        return None if answer is None else frames.success(answered, self.correlation, answer)
+
+    def _refusal(self, key: int) -> str:
+        if self._handlers:
+            return self.refusal_of(key)
+        return FIRST_FRAME.get(key, "auth_required")
+
+    async def _log_in(self, asked: Fields) -> Fields:
+        given, login = ascii((asked["user"], asked["password"])), self.shared.login
+        if login is not None and not compare_digest(given, ascii(login)):
+            raise RequestError("invalid_credentials")
+        self._handlers = self.handlers()
+        return {"token": token_urlsafe()}
+
+    async def _create(self, asked: Fields) -> Fields:
+        self.cluster.create(self.front, topic_of(asked))
+        return {}
+
+    async def _leave(self, asked: Fields) -> Fields:
+        group, active = self.group_of(asked)
+        group.leave(asked["member"] or "", active)
+        return {}
+
+    def group_of(self, asked: Fields) -> tuple[Membership, list[int]]:
+        """Return the group that a request names, and the active ranges of its topic."""
+        topic = topic_of(asked)
+        active: list[int] = [each.seq for each in self.cluster.active(topic)]
+        return self.shared.groups[topic, asked["group"] or ""], active
+
+    async def waited(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
+        """Poll `look` until it finds records or `wait_ms` has passed; return its last result."""
+        deadline = monotonic() + min(wait_ms, LONGEST_WAIT_MS) / 1000
+        while True:
+            found, records = look()
+            if records or monotonic() >= deadline:
+                return found
+            await asyncio.sleep(POLL)
+            await self.running()
+
+
+def topic_of(asked: Fields) -> TopicName:
+    """Return the topic that a request names."""
+    return TopicName((asked["topic"] or "").encode(errors="backslashreplace").decode())
+
+
+def page_size(asked: Fields) -> int:
+    """Return how many records a request asks for."""
+    return int(min(asked["max"] or DEFAULT_PAGE, LARGEST_PAGE))
+
+
+def record_of(fields: Fields) -> Record:
+    """Convert a record from the wire format to the cluster's. Raises RequestError."""
+    headers = tuple((each["name"], each["value"]) for each in fields["headers"])
+    if any(None in each for each in headers):
+        raise RequestError("malformed_request")
+    return Record(fields["key"], fields["value"], headers, Millis(fields["timestamp"]))
+
+
+def fields_of(record: Record) -> Fields:
+    """Convert a record of the cluster to the wire format, without its serial number."""
+    headers = [{"name": name, "value": value} for name, value in record.headers[:-1]]
+    return {
+        "key": record.key,
+        "value": record.value,
+        "timestamp": record.timestamp,
+        "headers": headers,
+    }

@@ -1,0 +1,152 @@
+"""Sorts the anomalies of a run by what became of their records, and names the likeliest cause.
+
+The judge calls a record lost if any reader lacks it. The auditors, who read the topic from its
+beginning when the run ends, show whether the cluster still has it.
+"""
+
+from array import array
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import NamedTuple
+
+import orjson
+
+from malachi_model.checker.observe.histories.anomalies import Anomaly, Sighting
+from malachi_model.checker.observe.histories.native import OUTCOMES
+from malachi_model.checker.observe.live.clients import AUDITOR, MARKER, NO_TOPIC
+from malachi_model.checker.observe.live.frames import Fields
+from malachi_model.checker.observe.live.timeline import Span, note_fault
+
+UNDELIVERED, SKIPPED, GONE = "never delivered", "skipped by a reader", "gone after it was read"
+LOSSES = (UNDELIVERED, SKIPPED, GONE)
+SUSPECTS = 3
+"""The most faults that the likeliest cause names."""
+CAUSES: Mapping[str, str] = {
+    UNDELIVERED: "writes are acknowledged, but not kept where readers look",
+    SKIPPED: "reads pass over records that other reads return",
+    GONE: "records that were stored are dropped or hidden later",
+    "duplicated": "records are stored twice, or reads go back",
+    "reordered": "records of a key are stored or read out of order",
+    "phantom": "refused or foreign writes are stored",
+    "position": "a node does not keep a group's commits",
+}
+"""What each symptom points to. A symptom is a kind of loss, or any other kind of anomaly."""
+
+
+class Incident(NamedTuple):
+    """An anomaly with its symptom, and the seconds between which the cluster went wrong."""
+
+    anomaly: Anomaly
+    symptom: str
+    since: float
+    until: float
+
+    @property
+    def title(self) -> str:
+        """The anomaly's kind, and for a loss also its symptom."""
+        return f"lost ({self.symptom})" if self.symptom in LOSSES else self.symptom
+
+    @property
+    def seconds(self) -> float:
+        """When a record that is no longer there was sent or last read; else when it was noticed."""
+        return self.since if self.symptom in {UNDELIVERED, GONE} else self.until
+
+
+class Diagnosis:
+    """Reads a history that `Recorder` wrote, and explains its anomalies."""
+
+    def __init__(self, path: Path, anomalies: Sequence[Anomaly]) -> None:
+        self._times = array("d", [0])
+        """The second of each line."""
+        self._faults: list[Span] = []
+        self._last_read = dict.fromkeys((each.value for each in anomalies), 0)
+        """The line of the last delivery of each value that has an anomaly; 0 if there is none."""
+        self._audited: set[str] = set()
+        self._served: Counter[str] = Counter()
+        """For each node, the line on which the last call began that stored or got a record."""
+        self._denials: list[tuple[int, str]] = []
+        """The line and the node of each answer that the topic does not exist."""
+        self._ending = 0
+        """The line on which the clients begin to look for the topic's end; 0 if they never do."""
+        self._read(path)
+        self.incidents = [self._incident(each) for each in anomalies]
+        self.symptoms: dict[str, list[Incident]] = {}
+        """The incidents of each symptom, the most frequent symptom first."""
+        for symptom, _ in Counter(each.symptom for each in self.incidents).most_common():
+            self.symptoms[symptom] = [each for each in self.incidents if each.symptom == symptom]
+
+    def _read(self, path: Path) -> None:
+        under_way: dict[int, Fields] = {}
+        with path.open("rb") as file:
+            for number, line in enumerate(map(orjson.loads, file), 1):
+                self._times.append(line.get("time", 0) / 1000)
+                if "invoke" in line:
+                    under_way[line["invoke"]] = line | {"line": number}
+                    if not self._ending and line["client"].startswith((MARKER, AUDITOR)):
+                        self._ending = number
+                elif "fault" in line:
+                    note_fault(self._faults, line)
+                for outcome in line.keys() & OUTCOMES:
+                    self._ended(number, under_way.pop(line[outcome]), line)
+
+    def _ended(self, number: int, asked: Fields, answer: Fields) -> None:
+        if answer.get("error") == NO_TOPIC:
+            self._denials.append((number, asked["node"]))
+        elif answer.get("records") or ("ok" in answer and asked["op"] == "produce"):
+            self._served[asked["node"]] = max(self._served[asked["node"]], asked["line"])
+        for value in self._last_read.keys() & [each["value"] for each in answer.get("records", ())]:
+            self._last_read[value] = number
+            if asked["client"].startswith(AUDITOR):
+                self._audited.add(str(value))
+
+    def _incident(self, anomaly: Anomaly) -> Incident:
+        sends = anomaly.record.sends if anomaly.record else ()
+        since, until = sends[0].spot.line if sends else anomaly.line, anomaly.line
+        symptom, read = str(anomaly.kind), self._last_read[anomaly.value]
+        if anomaly.kind == "lost":
+            symptom = SKIPPED if read else UNDELIVERED
+            later = [each for each in anomaly.sightings.values() if each.spot.line > read]
+            if read and anomaly.value not in self._audited and any(map(_is_audit, later)):
+                symptom, since, until = GONE, read, min(each.spot.line for each in later)
+        return Incident(anomaly, symptom, self._times[min(since, until)], self._times[until])
+
+    @property
+    def losses(self) -> dict[str, int]:
+        """The number of lost records with each symptom."""
+        return {each: len(self.symptoms.get(each, ())) for each in LOSSES}
+
+    @cached_property
+    def cause(self) -> str:
+        """The likeliest cause of the run's failure; empty if the history suggests none."""
+        # A node may deny a topic for a moment, when the topic is new or the node has restarted.
+        lasting = [(at, node) for at, node in self._denials if at > self._served[node]]
+        if nodes := sorted({node for at, node in lasting if 0 < self._ending < at}):
+            served = max(self._served[each] for each in nodes)
+            line = min(at for at, node in lasting if node in nodes and at > served)
+            seconds = self._times[line]
+            said = f"the topic was forgotten by {', '.join(nodes)}: the answer is {NO_TOPIC}"
+            said += f" from second {seconds:.1f} (line {line}) to the end"
+            before = [each for each in self._faults if each.began <= seconds][-1:]
+            return said + "".join(
+                f"; the last fault before that is {each.name} {each.node}" for each in before
+            )
+        for symptom, same in self.symptoms.items():
+            first = min(each.seconds for each in same)
+            said = f"{CAUSES[symptom]} ({len(same):,} {symptom}, from second {first:.1f} on)"
+            return f"{said}; {self._faults_during(same)}" if self._faults else said
+        return ""
+
+    def _faults_during(self, same: Sequence[Incident]) -> str:
+        """Name the faults that coincide with the most of these incidents."""
+        counts: Counter[str] = Counter()
+        for each in same:
+            during = (one.name for one in self._faults if one.overlaps(each.since, each.until))
+            counts.update(dict.fromkeys(during, 1))
+        most = (f"{name} ({count:,} of them)" for name, count in counts.most_common(SUSPECTS))
+        return f"faults at the time: {', '.join(most) or 'none'}"
+
+
+def _is_audit(seen: Sighting) -> bool:
+    return seen.reader.name.startswith(AUDITOR)

@@ -1,0 +1,292 @@
+"""Reads the user's fault commands from a TOML file, and runs them on a seeded schedule."""
+
+import asyncio
+import os
+import re
+import signal
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from random import Random
+from tempfile import TemporaryFile
+from typing import Any, NamedTuple
+
+from malachi_model.checker.observe.live.clients import Client
+from malachi_model.checker.observe.live.connections import PASSWORD, CallError
+from malachi_model.checker.observe.live.history_recorder import text_of
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.inputs import UnreadableError, read_toml
+from malachi_model.checker.support.wording import unknown
+
+TIMES: Mapping[str, float] = {"every": 10, "lasts": 5, "timeout": 120}
+"""The settings of a fault file that are durations in seconds, with their defaults."""
+SETTINGS = ("nodes", *TIMES)
+"""The settings that the top of a fault file gives to all faults, and a table to its own."""
+LONGEST = 86_400
+LASTING = frozenset({"kill", "pause", "cut", "cut-off", "cut_off"})
+"""The names of the faults that last until they are undone, and so need an `undo` command."""
+RANGE = re.compile(r"\bRANGE\b")
+MOST_RANGES = 8
+"""The `split` fault stops at this many active ranges, the number of keys in the workload."""
+NO_NODES = '`nodes` has to list the names that $NODE takes, such as ["n1", "n2"]'
+UNDO_TRIES, RANGE_TRIES = 3, 6
+
+Action = Callable[[Mapping[str, str]], Awaitable[None]]
+"""A function that applies a fault or undoes it. Raises FaultError.
+
+It gets its target in the variables `NODE`, or `TOPIC` and `RANGE`.
+"""
+
+
+class FaultError(Exception):
+    """Raised when the command of a fault fails."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """A fault that is injected into a cluster, and undone after a while."""
+
+    name: str
+    do: Action
+    undo: Action | None = None
+    needs_range: bool = False
+    nodes: Sequence[str] = ()
+    every: float = 0
+    lasts: float = 0
+    """`nodes`, `every` and `lasts` replace those of the plan, unless they are empty or 0."""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The faults to inject, one at a time, with their target nodes and their timing."""
+
+    faults: Sequence[Fault]
+    nodes: Sequence[str]
+    every: float
+    """The mean time, in seconds, from the end of one fault to the start of the next."""
+    lasts: float
+
+
+class Turn(NamedTuple):
+    """One scheduled fault, with its delay, its node and its duration."""
+
+    after: float
+    fault: Fault
+    node: str
+    lasts: float
+
+
+def schedule(plan: Plan, seed: int) -> Iterator[Turn]:
+    """Yield an endless schedule of faults; every kind occurs once before any is repeated."""
+    random = Random(seed)  # noqa: S311 - the same seed has to give the same schedule
+    while True:
+        for fault in random.sample(plan.faults, len(plan.faults)):
+            means = fault.every or plan.every, fault.lasts or plan.lasts
+            after, lasts = (each * random.uniform(0.5, 1.5) for each in means)
+            yield Turn(after, fault, random.choice(fault.nodes or plan.nodes), lasts)
+
+
+# The file
+
+
+def read_plan(path: Path) -> Plan:
+    """Read a TOML file of faults, and return its `Plan`. Raises CommandError."""
+    try:
+        content = read_toml(path)
+    except UnreadableError as error:
+        raise CommandError(error.located(path)) from None
+    try:
+        return _plan_of(content)
+    except ValueError as error:
+        raise CommandError(f"{path}: {error} (docs/reference/live.md has examples)") from None
+
+
+def _plan_of(content: Mapping[str, Any]) -> Plan:
+    tables = {name: each for name, each in content.items() if isinstance(each, dict)}
+    shared = {**TIMES, **{name: each for name, each in content.items() if name not in tables}}
+    _check(shared, SETTINGS)
+    if not tables:
+        raise ValueError("there is no fault: add a table such as [kill], with `do` and `undo`")
+    faults = [_fault_of(name, table, shared) for name, table in tables.items()]
+    return Plan(faults, shared.get("nodes", ()), shared["every"], shared["lasts"])
+
+
+def _check(settings: Mapping[str, Any], known: Sequence[str], where: str = "") -> None:
+    """Raise ValueError for an unknown setting, or a wrong value of one of `SETTINGS`."""
+    for name, value in settings.items():
+        if name not in known:
+            raise ValueError(where + unknown("setting", name, known))
+        if name in TIMES and not (type(value) in {int, float} and 0 < value <= LONGEST):
+            raise ValueError(f"{where}`{name}` has to be seconds, above 0 and up to a day")
+        if name == "nodes" and not (value and type(value) is list and all(map(_is_text, value))):
+            raise ValueError(where + NO_NODES)
+
+
+def _fault_of(name: str, table: Mapping[str, Any], shared: Mapping[str, Any]) -> Fault:
+    _check(table, ("do", "undo", *SETTINGS), f"in [{name}], ")
+    nodes, every, lasts, timeout = (table.get(each, shared.get(each)) for each in SETTINGS)
+    if not nodes:
+        raise ValueError(NO_NODES)
+    is_lasting = name in LASTING or "undo" in table or "lasts" in table
+    for each in ("do", "undo") if is_lasting else ("do",):
+        if not _is_text(table.get(each)):
+            raise ValueError(f"[{name}] needs `{each}`, a shell command in a string")
+    do, undo = (
+        partial(run_command, str(table[each]), timeout) if each in table else None
+        for each in ("do", "undo")
+    )
+    assert do is not None, "it was checked"
+    needs_range = name == "split" or bool(RANGE.search(table["do"]))
+    return Fault(name, do, undo, needs_range, nodes, every, lasts)
+
+
+def _is_text(value: object) -> bool:
+    return isinstance(value, str) and bool(value.strip()) and "\0" not in value
+
+
+async def run_command(command: str, seconds: float, variables: Mapping[str, str]) -> None:
+    """Run a shell command with these variables, and without the password. Raises FaultError.
+
+    The command runs in its own session, so that Ctrl-C does not interrupt the undoing of a fault.
+    Its output goes to a file, because a pipe would stay open as long as any node that the command
+    started.
+    """
+    environment = {name: each for name, each in os.environ.items() if name != PASSWORD}
+    with TemporaryFile() as output:
+        try:
+            process = await asyncio.create_subprocess_shell(
+                command,
+                env=environment | dict(variables),
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
+        except OSError as error:
+            raise FaultError(f"no shell ({error.strerror})") from None
+        try:
+            code = await asyncio.wait_for(process.wait(), seconds)
+        except TimeoutError:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            await process.wait()
+            raise FaultError(f"it did not finish within {seconds:g} s") from None
+        if code:
+            output.seek(max(0, output.seek(0, os.SEEK_END) - 4096))
+            last = text_of(output.read()).strip().splitlines()[-1:]
+            raise FaultError(f"exit code {code}", *last)
+
+
+# A run
+
+
+class Faults:
+    """Runs the faults of a plan, and notes them in the history.
+
+    Commands and their output may hold secrets, so neither goes into the history.
+    """
+
+    def __init__(self, plan: Plan, client: Client, complain: Callable[[str], None]) -> None:
+        self._plan, self._client, self._complain = plan, client, complain
+        self.done: Counter[str] = Counter()
+        self._failed: dict[str, str] = {}
+        self.is_round_over = not plan.faults
+        """Whether every fault of the plan has been tried once, including its undo."""
+        self.now = ""
+        """The fault that is currently in effect; empty if there is none."""
+        self.left = ""
+        """A message about the fault that could not be undone; empty if there is none."""
+
+    @property
+    def problems(self) -> Iterator[str]:
+        """Yield a message for each fault that could not be undone or that always failed."""
+        if self.left:
+            yield self.left
+        for name, why in self._failed.items():
+            if not self.done[name]:
+                yield f"the fault {name} failed each time ({why}): try its command by hand"
+
+    @property
+    def untried(self) -> list[str]:
+        """Return the names of the faults that were never attempted."""
+        names = dict.fromkeys(each.name for each in self._plan.faults)
+        return [each for each in names if not self.done[each] and each not in self._failed]
+
+    async def run(self, seed: int, seconds: float, stop: asyncio.Event) -> None:
+        """Inject faults until `stop` is set. The first one begins within a third of `seconds`."""
+        for number, turn in enumerate(schedule(self._plan, seed)):
+            if await is_set_within(stop, turn.after if number else min(turn.after, seconds / 3)):
+                return
+            await self._take(turn, stop)
+            self.is_round_over = number + 1 >= len(self._plan.faults)
+            if self.left:
+                return
+
+    async def _take(self, turn: Turn, stop: asyncio.Event) -> None:
+        fault, variables = turn.fault, {"NODE": turn.node, "TOPIC": self._client.topic}
+        about: dict[str, object] = {"fault": fault.name, "node": turn.node}
+        if fault.needs_range:
+            ranges = await self._active_ranges()
+            if not 0 < len(ranges) < MOST_RANGES:
+                self._failed[fault.name] = f"the cluster names {len(ranges)} active ranges"
+                return
+            variables["RANGE"], about["range"] = str(ranges[0]), ranges[0]
+        self.now = f"{fault.name} {turn.node}"
+        self._client.recorder.note(**about, phase="begin")
+        self._client.recorder.flush()  # if this process is killed, the history names the fault
+        error = ""
+        try:
+            error = await self._try(fault.do, variables, self.now)
+            if error:
+                self._failed[fault.name] = error
+            else:
+                self.done[fault.name] += 1
+                await is_set_within(stop, turn.lasts if fault.undo else 0)
+        finally:  # also after a failure, since a command may fail when half of its work is done
+            if left := await self._undo(fault, variables):
+                self.left = f"{self.now} could not be undone ({left}): undo it by hand"
+            self.now = ""
+            if error or left:
+                about["error"] = "; ".join(filter(None, [error, left and f"undo: {left}"]))
+            self._client.recorder.note(**about, phase="end")
+
+    async def _active_ranges(self) -> list[int]:
+        """Return the topic's active ranges, or an empty list if several attempts fail.
+
+        The previous fault may have left a node unable to answer.
+        """
+        for number in range(RANGE_TRIES):
+            await asyncio.sleep(number / 20)
+            with suppress(CallError):
+                if ranges := await self._client.active_ranges():
+                    return ranges
+        return []
+
+    async def _undo(self, fault: Fault, variables: Mapping[str, str]) -> str:
+        error = ""
+        for number in range(UNDO_TRIES) if fault.undo else ():
+            assert fault.undo is not None, "there is no try without it"
+            await asyncio.sleep(number / 2)
+            if not (error := await self._try(fault.undo, variables, f"the undo of {self.now}")):
+                break
+        return error
+
+    async def _try(self, action: Action, variables: Mapping[str, str], what: str) -> str:
+        """Run a fault's action; return why it failed, or an empty string on success."""
+        try:
+            await action(variables)
+        except FaultError as error:
+            said = (self._client.nodes.access.quoted(each) for each in error.args)
+            self._complain(": ".join([f"{what} failed", *said]))
+            return str(error.args[0])
+        return ""
+
+
+async def is_set_within(event: asyncio.Event, seconds: float) -> bool:
+    """Wait at most `seconds` for an asyncio event, and return whether it is set."""
+    with suppress(TimeoutError):
+        await asyncio.wait_for(event.wait(), seconds)
+    return event.is_set()

@@ -1,0 +1,356 @@
+"""The client for generation G3 of Malachi's client protocol.
+
+It routes each key to a range, and talks to that range's primary.
+"""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from malachi_model.checker.observe.histories.native import START, UNKNOWN
+from malachi_model.checker.observe.live.appends import NOT_STORED, AppendStream
+from malachi_model.checker.observe.live.clients import (
+    AUDITOR,
+    GROUP,
+    NO_TOPIC,
+    PAGES,
+    WHOLE,
+    Client,
+    Reader,
+)
+from malachi_model.checker.observe.live.connections import (
+    Address,
+    CallError,
+    Node,
+    Nodes,
+    RefusedError,
+    UnsentError,
+)
+from malachi_model.checker.observe.live.frames import Fields, Key, Start
+from malachi_model.checker.observe.live.history_recorder import Recorder, shown
+from malachi_model.checker.observe.live.positions import BEGINNING, position_in
+from malachi_model.reference.hashing import position_of
+
+ALIVE = ACTIVE = 0
+PAGE_BYTES = 1 << 20
+UNCOMPRESSED = 1
+"""The value of `accept` that asks for uncompressed pages."""
+NOT_COMMITTED = frozenset(
+    {
+        *("unknown_member", "not_assigned", "stale_generation", "not_owner"),
+        *("invalid_position", "permission_denied"),
+    }
+)
+
+
+class Route(NamedTuple):
+    """An active range, with its key positions and its primary."""
+
+    number: int
+    keys: range
+    primary: Node | None
+    """The range's primary; None while it has no segment, in which case any node may be asked."""
+
+
+@dataclass(frozen=True, slots=True)
+class Routes:
+    """The routing table of the topic: its active ranges and its version."""
+
+    version: int
+    bits: int
+    ranges: tuple[Route, ...]
+
+    def of(self, key: bytes) -> Route:
+        """Return the route of the range that owns a key."""
+        position = position_of(key, 1 << self.bits)
+        for each in self.ranges:
+            if position in each.keys:
+                return each
+        raise UnsentError("no active range has the key")
+
+
+class G3(Client):
+    """The client for protocol generation G3, which uses the API keys 24 to 34."""
+
+    def __init__(self, nodes: Nodes, recorder: Recorder) -> None:
+        super().__init__(nodes, recorder)
+        self._brokers: dict[str | None, Node] = {}
+        self._routes: Routes | None = None
+        self._routing = asyncio.Lock()
+        self._streams: dict[tuple[Node, int], AppendStream] = {}
+        self._committed: set[tuple[Node, int]] = set()
+        """The pairs (node, range) for which the node has acknowledged a commit in the range."""
+
+    # Routes
+
+    async def find_brokers(self, node: Node) -> list[Node]:
+        """Ask a node for the cluster's brokers, and return those that it reports as alive."""
+        brokers, alive = (await node.ask(Key.CLUSTER_STATE))["brokers"], []
+        for each in brokers:
+            if each["host"] and each["port"]:
+                host = each["host"].encode("ascii", "backslashreplace").decode()
+                self._brokers[each["id"]] = self.nodes.at(Address(host, each["port"]))
+            elif len(brokers) == 1:
+                self._brokers[each["id"]] = node
+            if each["status"] == ALIVE and each["id"] in self._brokers:
+                alive.append(self._brokers[each["id"]])
+        self.nodes.in_use = list(dict.fromkeys(self._brokers.values())) or self.nodes.in_use
+        return alive
+
+    async def routes(self) -> Routes:
+        """Return the topic's routing table. Reload it if a call has failed since it was loaded.
+
+        Raises CallError.
+        """
+        async with self._routing:
+            if self._routes is None:
+                await self.recorder.pace()
+                node = self.nodes.next()
+                await self.find_brokers(node)
+                found = await node.ask(Key.TOPIC_ROUTES, topic=self.topic)
+                ranges = tuple(
+                    Route(
+                        each["range"],
+                        range(each["key_start"], each["key_end"]),
+                        each["seg"] and self._brokers.get(each["seg"]["primary"]),
+                    )
+                    for each in found["ranges"]
+                    if each["state"] == ACTIVE
+                )
+                self._routes = Routes(found["version"], found["bits"], ranges)
+            return self._routes
+
+    @contextmanager
+    def _relying_on(self, routes: Routes) -> Iterator[None]:
+        """Discard the cached routes if the block raises CallError."""
+        try:
+            yield
+        except CallError:
+            if self._routes is routes:
+                self._routes = None
+            raise
+
+    def _routed(self, routes: Routes, route: Route) -> Fields:
+        return {"topic": self.topic, "range": route.number, "routes_version": routes.version}
+
+    async def active_ranges(self) -> list[int]:
+        """Reload the routes and return the numbers of the active ranges."""
+        self._routes = None
+        return sorted(each.number for each in (await self.routes()).ranges)
+
+    # Appends
+
+    async def produce(self, name: str, records: Sequence[Fields]) -> None:
+        """Group the records by range, and send one append to each of these ranges."""
+        routes = await self.routes()
+        batches: dict[Route, list[Fields]] = {}
+        for each in records:
+            batches.setdefault(routes.of(each["key"]), []).append(each)
+        for route, batch in batches.items():
+            node, asked = route.primary or self.nodes.next(), {"records": shown(batch)}
+            stream = self._streams.setdefault((node, route.number), AppendStream(node))
+            with self._relying_on(routes):
+                async with self.recorder.call(name, "produce", node, asked, NOT_STORED):
+                    await stream.append(self._routed(routes, route), batch)
+
+    # Reads
+
+    async def fetch(
+        self, name: str, routes: Routes, route: Route, token: bytes | None, most: int, asked: Fields
+    ) -> Fields:
+        """Fetch and return the page of records after the position `token`.
+
+        `asked` holds the fields to record for the call in the history. Its `cursor` is a function
+        that converts the position after the page to the history's cursor.
+        """
+        node, asked = route.primary or self.nodes.next(), {**asked, "range": route.number}
+        cursor_of = asked.pop("cursor")
+        start = {"kind": Start.EARLIEST if token is None else Start.TOKEN, "token": token}
+        limits = {"max": most, "max_bytes": PAGE_BYTES, "wait_ms": 0, "accept": UNCOMPRESSED}
+        with self._relying_on(routes):
+            async with self.recorder.call(name, "consume", node, asked, None) as answer:
+                routed = self._routed(routes, route)
+                page: Fields = (await node.ask(Key.FETCH_RANGE, **routed, start=start, **limits))[
+                    "page"
+                ]
+                page["records"] = shown(each["record"] for each in page["batch"][page["skip"] :])
+                page["position"] = page["ack"]["source"], page["ack"]["offset"]
+                answer.update(records=page["records"], cursor=cursor_of(page["position"]))
+                if page["expired"] or not page["exact"]:
+                    answer["skipped"] = page["expired"] if page["exact"] else UNKNOWN
+        return page
+
+    def reader(self, name: str) -> Reader:
+        """Return a reader of all ranges."""
+        return RangeReader(self, name)
+
+    def auditors(self) -> list[Reader]:
+        """Return one reader for the final check.
+
+        One is enough, as only a range's primary serves it.
+        """
+        return [RangeReader(self, AUDITOR)]
+
+    # The group
+
+    async def take_turn(self, name: str, most: int) -> None:
+        """Join the consumer group, read each assigned range from its last commit, and leave."""
+        node, member = self.nodes.next(), {"group": GROUP, "member": "member"}
+        assigned = await self.ask(node, Key.JOIN_GROUP, **member)
+        try:
+            routes = await self.routes()
+            for route in routes.ranges:
+                if route.number in assigned["ranges"]:
+                    await self._resume(name, node, assigned["generation"], routes, route, most)
+        finally:
+            with suppress(CallError):
+                await self.ask(node, Key.LEAVE_GROUP, **member)
+
+    async def _resume(
+        self, name: str, node: Node, generation: int, routes: Routes, route: Route, most: int
+    ) -> None:
+        about = {"group": GROUP, "stream": f"range-{route.number}"}
+        token, position = await self._where(name, routes, route, about)
+        for _ in range(PAGES):
+            asked = {**about, "from": position, "cursor": tuple}
+            page = await self.fetch(name, routes, route, token, most, asked)
+            if not page["records"]:
+                return
+            token, position = page["next"], page["position"]
+            asked = {**about, "cursor": position}
+            async with self.recorder.call(name, "commit", node, asked, NOT_COMMITTED):
+                member = {"group": GROUP, "member": "member", "generation": generation}
+                positions = [{"range": route.number, "token": token}]
+                await node.ask(Key.COMMIT_OFFSETS, topic=self.topic, **member, positions=positions)
+            self._committed.add((node, route.number))
+
+    async def _where(
+        self, name: str, routes: Routes, route: Route, about: Fields
+    ) -> tuple[bytes, tuple[int, int] | None]:
+        """Return the consumer group's committed position in a range, as a token and decoded.
+
+        The server reveals it only when a stream is opened.
+        """
+        node, start = route.primary or self.nodes.next(), {"kind": Start.COMMIT, "group": GROUP}
+        limits = {"window": 1, "max": 1, "max_bytes": 1, "accept": UNCOMPRESSED}
+        with self._relying_on(routes):
+            async with self.recorder.call(name, "committed", node, about, None) as answer:
+                routed = self._routed(routes, route)
+                opened = await node.ask(Key.OPEN_CONSUME, **routed, start=start, **limits)
+                _, position = position_in(opened["token"], self.topic) or (0, None)
+                # The beginning also means "no commit", which is right for a node that heard none.
+                is_due = position != BEGINNING or (node, route.number) in self._committed
+                answer["cursor"] = position if is_due else None
+        with suppress(RefusedError):  # it may have moved meanwhile
+            await self.ask(node, Key.CLOSE_STREAM, stream=opened["stream"])
+        return opened["token"], position
+
+
+class Place(NamedTuple):
+    """A reader's progress in one interval of keys."""
+
+    keys: range
+    token: bytes | None
+    said: str
+    """The reader's position as the history records it: a range, and a position in that range."""
+
+
+class RangeReader(Reader):
+    """A reader that reads all ranges in turn.
+
+    After a split, it continues in the child ranges from its position in the parent. The history
+    records all this as one stream of reads, so that the judge sees what happens at a split.
+    """
+
+    def __init__(self, client: G3, name: str) -> None:
+        super().__init__(name)
+        self._client, self._first_name, self._beginnings = client, name, 1
+        self._places: dict[int, Place] = {}
+        self._cursor = START
+
+    def _begin_again(self) -> None:
+        """Start again from the beginning, under a new client name.
+
+        This is needed after a merge, which makes all positions invalid.
+        """
+        self._beginnings += 1
+        self.name = f"{self._first_name}.{self._beginnings}"
+        self._places, self._cursor, self.got = {}, START, set()
+
+    def _follow(self, routes: Routes) -> None:
+        places = {}
+        for route in routes.ranges:
+            held = (
+                place
+                for number, place in self._places.items()
+                if number <= route.number
+                and place.keys.start <= route.keys.start
+                and route.keys.stop <= place.keys.stop
+            )
+            if (place := next(held, None)) is None and self._places:
+                self._begin_again()
+                self._follow(routes)
+                return
+            places[route.number] = (place or Place(route.keys, None, ""))._replace(keys=route.keys)
+        self._places = places
+
+    async def read(self, most: int, *, is_final: bool = False) -> bool:
+        """Read a page of each range, and return whether all were empty.
+
+        With `is_final`, the history marks the last page as the end of the reading if all the others
+        are empty.
+        """
+        try:
+            routes = await self._client.routes()
+        except RefusedError as error:
+            if error.word != NO_TOPIC:
+                raise
+            return await self._read_nothing(is_final=is_final)
+        if not routes.ranges:
+            raise UnsentError("the topic has no active range")
+        self._follow(routes)
+        is_empty = True
+        for route in routes.ranges:
+            is_last = is_final and is_empty and route is routes.ranges[-1]
+            is_empty &= await self._read_range(routes, route, most, is_final=is_last)
+        return is_empty
+
+    async def _read_range(self, routes: Routes, route: Route, most: int, *, is_final: bool) -> bool:
+        place = self._places[route.number]
+
+        def cursor_of(position: tuple[int, int]) -> str:
+            said = f"{route.number}:{position[0]}.{position[1]}"
+            self._places[route.number] = place._replace(said=said)
+            self._cursor = " ".join(f"{at}={one.said}" for at, one in sorted(self._places.items()))
+            return self._cursor
+
+        asked = {**self._asked(is_final=is_final), "cursor": cursor_of}
+        try:
+            page = await self._client.fetch(self.name, routes, route, place.token, most, asked)
+        except RefusedError as error:
+            if error.word == "invalid_position":
+                self._begin_again()
+            raise
+        self._places[route.number] = self._places[route.number]._replace(token=page["next"])
+        self.got.update(each["value"] for each in page["records"])
+        return not page["records"] and not page["backlog"]
+
+    async def _read_nothing(self, *, is_final: bool) -> bool:
+        """Record a `no_such_topic` reply as an empty page, which is what protocol G1 returns."""
+        client, asked = self._client, self._asked(is_final=is_final)
+        node = client.nodes.next()
+        async with client.recorder.call(self.name, "consume", node, asked, None) as answer:
+            try:
+                await node.ask(Key.TOPIC_ROUTES, topic=client.topic)
+            except RefusedError as error:
+                if error.word != NO_TOPIC:
+                    raise
+            else:
+                raise UnsentError("the nodes disagree on whether the topic exists")
+            answer.update(records=[], cursor=self._cursor, error=NO_TOPIC)
+        return True
+
+    def _asked(self, *, is_final: bool) -> Fields:
+        return {"stream": WHOLE, "from": self._cursor, **({"final": True} if is_final else {})}

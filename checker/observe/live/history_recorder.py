@@ -1,0 +1,112 @@
+"""Records the calls of a run as a history, and enforces the rate limit."""
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
+from contextlib import asynccontextmanager
+from itertools import count
+from typing import BinaryIO
+
+import orjson
+
+from malachi_model.checker.observe.histories.anomalies import Outcome
+from malachi_model.checker.observe.histories.native import FORMAT
+from malachi_model.checker.observe.live.clock import monotonic
+from malachi_model.checker.observe.live.connections import (
+    CallError,
+    Node,
+    RefusedError,
+    UnsentError,
+)
+from malachi_model.checker.observe.live.frames import Fields
+
+
+class Recorder:
+    """Writes one history. Each event's `time` is in milliseconds since the history began."""
+
+    def __init__(
+        self, file: BinaryIO, topic: str, rate: float, quoted: Callable[[str], str]
+    ) -> None:
+        self._file, self._quoted, self.topic = file, quoted, topic
+        self._gap, self._next = 1 / rate if rate else 0, 0.0
+        self._numbers, self._events, self._began = count(), 0, monotonic()
+        self.ended: Counter[Outcome] = Counter()
+
+    @property
+    def seconds(self) -> float:
+        """Return how long ago the history began."""
+        return monotonic() - self._began
+
+    def begin(self, **header: object) -> None:
+        """Write the header line of the history."""
+        self._began = monotonic()
+        self._write({"format": FORMAT, **header})
+
+    def end(self) -> None:
+        """Write the footer line, which marks the history as complete."""
+        self._write({"footer": {"events": self._events}})
+        self.flush()
+
+    def flush(self) -> None:
+        """Write the buffered lines to the file."""
+        self._file.flush()
+
+    def note(self, **fields: object) -> None:
+        """Write an event to the history, with the current time."""
+        self._events += 1
+        self._write({**fields, "time": round(self.seconds * 1000, 2)})
+
+    def _write(self, line: Fields) -> None:
+        self._file.write(orjson.dumps(line, option=orjson.OPT_APPEND_NEWLINE))
+
+    async def pace(self) -> None:
+        """Wait until the limit on calls per second allows another call."""
+        if self._gap:
+            now = monotonic()
+            self._next = max(self._next + self._gap, now)
+            await asyncio.sleep(self._next - now)
+
+    @asynccontextmanager
+    async def call(
+        self, client: str, op: str, node: Node, asked: Fields, harmless: Collection[str] | None
+    ) -> AsyncIterator[Fields]:
+        """Record in the history the call that the `with` block makes.
+
+        The block stores the reply in the yielded dict. A call certainly had no effect if it was not
+        sent, or was refused with an error in `harmless` (with any error, if that is None). Any
+        other error leaves the outcome unknown.
+        """
+        await self.pace()
+        number, answer = next(self._numbers), Fields()
+        self.note(invoke=number, client=client, op=op, topic=self.topic, node=node.name, **asked)
+        try:
+            yield answer
+        except CallError as error:
+            is_refused = isinstance(error, RefusedError) and (
+                harmless is None or error.word in harmless
+            )
+            outcome: Outcome = "fail" if is_refused or isinstance(error, UnsentError) else "lost"
+            self._end(number, outcome, {"error": text_of(self._quoted(str(error)))})
+            raise
+        self._end(number, "ok", answer)
+
+    def _end(self, number: int, outcome: Outcome, answer: Fields) -> None:
+        self.ended[outcome] += 1
+        self.note(**{str(outcome): number}, **answer)
+
+
+def text_of(said: bytes | str) -> str:
+    """Convert bytes, or a string with surrogates, to a string that JSON can hold."""
+    data = said if isinstance(said, bytes) else said.encode(errors="surrogateescape")
+    return data.decode(errors="backslashreplace")
+
+
+def shown(records: Iterable[Fields]) -> list[Fields]:
+    """Convert records from the wire format to the format of a history."""
+    return [
+        {
+            "key": None if each["key"] is None else text_of(each["key"]),
+            "value": text_of(each["value"]),
+        }
+        for each in records
+    ]

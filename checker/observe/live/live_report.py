@@ -1,0 +1,203 @@
+"""Formats the result of `conform live` as text, JSON, JUnit, Markdown and GitHub annotations."""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from textwrap import wrap
+from typing import get_args
+
+from junitparser import Skipped
+
+from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, escaped
+from malachi_model.checker.conform.reports.summary import plain
+from malachi_model.checker.observe.histories import history_report
+from malachi_model.checker.observe.histories.anomalies import Kind, Verdict
+from malachi_model.checker.observe.live.diagnosis import UNDELIVERED, Diagnosis, Incident
+from malachi_model.checker.observe.live.live_run import Ran
+from malachi_model.checker.support.ci_formats import annotation, case_of, failed, junit_xml
+from malachi_model.checker.support.exits import Exit
+
+RESULTS = {
+    **history_report.RESULTS,
+    Exit.USAGE: "not carried out as asked",
+    Exit.UNFINISHED: "interrupted",
+}
+SHOWN = 2
+"""The most anomalies with one symptom that the text report lists. The HTML report lists more."""
+WIDTH = 100
+PROMISES: dict[Kind, str] = {
+    "lost": "no acknowledged record is lost",
+    "duplicated": "no record is delivered twice",
+    "reordered": "the records of a key are delivered in order",
+    "phantom": "only what was sent is delivered",
+    "position": "a group is answered a position that it committed",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """A finished run of `conform live`, with the verdict on its client history."""
+
+    ran: Ran
+    verdict: Verdict
+    diagnosis: Diagnosis
+    history: Path
+    page: Path
+    demo: str = ""
+    """A description of the demo cluster; empty if a real cluster was tested."""
+
+    @property
+    def exit(self) -> Exit:
+        """The exit code. It is 0 only if every reader reached the end and every fault was tried."""
+        if self.verdict.anomalies:
+            return Exit.BROKEN
+        if self.ran.problems:
+            return Exit.USAGE
+        if self.ran.is_interrupted:
+            return Exit.UNFINISHED
+        is_open = self.ran.gaps or self.verdict.exit() is not Exit.OK
+        return Exit.UNDETERMINED if is_open else Exit.OK
+
+    @property
+    def word(self) -> str:
+        """Return the verdict in a few words."""
+        return history_report.listed(self.counts) or RESULTS[self.exit]
+
+    @property
+    def counts(self) -> Counter[Kind]:
+        """Return how many anomalies of each kind there are."""
+        return Counter(each.kind for each in self.verdict.anomalies)
+
+    @property
+    def setting(self) -> str:
+        """A line that describes the tested cluster, the seed and the faults."""
+        ran = self.ran
+        where = self.demo or ", ".join(ran.nodes)
+        faults = [f"{count} {name}" for name, count in sorted(ran.faults.items())]
+        if failed := max(0, self.verdict.faults - sum(ran.faults.values())):
+            faults.append(f"{failed} whose command did not succeed")
+        said = f"{where}, client protocol {ran.generation}, {ran.seconds:.0f} s, seed {ran.seed}"
+        return f"{said}; faults: {', '.join(faults) or 'none'}"
+
+    @property
+    def caveats(self) -> list[str]:
+        """The reasons why the run is incomplete, such as an interrupt."""
+        interrupted = ["the run was interrupted: the topic was not read to the end"]
+        return [*(interrupted if self.ran.is_interrupted else ()), *self.ran.gaps]
+
+    @property
+    def cause(self) -> str:
+        """A line on the likeliest cause of the failure; empty if there is none."""
+        cause = "" if self.exit is Exit.OK else self.diagnosis.cause
+        return cause and f"likeliest cause: {cause}"
+
+    @property
+    def doubts(self) -> list[str]:
+        """All reasons, other than anomalies, why the run does not pass."""
+        return [*self.ran.problems, *self.caveats, *history_report.reasons(self.verdict)]
+
+    @property
+    def summary(self) -> Iterator[str]:
+        """Yield the counts of calls and records, and divide the losses so that these add up."""
+        verdict, losses = self.verdict, self.diagnosis.losses
+        yield from (*verdict.notes, *history_report.summary(verdict))
+        lost = losses[UNDELIVERED]
+        if (others := verdict.acknowledged - verdict.confirmed - lost) > 0:
+            said = f"{lost:,} lost, {others:,} undecided or in reported skips"
+            yield f"{lost + others:,} acknowledged and not delivered: {said}"
+        if total := sum(losses.values()):
+            yield f"{total:,} lost: " + ", ".join(f"{n:,} {each}" for each, n in losses.items())
+
+    def told(self, incident: Incident) -> str:
+        """Return an anomaly as a sentence, without the name of the run's only topic."""
+        return incident.anomaly.text.replace(f" in {self.ran.topic}", "")
+
+    @property
+    def remains(self) -> str:
+        """A note on the topic that the run leaves behind in the cluster; empty for a demo."""
+        left = f"the topic {self.ran.topic} is left behind: no request deletes a topic"
+        return "" if self.demo else left
+
+
+def lines(result: Result) -> Iterator[str]:
+    """Yield the lines of the text report. The first ones say why the run does not pass."""
+    yield from filter(None, [result.cause, *result.doubts, result.setting])
+    for same in result.diagnosis.symptoms.values():
+        for each in same[:SHOWN]:
+            yield f"{each.anomaly.first.spot}: {each.title}: {result.told(each)}"
+        if len(same) > SHOWN:
+            yield f"and {len(same) - SHOWN:,} more {same[0].title}"
+    yield from filter(None, [*result.summary, result.remains])
+    yield f"history: {result.history}"
+    yield f"page: {result.page}"
+    yield f"{history_report.traffic(result.verdict)}; {result.word}"
+
+
+def wrapped(line: str) -> list[str]:
+    """Wrap a line of the text report if it describes an anomaly or its cause."""
+    if not line.startswith(("line ", "likeliest ")):
+        return [line]
+    # GitHub takes a line that starts with `::` for a command, and a record may contain that.
+    glued = line.replace(" ::", "\0::")
+    parts = wrap(
+        glued, WIDTH, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
+    )
+    return [each.replace("\0", " ") for each in parts]
+
+
+def content(result: Result) -> dict[str, object]:
+    """Return the report as a JSON object."""
+    ran = result.ran
+    return {
+        "result": RESULTS[result.exit],
+        "topic": ran.topic,
+        "generation": ran.generation,
+        "nodes": ran.nodes,
+        "seed": ran.seed,
+        "seconds": round(ran.seconds, 3),
+        "faults": ran.faults,
+        "cause": result.diagnosis.cause if result.cause else None,
+        "losses": result.diagnosis.losses,
+        "undecided": result.caveats,
+        "problems": ran.problems,
+        "history": str(result.history),
+        "page": str(result.page),
+        "judged": {
+            "schema": "malachi-model/conform-history/1",
+            **history_report.content(result.verdict),
+        },
+    }
+
+
+def junit(result: Result) -> str:
+    """Return JUnit XML with a test for each kind of anomaly, and one for the run itself."""
+    doubts = plain("; ".join([*result.caveats, *history_report.reasons(result.verdict)]))
+    errors = (failed(plain(each), "error/run") for each in result.ran.problems)
+    cases = [case_of("the run is carried out", "live", *errors, seconds=result.ran.seconds)]
+    for kind in get_args(Kind):
+        cases.append(case := case_of(PROMISES[kind], "live"))
+        found = [each for each in result.verdict.anomalies if each.kind == kind]
+        if found:
+            shown = (f"{each.first.spot}: {each.text}" for each in found[: history_report.SHOWN])
+            case.result = [failed(f"{len(found):,} {kind}", kind, "\n".join(map(plain, shown)))]
+        elif doubts or result.ran.problems:
+            case.result = [Skipped(doubts or "the run was not carried out as asked")]
+        elif kind == "position" and not result.verdict.calls.get("committed"):
+            case.result = [Skipped("no request of this protocol asks for a position")]
+    properties = ("setting", plain(result.setting)), ("topic", result.ran.topic)
+    return junit_xml({"malachi-model conform live": cases}, *properties)
+
+
+def markdown(result: Result) -> str:
+    """Return a summary for CI."""
+    items = "".join(f"- {escaped(each)}\n" for each in lines(result))
+    return f"## Live test: {result.word}\n\n{items}"
+
+
+def annotations(result: Result) -> Iterator[str]:
+    """Yield a GitHub Actions annotation for the cause, and for each anomaly up to a limit."""
+    if result.cause:
+        yield annotation("error", plain(result.diagnosis.cause), title="likeliest cause")
+    for each in result.diagnosis.incidents[: ANNOTATIONS - 1]:
+        yield annotation("error", plain(result.told(each)), title=each.title)

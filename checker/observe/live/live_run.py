@@ -1,0 +1,194 @@
+"""Performs one run of `conform live` against a cluster.
+
+It logs in, detects the protocol generation, creates a topic, runs the clients, and reads the topic
+to its end.
+"""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from secrets import token_hex
+from typing import BinaryIO, Literal
+
+from malachi_model.checker.observe.live.clients import Client
+from malachi_model.checker.observe.live.connections import (
+    Access,
+    Address,
+    CallError,
+    Node,
+    Nodes,
+    RefusedError,
+)
+from malachi_model.checker.observe.live.fault_commands import Faults, Plan
+from malachi_model.checker.observe.live.frames import Key
+from malachi_model.checker.observe.live.g1 import G1
+from malachi_model.checker.observe.live.g3 import G3
+from malachi_model.checker.observe.live.history_recorder import Recorder
+from malachi_model.checker.observe.live.workload import Workload
+from malachi_model.checker.support.exits import CommandError
+
+Generation = Literal["G1", "G2", "G3"]
+BITS = 8
+NAME = "conform-{now:%Y%m%d-%H%M%S}-{token}"
+TICK = 0.1
+"""How often, in seconds, the run checks whether its time is over or the user interrupted it."""
+
+
+def new_topic() -> str:
+    """Return a new, unique topic name."""
+    return NAME.format(now=datetime.now(UTC), token=token_hex(3))
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The user's settings for a run."""
+
+    seconds: float = 30
+    rate: float = 50
+    """The calls per second of all clients together; 0 for no limit."""
+    seed: int = 1
+    patience: float = 30
+    text: str = ""
+    plan: Plan | None = None
+    awaits_faults: bool = True
+    """Whether the clients go on after `seconds`, until each fault has been tried once."""
+    topic: str = field(default_factory=new_topic)
+
+
+@dataclass(frozen=True, slots=True)
+class Watcher:
+    """The callbacks through which a run reports progress and learns of an interrupt."""
+
+    show: Callable[[str], None] = lambda _: None
+    """A callback that is given each progress line."""
+    complain: Callable[[str], None] = lambda _: None
+    is_interrupted: Callable[[], bool] = lambda: False
+
+
+@dataclass(slots=True)
+class Ran:
+    """The facts about a finished run that are not in its history."""
+
+    topic: str
+    generation: Generation
+    nodes: list[str]
+    seed: int
+    seconds: float = 0
+    is_interrupted: bool = False
+    faults: dict[str, int] = field(default_factory=dict)
+    """How often each fault happened."""
+    gaps: list[str] = field(default_factory=list)
+    """The reasons why the run does not pass even if its history has no anomaly."""
+    problems: list[str] = field(default_factory=list)
+    """Messages about problems during the run that the user must fix."""
+
+
+async def generation_of(node: Node, topic: str) -> Generation:
+    """Detect which generation of the client protocol a node speaks, by trying requests.
+
+    The server does not send its version.
+    """
+    if not await _knows(node, Key.CLUSTER_STATE, topic):
+        return "G1"
+    return "G2" if await _knows(node, Key.FETCH, topic) else "G3"
+
+
+async def _knows(node: Node, key: Key, topic: str) -> bool:
+    try:
+        await node.ask(key, topic=topic, cursor=None, group=None, member=None, max=1, wait_ms=0)
+    except RefusedError as error:
+        return error.word != "unknown_api_key"
+    return True
+
+
+async def _prepare(nodes: Nodes, recorder: Recorder) -> tuple[Generation, Client]:
+    """Log in to every node, and create the topic. Raises CommandError."""
+    for each in nodes.in_use:
+        await each.check()
+    node, doing = nodes.in_use[0], "say which protocol it speaks"
+    try:
+        generation = await generation_of(node, recorder.topic)
+        client = G3(nodes, recorder) if generation == "G3" else G1(nodes, recorder)
+        for each in await client.find_brokers(node) if isinstance(client, G3) else ():
+            await each.check("the cluster advertises it; give --map ADVERTISED=HOST:PORT")
+        doing = f"create the topic {recorder.topic}"
+        await node.ask(Key.CREATE_TOPIC, topic=recorder.topic, bits=BITS)
+    except CallError as error:
+        said = f"{node.name} does not {doing} ({nodes.access.quoted(str(error))}): see its log"
+        raise CommandError(nodes.trouble or said) from None
+    return generation, client
+
+
+async def run(
+    addresses: Sequence[Address],
+    access: Access,
+    settings: Settings,
+    history: BinaryIO,
+    watcher: Watcher,
+) -> Ran:
+    """Test a cluster, and write the history. Raises CommandError if the run cannot begin."""
+    nodes = Nodes(addresses, access)
+    recorder = Recorder(history, settings.topic, settings.rate, access.quoted)
+    preparing = asyncio.create_task(_prepare(nodes, recorder))
+    try:
+        while not (await asyncio.wait([preparing], timeout=TICK))[0]:
+            if watcher.is_interrupted():
+                raise asyncio.CancelledError
+        generation, client = preparing.result()
+        ran = Ran(settings.topic, generation, [each.name for each in nodes.in_use], settings.seed)
+        faults = settings.plan.faults if settings.plan else ()
+        repeats = client.repeats_after_splits and any(each.needs_range for each in faults)
+        delivery = "at-least-once" if repeats else "exactly-once"
+        recorder.begin(delivery=delivery, generation=generation, nodes=ran.nodes, seed=ran.seed)
+        await _work(client, settings, watcher, ran)
+        recorder.end()
+    finally:
+        preparing.cancel()
+        nodes.close()
+    return ran
+
+
+async def _work(client: Client, settings: Settings, watcher: Watcher, ran: Ran) -> None:
+    recorder, stop = client.recorder, asyncio.Event()
+    workload = Workload(client, settings.seed, settings.text, settings.patience)
+    faults = Faults(settings.plan or Plan((), (), 0, 0), client, watcher.complain)
+    faulting = asyncio.create_task(
+        faults.run(settings.seed, settings.seconds, stop) if settings.plan else asyncio.sleep(0)
+    )
+
+    async def work() -> None:
+        await workload.run(stop)
+        await asyncio.shield(faulting)
+        await workload.finish()
+
+    working = asyncio.create_task(work())
+    try:
+        while not (await asyncio.wait([working], timeout=TICK))[0]:
+            ran.is_interrupted = watcher.is_interrupted()
+            if ran.is_interrupted or client.nodes.trouble or faults.left:
+                break
+            is_waiting = settings.awaits_faults and not (faults.is_round_over or faulting.done())
+            if recorder.seconds >= settings.seconds and not is_waiting:
+                stop.set()
+            stage = f"second {recorder.seconds:.0f} of {settings.seconds:g}"
+            stage = "reading to the end" if stop.is_set() else stage
+            watcher.show(_progress(stage, recorder, faults.now))
+    finally:
+        stop.set()
+        working.cancel()
+        await asyncio.wait([working, faulting])  # a fault under way is undone, whatever happens
+    for each in (faulting, working):
+        if not each.cancelled():
+            each.result()
+    ran.seconds, ran.faults = recorder.seconds, dict(faults.done)
+    ran.problems = [*filter(None, [client.nodes.trouble]), *faults.problems]
+    ran.gaps = workload.gaps
+    if faults.untried and not working.cancelled():
+        ran.gaps.append(f"no turn came for {', '.join(faults.untried)}: give more --seconds")
+
+
+def _progress(stage: str, recorder: Recorder, fault: str) -> str:
+    ended = recorder.ended
+    calls = f"{ended['ok']:,} calls succeeded, {ended['fail']:,} refused, {ended['lost']:,} unknown"
+    return f"{stage}: {calls}" + (f"; {fault}" if fault else "")

@@ -1,0 +1,83 @@
+"""Encodes and decodes read positions: the cursors of protocol G1 and the tokens of G3.
+
+Malachi calls both opaque. The demo server builds them as Malachi does. A client decodes them only
+for information that no request provides, and does without it if the layout is different.
+"""
+
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Mapping
+from struct import Struct
+from zlib import crc32
+
+from malachi_model.checker.observe.live.frames import BYTES, U8, U32, Cursor, FrameError
+
+Position = tuple[int, int]
+"""A reader's position in a range: which source range it is reading, and the offset there.
+
+The sources are the range's ancestors, followed by the range itself; the position holds an index
+into that list.
+"""
+BEGINNING: Position = (0, 0)
+MAP, PAIR, BINARY, SMALL, INTEGER = b"\x83t", b"h\2", b"m", b"a", b"b"
+"""Tags of Erlang's external term format."""
+TOKEN = Struct(">BIIHQ")
+
+
+def cursor_of(topic: str, positions: Mapping[int, Position]) -> str:
+    """Encode positions, keyed by range number, as a G1 cursor."""
+    name = PAIR + BINARY + BYTES.write(topic.encode(errors="surrogateescape"))
+    pairs = (
+        name + _integer(number) + PAIR + _integer(source) + _integer(offset)
+        for number, (source, offset) in sorted(positions.items())
+    )
+    return urlsafe_b64encode(MAP + U32.write(len(positions)) + b"".join(pairs)).decode()
+
+
+def positions_in(cursor: str) -> dict[int, Position] | None:
+    """Decode a G1 cursor to positions by range number; return None if it is invalid."""
+    positions = {}
+    try:
+        term = Cursor(urlsafe_b64decode(cursor))
+        _expect(term, MAP)
+        for _ in range(U32.read(term)):
+            _expect(term, PAIR + BINARY)
+            BYTES.read(term)
+            number = _next_integer(term)
+            _expect(term, PAIR)
+            positions[number] = _next_integer(term), _next_integer(term)
+    except (ValueError, FrameError):
+        return None
+    return positions
+
+
+def token_of(topic: str, issuer: int, position: Position) -> bytes:
+    """Encode a read position as a token of protocol G3, issued by the range `issuer`."""
+    return TOKEN.pack(1, crc32(topic.encode(errors="surrogateescape")), issuer, *position)
+
+
+def position_in(token: bytes, topic: str) -> tuple[int, Position] | None:
+    """Decode a position token of protocol G3 to the range that issued it, and the position.
+
+    Return None if the token is not valid for the topic.
+    """
+    if len(token) != TOKEN.size:
+        return None
+    _, _, issuer, source, offset = TOKEN.unpack(token)
+    position = source, offset
+    return (issuer, position) if token == token_of(topic, issuer, position) else None
+
+
+def _integer(value: int) -> bytes:
+    return SMALL + U8.write(value) if value < 1 << 8 else INTEGER + U32.write(value)
+
+
+def _next_integer(term: Cursor) -> int:
+    tag = term.take(1)
+    if tag not in {SMALL, INTEGER}:
+        raise FrameError("no integer")
+    return (U8 if tag == SMALL else U32).read(term)
+
+
+def _expect(term: Cursor, tags: bytes) -> None:
+    if term.take(len(tags)) != tags:
+        raise FrameError("another term")

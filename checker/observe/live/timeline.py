@@ -1,0 +1,172 @@
+"""Extracts a timeline from a run's history: calls, latencies, faults and each record's events."""
+
+from array import array
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+import orjson
+
+from malachi_model.checker.observe.histories.anomalies import Anomaly, brief
+from malachi_model.checker.observe.histories.native import OUTCOMES
+from malachi_model.checker.observe.live.frames import Fields
+from malachi_model.checker.support.wording import counted
+
+BUCKETS = 100
+DELIVERIES = 8
+"""The most deliveries of a record that the report lists, besides those that show the anomaly."""
+ENDS = {"ok": "acknowledged", "fail": "refused, so not stored", "lost": "outcome unknown"}
+
+
+class Span(NamedTuple):
+    """The time span of a fault in seconds, from the start of its command until it is undone."""
+
+    name: str
+    node: str
+    began: float
+    ended: float
+    error: str
+
+    def overlaps(self, since: float, until: float) -> bool:
+        """Return whether the fault was on at any time between two seconds."""
+        return self.began <= until and since <= self.ended
+
+
+def note_fault(spans: list[Span], line: Fields) -> None:
+    """Begin a span, or end the last one, as a history's line about a fault says."""
+    seconds = line["time"] / 1000
+    if line["phase"] == "begin":
+        spans.append(Span(line["fault"], line["node"], seconds, seconds, ""))
+    else:
+        spans[-1] = spans[-1]._replace(ended=seconds, error=line.get("error", ""))
+
+
+class Moment(NamedTuple):
+    """One thing that happened to a record, such as its send or a delivery."""
+
+    line: int
+    seconds: float
+    text: str
+    kind: str = ""
+    """The kind of the event, for highlighting: `anomaly`, `fault`, or empty for any other."""
+
+
+@dataclass(slots=True)
+class Life:
+    """Everything that happened to the record of one anomaly, for the HTML report."""
+
+    anomaly: Anomaly
+    moments: list[Moment] = field(default_factory=list)
+    deliveries: int = 0
+
+    @property
+    def unlisted(self) -> int:
+        """Return how many deliveries of the record the report leaves out."""
+        return max(0, self.deliveries - DELIVERIES)
+
+
+class Timeline:
+    """Collects the data for the charts in one pass over a history that `Recorder` wrote."""
+
+    def __init__(self, path: Path, seconds: float, anomalies: Sequence[Anomaly]) -> None:
+        self.seconds = max(seconds, 0.001)
+        self.buckets = max(1, min(BUCKETS, int(seconds * 4)))
+        self.calls: defaultdict[str, Counter[int]] = defaultdict(Counter)
+        """For each outcome, the number of calls that ended in each time bucket."""
+        self.latencies: defaultdict[tuple[str, int], array[float]] = defaultdict(lambda: array("f"))
+        """The latencies of successful calls in milliseconds, by kind of call and time bucket."""
+        self.errors: Counter[tuple[str, str, str]] = Counter()
+        """The number of errors, by kind of call, outcome and error text."""
+        self.faults: list[Span] = []
+        self.lives = [Life(each) for each in anomalies]
+        self._by_value: defaultdict[str | None, list[Life]] = defaultdict(list)
+        self._by_line: defaultdict[int, list[Life]] = defaultdict(list)
+        self._fault_moments: list[Moment] = []
+        for life in self.lives:
+            anomaly = life.anomaly
+            self._by_value[anomaly.value].append(life)
+            seen = sorted(each.spot for each in anomaly.sightings.values())[:DELIVERIES]
+            for line in {each.line for each in (*seen, *anomaly.related)}:
+                self._by_line[line].append(life)
+        self._read(path)
+        for life in self.lives:
+            self._add_faults(life)
+
+    def _read(self, path: Path) -> None:
+        under_way: dict[int, Fields] = {}
+        with path.open("rb") as file:
+            for number, line in enumerate(map(orjson.loads, file), 1):
+                outcome = next((each for each in OUTCOMES if each in line), None)
+                if "invoke" in line:
+                    under_way[line["invoke"]] = line
+                    self._began(number, line)
+                elif outcome is not None:
+                    asked = under_way.pop(line[outcome])
+                    self._count(asked, outcome, line)
+                    self._ended(number, asked, outcome, line)
+                elif "fault" in line:
+                    self._fault(number, line)
+
+    def _count(self, asked: Fields, outcome: str, answer: Fields) -> None:
+        bucket = min(self.buckets - 1, int(answer["time"] / 1000 / self.seconds * self.buckets))
+        self.calls[outcome][bucket] += 1
+        if outcome == "ok":
+            self.latencies[asked["op"], bucket].append(answer["time"] - asked["time"])
+        else:
+            self.errors[asked["op"], outcome, answer["error"]] += 1
+
+    def _lives_in(self, line: Fields) -> Iterator[Life]:
+        for record in line.get("records", ()) if self.lives else ():
+            yield from self._by_value.get(record["value"], ())
+
+    def _began(self, number: int, asked: Fields) -> None:
+        for life in self._lives_in(asked):
+            said = f"{asked['client']} sends it to {asked['node']}"
+            life.moments.append(Moment(number, asked["time"] / 1000, said))
+        for life in self._by_line.get(number, ()) if "cursor" in asked else ():
+            said = f"{asked['client']} commits {asked['cursor']} through {asked['node']}"
+            life.moments.append(Moment(number, asked["time"] / 1000, said))
+
+    def _ended(self, number: int, asked: Fields, outcome: str, answer: Fields) -> None:
+        seconds = answer["time"] / 1000
+        for life in self._lives_in(asked):
+            error = f" ({answer['error']})" if "error" in answer else ""
+            life.moments.append(Moment(number, seconds, ENDS[outcome] + error))
+        if asked["op"] == "produce":
+            return
+        who = f"{asked['client']} through {asked['node']}"
+        copies = Counter(map(id, self._lives_in(answer)))
+        named = self._by_line.get(number, [])
+        for life in {id(each): each for each in (*self._lives_in(answer), *named)}.values():
+            is_named = any(each is life for each in named)
+            life.deliveries += bool(copies[id(life)]) and not is_named
+            if is_named or life.deliveries <= DELIVERIES:
+                is_seen = any(each.spot.line == number for each in life.anomaly.sightings.values())
+                said = f"{who} {_answer_in_words(answer, copies[id(life)])}"
+                life.moments.append(Moment(number, seconds, said, "anomaly" if is_seen else ""))
+
+    def _fault(self, number: int, line: Fields) -> None:
+        note_fault(self.faults, line)
+        said = f"fault {line['phase']}s: {line['fault']} {line['node']}"
+        self._fault_moments.append(Moment(number, line["time"] / 1000, said, "fault"))
+
+    def _add_faults(self, life: Life) -> None:
+        """Add the faults that were in effect between a record's sending and its anomaly."""
+        first = min((each.line for each in life.moments), default=0)
+        before = sum(each.line < first for each in self._fault_moments)
+        since = self._fault_moments[before - before % 2 :]
+        life.moments += [each for each in since if each.line < life.anomaly.line][: 2 * DELIVERIES]
+        life.moments.sort()
+
+
+def _answer_in_words(answer: Fields, copies: int) -> str:
+    if "records" not in answer:
+        return f"is answered the position {answer.get('cursor')}"
+    if not (records := answer["records"]):
+        return "gets an empty page" + (f" ({answer['error']})" if "error" in answer else "")
+    page = f"a page of {counted(len(records), 'record')}"
+    if copies:
+        return f"gets it{'' if copies == 1 else f' {copies} times'} in {page}"
+    return f"gets {page} without it, which ends with {brief(records[-1]['value'])!r}"

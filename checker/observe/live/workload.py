@@ -1,0 +1,191 @@
+"""The workload of a run: clients write, read and commit, and finally read the topic to its end.
+
+The end is recognised by marker records that are appended last. Each value is sent once, so a value
+that is delivered twice was duplicated by the cluster.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from itertools import count
+from random import Random
+from time import time
+
+from malachi_model.checker.observe.live.clients import MARKER, NO_TOPIC, Client, Reader
+from malachi_model.checker.observe.live.clock import monotonic
+from malachi_model.checker.observe.live.connections import CallError
+from malachi_model.checker.observe.live.history_recorder import text_of
+
+KEYS = tuple(f"key {number}" for number in range(8))
+PRODUCERS, CONSUMERS = 6, 2
+BATCHES, PAGES, LARGEST_PAGE = (1, 1, 2, 3), (5, 100, 1000), 1000
+REST = 0.05
+"""Seconds that a client waits after an error."""
+
+
+class Workload:
+    """The producers, readers and consumer group of one run of `conform live`."""
+
+    def __init__(self, client: Client, seed: int, text: str, patience: float) -> None:
+        self._client, self._random, self._text = client, Random(seed), text  # noqa: S311
+        self._patience = patience
+        self._numbers = count(1)
+        self._sent = 0
+        self._doubtful: set[str] = set()
+        """The values that were sent but not acknowledged, and may still be stored at any time."""
+        self._consumers = [client.reader(f"consumer {at}") for at in range(1, CONSUMERS + 1)]
+        self.gaps: list[str] = []
+        """The reasons why the run could not confirm that readers reached the end of the topic."""
+
+    async def run(self, stop: asyncio.Event) -> None:
+        """Run all clients until `stop` is set, and let them finish their last calls."""
+        turns = count(1)
+        jobs: list[Callable[[], Awaitable[object]]] = [
+            *(partial(self._produce, f"producer {at}") for at in range(1, PRODUCERS + 1)),
+            *(partial(self._consume, each) for each in self._consumers),
+            lambda: self._client.take_turn(f"member {next(turns)}", self._random.choice(PAGES)),
+        ]
+
+        async def repeat(job: Callable[[], Awaitable[object]]) -> None:
+            while not stop.is_set():
+                try:
+                    await job()
+                except CallError:
+                    await asyncio.sleep(REST)
+
+        await asyncio.gather(*map(repeat, jobs))
+
+    async def _consume(self, reader: Reader) -> None:
+        await reader.read(self._random.choice(PAGES))
+
+    async def _produce(self, name: str) -> None:
+        """Send a few records, usually all with the same key.
+
+        One key is preferred because in protocol generation G1, only then does a refusal prove that
+        nothing was stored.
+        """
+        random = self._random
+        size, is_mixed = random.choice(BATCHES), not random.randrange(4)
+        keys = random.choices(KEYS, k=size) if is_mixed else [random.choice(KEYS)] * size
+        await self._send(name, "record", keys)
+
+    async def _send(self, name: str, noun: str, keys: list[str]) -> list[str]:
+        """Send a new value for each key, and return the values."""
+        values = [f"{noun} {next(self._numbers)}{self._text}" for _ in keys]
+        records = [
+            {
+                "key": key.encode(),
+                "value": value.encode(),
+                "timestamp": int(time() * 1000),
+                "headers": [],
+            }
+            for key, value in zip(keys, values, strict=True)
+        ]
+        self._sent += len(keys)
+        try:
+            await self._client.produce(name, records)
+        except CallError:
+            self._doubtful.update(values)
+            raise
+        return values
+
+    # The end
+
+    async def finish(self) -> None:
+        """Append a marker record for each key, and read until the markers appear.
+
+        The history then marks the reader's page as final, which means that it has read everything.
+        A page is also marked as final if the pages stay empty, and either the markers were
+        acknowledged or the cluster says that the topic does not exist.
+        """
+        await self._reconnect()
+        deadline, errors = monotonic() + self._patience, set[str]()
+        marked = await asyncio.gather(*(self._mark(key, deadline, errors) for key in KEYS))
+        markers = {each for each in marked if each is not None}
+        readers = [*self._consumers, *self._client.auditors()]
+        ends = await asyncio.gather(*(self._catch_up(each, markers) for each in readers))
+        if others := errors - {NO_TOPIC}:
+            said = self._quoted(min(others))
+            self.gaps.append(f"the end is not known: a marker was not acknowledged ({said})")
+            return
+        if errors:
+            self.gaps.append(f"the cluster has forgotten the topic: it answers {NO_TOPIC}")
+        # One reader may have been given a late record that the others are still to get.
+        late = {value for each in readers for value in self._doubtful & each.got}
+        await asyncio.gather(
+            *(
+                self._end(each, markers, late, is_at_end=is_at_end)
+                for each, is_at_end in zip(readers, ends, strict=True)
+            )
+        )
+
+    async def _reconnect(self) -> None:
+        """Wait until each node accepts logins again.
+
+        The reconnects after faults may have used up a node's limit of logins per minute.
+        """
+        nodes = [each for each in self._client.nodes.in_use if each.is_resting]
+        await asyncio.sleep(max([0, *(each.login_at - monotonic() for each in nodes)]))
+
+    async def _mark(self, key: str, deadline: float, errors: set[str]) -> str | None:
+        """Write a record that marks the end of a key's records; return its value once acknowledged.
+
+        If the deadline passes, add the last error to `errors` and return None.
+        """
+        while True:
+            try:
+                return (await self._send(MARKER, MARKER, [key]))[0]
+            except CallError as error:
+                if monotonic() > deadline:
+                    errors.add(str(error))
+                    return None
+            await asyncio.sleep(5 * REST)
+
+    async def _catch_up(self, reader: Reader, awaited: set[str]) -> bool:
+        """Read until the awaited values have arrived, or nothing new arrives any more.
+
+        Return whether the reader is at the end: it has all of them, or its last pages were empty.
+        """
+        most, is_empty, deadline = 0, False, monotonic() + self._patience
+        while not awaited <= reader.got:
+            if monotonic() > deadline:
+                return is_empty
+            is_empty = await self._read_on(reader)
+            if most < len(reader.got) <= self._sent:
+                most, deadline = len(reader.got), monotonic() + self._patience
+            else:
+                await asyncio.sleep(REST)
+        return True
+
+    async def _end(
+        self, reader: Reader, markers: set[str], late: set[str], *, is_at_end: bool
+    ) -> None:
+        """Let a reader read until a page is empty, and record these reads as its final ones."""
+        if markers <= reader.got:
+            is_at_end = await self._catch_up(reader, late)
+        deadline = monotonic() + self._patience
+        while is_at_end and monotonic() < deadline:
+            name, before = reader.name, len(reader.got)
+            if await self._read_on(reader, is_final=True):
+                return
+            is_at_end = reader.name == name
+            if before < len(reader.got) <= self._sent:
+                deadline = monotonic() + self._patience
+            await asyncio.sleep(REST)
+        why = f" ({self._quoted(reader.error)})" if reader.error else ""
+        self.gaps.append(f"{reader.name} could not read to the end{why}")
+
+    async def _read_on(self, reader: Reader, *, is_final: bool = False) -> bool:
+        """Let a reader read pages of the maximum size.
+
+        Return True if the read succeeded and all its pages were empty.
+        """
+        reader.error = ""
+        try:
+            return await reader.read(LARGEST_PAGE, is_final=is_final)
+        except CallError as error:
+            reader.error = str(error)
+            return False
+
+    def _quoted(self, error: str) -> str:
+        return text_of(self._client.nodes.access.quoted(error))

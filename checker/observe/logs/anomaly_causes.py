@@ -1,0 +1,298 @@
+"""Traces an anomaly that clients saw back to the logged event that caused it.
+
+The history is judged first. While the log is read, the records of its anomalies are followed by
+their values: where they were planned, stored, delivered or skipped, and what happened to the
+segment.
+"""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.calls.recording_codecs import form_of
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.observe.histories.anomalies import Anomaly
+from malachi_model.checker.observe.histories.native import cursor
+from malachi_model.checker.observe.logs.log_format import (
+    KIND_OF,
+    Event,
+    Place,
+    effects_in,
+    position_of,
+    range_id_of,
+    range_of,
+    record_of,
+    segment_of,
+)
+from malachi_model.checker.observe.logs.log_judge import Judge
+from malachi_model.checker.observe.logs.log_report import Report, Sign, Violation
+from malachi_model.checker.observe.logs.segment_facts import Facts
+from malachi_model.checker.observe.logs.stamped import first_stamp
+from malachi_model.checker.observe.logs.stamps import EMPTY, read_stamp
+from malachi_model.spec.vocabulary import ConsumeCursor, SegmentId
+from malachi_model.spec.words import rank_of
+
+POSITION = form_of(ConsumeCursor)
+FOLLOWED = 20
+"""The most anomalies of a client history whose cause is looked for in the event log."""
+SIGHTINGS = 50
+"""The most log events of each sort that are kept while one client anomaly is traced."""
+PROBABLY = "probably it follows from this event, which names that {} and is impossible"
+Cause = tuple[Place, str]
+
+
+class Position(NamedTuple):
+    """The segment and offset at which an event stores a record, or plans to."""
+
+    place: Place
+    segment_id: SegmentId
+    offset: int
+    is_certain: bool
+    """Whether the record was stored there. A produce plan only predicts an offset."""
+    key_hash: int
+    facts: Facts
+
+
+@dataclass(slots=True)
+class Trail:
+    """The events in the log that concern the record of one anomaly."""
+
+    anomaly: Anomaly
+    positions: list[Position] = field(default_factory=list)
+    delivered: list[Place] = field(default_factory=list)
+    passed: list[Cause] = field(default_factory=list)
+    """The events whose page skipped the record, or that moved a consumer group's position back."""
+    learned: list[Cause] = field(default_factory=list)
+    """The events that put a wrong committed position into a view, without moving it backwards."""
+
+    @property
+    def position(self) -> Position | None:
+        """The segment and offset where the record was last stored, or else last planned to be."""
+        return max(reversed(self.positions), key=lambda each: each.is_certain, default=None)
+
+
+class Traced(NamedTuple):
+    """An anomaly that clients saw, with the logged event that caused it."""
+
+    anomaly: Anomaly
+    cause: Place | None
+    text: str
+
+
+class Tracer:
+    """Finds the log events that concern the records of the anomalies in a client history."""
+
+    def __init__(self, judge: Judge, anomalies: list[Anomaly]) -> None:
+        self._judge = judge
+        self._trails = [Trail(each) for each in anomalies[:FOLLOWED]]
+        self._by_value: dict[object, list[Trail]] = {}
+        for trail in self._trails:
+            self._by_value.setdefault(trail.anomaly.value, []).append(trail)
+        self._of_groups = self._by_value.pop(None, [])
+
+    def watching(self, events: Iterable[Event]) -> Iterator[Event]:
+        """Yield the events unchanged, noting those that concern the traced anomalies."""
+        for event in events:
+            with suppress(MalformedError):  # the judge tells it
+                self._see_writes(event)
+                if KIND_OF[event.name] == "read":
+                    self._see_page(event)
+                elif self._of_groups:
+                    self._see_positions(event)
+            yield event
+
+    def _wanted(self, records: list[Any]) -> Iterator[tuple[int, Trail]]:
+        for at, each in enumerate(records):
+            if isinstance(each, dict) and isinstance(each.get("value"), str):
+                yield from ((at, trail) for trail in self._by_value.get(each["value"], ()))
+
+    def _see_writes(self, event: Event) -> None:
+        for segment, last, records, is_certain in batches_in(event):
+            for at, trail in self._wanted(records):
+                one, record = segment_of(segment, "segment"), record_of(records[at], "records")
+                found = last - len(records) + 1 + at, is_certain, position_of(record.key, 1 << 32)
+                facts = self._judge.segments.of(one, event.until)
+                keep(trail.positions, Position(event.place, one, *found, facts))
+
+    def _see_page(self, event: Event) -> None:
+        match event.fields:
+            case {
+                "reply": {"ok": [list(records), [int(), int()] as to, *skips]},
+                "args": dict(args),
+            }:
+                held = [trail for _, trail in self._wanted(records)]
+            case _:
+                return
+        for trail in held:
+            keep(trail.delivered, event.place)
+        if "before" not in event.fields or not skips:
+            return
+        range_id, begun = (
+            range_id_of(args.get("range"), "range"),
+            POSITION.decode(args.get("cursor"), ""),
+        )
+        stamp = first_stamp(event).ranges.get(range_id)
+        block = stamp and stamp.block
+        for trail in self._trails if block else ():
+            at = trail.position
+            if block is None or at is None or any(trail is each for each in held):
+                continue
+            sources = (*block.parents, range_id)
+            is_own = block.key_start <= at.key_hash % block.keyspace_size < block.key_end
+            if is_own and at.segment_id.range_id in sources:
+                place = sources.index(at.segment_id.range_id), at.offset
+                if ((0, 0) if begun == "start" else begun) <= place < tuple(to):
+                    keep(trail.passed, (event.place, "this page passes it"))
+
+    def _see_positions(self, event: Event) -> None:
+        """Note if an event puts a consumer group's wrong position into a frontend's view.
+
+        A position is wrong if the client history reports it as an anomaly.
+        """
+        line = event.fields
+        if "after" not in line or "before" not in line:
+            return
+        before = first_stamp(event)
+        for name, topic in read_stamp(line["after"], "after").topics.items():
+            held = before.topics[name].committed if name in before.topics else EMPTY
+            for group, positions in topic.committed.items():
+                for one, at in positions.items():
+                    old = held.get(group, EMPTY).get(one)
+                    said = f"group {group!r} is at {cursor(POSITION.encode(at), '')} in "
+                    for trail in self._of_groups if at != old else ():
+                        if trail.anomaly.text.startswith(said):
+                            note_position(
+                                trail, event, is_back=bool(old and rank_of(at) < rank_of(old))
+                            )
+
+    def traced(self) -> Iterator[Traced]:
+        """Yield each anomaly with its cause. Call this after the log is judged."""
+        for trail in self._trails:
+            at, found = trail.position, cause_of(trail, self._judge.report.impossible)
+            found, where = found or likely_cause(trail, self._judge.report), ""
+            if at is not None:
+                verb = "stored" if at.is_certain else "planned"
+                where = f"it was {verb} at offset {at.offset} of {key_text(at.segment_id)}, and "
+            elif found is None and trail.anomaly.value is not None:
+                where = "no event shows the record's value, so "
+            place, text = found or (None, "the log does not show the cause")
+            yield Traced(trail.anomaly, place, where + text)
+
+
+def note_position(trail: Trail, event: Event, *, is_back: bool) -> None:
+    """Record an event as a possible cause of a consumer group's wrong committed position.
+
+    The event puts that position into a frontend's view. `is_back` means that it replaces a later
+    position.
+    """
+    if event.name == "commit_offset" and event.fields.get("reply", "ok") != "ok":
+        keep(trail.passed, (event.place, "this commit is refused, and changes the frontend's view"))
+    elif is_back:
+        keep(trail.passed, (event.place, "the position goes back to it here"))
+    else:
+        keep(trail.learned, (event.place, "probably a view keeps the position that it gets here"))
+
+
+def likely_cause(trail: Trail, report: Report) -> Cause | None:
+    """Guess an anomaly's cause from other losses or suspicious events in the log.
+
+    Those in the record's range come first, then those in its topic. This is used when no event
+    explains the record itself.
+    """
+    at = trail.position
+    if trail.anomaly.kind == "position":
+        return max(trail.learned, default=None)
+    if at is None and trail.anomaly.value is not None:
+        return None
+    harm = [Sign(one.place, range_of(each), one.text) for one in report.harm for each in one.about]
+    signs = sorted(report.signs) + harm
+    if at is not None:
+        own = at.segment_id.range_id
+        signs = [each for each in signs if each.range_id.topic == own.topic]
+        signs.sort(key=lambda each: each.range_id != own)
+    if signs:
+        return signs[0].place, f"probably it follows from this: {signs[0].text}"
+    if at is not None and trail.anomaly.kind == "reordered":
+        return at.place, "this event puts it there; the log shows no other cause"
+    return None
+
+
+def keep(kept: list[Any], one: object) -> None:
+    """Append an item to a list, unless the list already has `SIGHTINGS` items."""
+    if len(kept) < SIGHTINGS:
+        kept.append(one)
+
+
+def batches_in(event: Event) -> Iterator[tuple[Any, int, list[Any], bool]]:
+    """Yield each batch in an event: segment, last offset, records, and whether it was stored."""
+    match event.fields:
+        case {"segment": one, "records": list(records), "reply": {"ok": int(last)}}:
+            yield one, last, records, True
+        case {"event": "produce_plan", "reply": {"ok": [_, list(dispatches)]}}:
+            for each in dispatches:
+                match each:
+                    case {"segment_id": one, "last": int(last), "records": list(records)}:
+                        yield one, last, records, False
+                    case _:
+                        pass
+        case _:
+            pass
+    for effect in effects_in(event.fields):
+        match effect:
+            case {
+                "request": {"segment": one, "records": list(records)},
+                "reply": {"ok": int(last)},
+            }:
+                yield one, last, records, True
+            case _:
+                pass
+
+
+def mechanisms(trail: Trail) -> Iterator[Cause]:
+    """Yield the events that may have caused an anomaly, the most direct first."""
+    at, kind = trail.position, trail.anomaly.kind
+    if at is not None and kind == "lost":
+        facts = at.facts
+        if facts.deleted and facts.deleted < at.place:
+            yield facts.deleted, "that segment was deleted here, before the record came"
+        if facts.sealed and facts.sealed[0] <= at.offset:
+            yield facts.sealed[1], f"that segment is sealed here at {facts.sealed[0]}"
+        elif facts.sealed and facts.sealed[1] < at.place:
+            yield facts.sealed[1], "that segment was sealed here, before the record came"
+        if facts.refused and not facts.registered:
+            yield facts.refused, "the registration of that segment is refused here"
+    deleted = at.facts.deleted if at is not None and kind == "lost" else None
+    yield from sorted(
+        [*trail.passed, *([(deleted, "that segment is deleted here")] if deleted else [])]
+    )
+    if at is not None and kind == "lost" and at.place.name == "append":
+        for primary in {*at.facts.listed[:1]} - {at.place.node}:
+            yield at.place, f"this store is not {primary}, the primary that readers ask"
+    stored = {each[1:3]: each.place for each in trail.positions if each.is_certain}
+    if kind == "duplicated" and len(stored) > 1:
+        yield max(stored.values()), "this event stores it once more"
+    if at is not None and kind == "phantom":
+        yield at.place, "this event puts it there"
+
+
+def cause_of(trail: Trail, impossible: list[Violation]) -> Cause | None:
+    """Return the logged event that caused a client anomaly, with an explanation, or None.
+
+    An event that no correct node could log is preferred, if it concerns the anomaly's record or
+    segment. Otherwise this is the allowed event that most directly explains the anomaly.
+    """
+    at, direct = trail.position, next(mechanisms(trail), None)
+    handled = {*trail.delivered, *(each[0] for each in (*trail.passed, *trail.positions))}
+    how = "" if direct is None else direct[1].replace("here", f"at {direct[0]}") + "; "
+    for each in impossible:
+        is_certain = each.place in handled or (direct is not None and direct[0] == each.place)
+        if is_certain or (at is not None and at.segment_id in each.about):
+            how = how if direct and " here" in direct[1] and direct[0] != each.place else ""
+            what = "this event is impossible" if is_certain else PROBABLY.format("segment")
+            return each.place, f"{how}{what} ({each.clause})"
+    for each in impossible if direct is None and at is not None else ():
+        if at is not None and at.segment_id.range_id in map(range_of, each.about):
+            return each.place, f"{PROBABLY.format('range')} ({each.clause})"
+    return direct

@@ -1,0 +1,151 @@
+"""Converts broker names that are not strings, such as Erlang's `{name, node}`, to strings.
+
+The reference identifies a broker by a string. So each such name is replaced by a string, the same
+in all files. The first broker on a node gets the node's name, so that its store's events may name
+either the broker or the node.
+"""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+from malachi_model.checker.observe.logs.log_format import KIND_OF, STORE_KINDS, Line
+from malachi_model.checker.observe.logs.log_report import Report
+from malachi_model.checker.support.exits import Exit
+from malachi_model.spec.commands import RegisterSegment, SetSegmentReplicas
+
+KEPT = 4096
+"""The most brokers whose name is shortened to that of their Erlang node.
+
+Further brokers keep their full names.
+"""
+REPLICAS_AT = {RegisterSegment.tag: 3, SetSegmentReplicas.tag: 2}
+"""The index of the replica list in an encoded command, by the command's tag."""
+FIELDS = ("args", "options", "command", "reply")
+"""The fields of an event that may name brokers, apart from its effects and logged states."""
+
+
+class Names:
+    """Assigns a string name to each broker of one cluster, and rewrites events to use it."""
+
+    def __init__(self, report: Report) -> None:
+        self._report = report
+        self._known: dict[str, str] = {}
+        self._taken: set[str] = set()
+        self._shared: set[str] = set()
+        """The nodes that have several brokers."""
+        self._stores: set[str] = set()
+        """The store names that events gave as plain strings."""
+        self._is_met = False
+
+    def rename(self, line: Line) -> bool:
+        """Replace the broker names in an event. Return whether there was one to replace."""
+        self._is_met, kind = False, KIND_OF[line["event"]]
+        if type(node := line.get("node", "")) is not str:
+            line["node"] = self._name_of(node)
+            self._is_met = False  # a frontend's name has no bearing on placement
+        elif kind in STORE_KINDS and node not in self._stores and len(self._stores) < KEPT:
+            self._stores.add(node)
+            self._check(node)
+        for key in () if kind == "read" or kind in STORE_KINDS else FIELDS:
+            if key in line:
+                self._in_term(line[key])
+        for key in ("before", "after", "state"):
+            if key in line:
+                self._in_stamp(line[key])
+        for effect in listed(line.get("effects")):
+            if type(effect) is dict:
+                self._in_term(effect.get("request"))
+                self._in_stamp(effect.get("view"))
+        return self._is_met
+
+    def _in_stamp(self, stamp: Any) -> None:  # noqa: ANN401 # any JSON value
+        for one in listed(stamp.get("ranges")) if type(stamp) is dict else ():
+            if type(one) is dict:
+                for row in (one.get("head"), *listed(one.get("segments"))):
+                    if type(row) is list and row:
+                        self._in_list(row[-1])
+                if roll := listed(one.get("roll")):
+                    roll[2:3] = map(self._name_of, roll[2:3])
+
+    def _in_term(self, term: Any) -> None:  # noqa: ANN401 # any JSON value
+        """Replace the broker names inside arguments, a reply or a command, in place."""
+        if type(term) is dict:
+            self._in_object(term)
+        elif type(term) is list and term:
+            if type(term[0]) is str and (at := REPLICAS_AT.get(term[0], 0)) and at < len(term):
+                self._in_list(term[at])
+            for each in term:
+                if type(each) is list or type(each) is dict:
+                    self._in_term(each)
+
+    def _in_object(self, term: Line) -> None:
+        for key, each in term.items():
+            if type(each) is not list and type(each) is not dict:
+                continue
+            if key == "primary":
+                term[key] = self._name_of(each)
+            elif key in {"replica_set", "brokers"}:
+                self._in_list(each)
+            elif key in {"attributes", "broker_attributes"}:
+                term[key] = self._by_name(each)
+            elif key != "records":
+                self._in_term(each)
+
+    def _by_name(self, pairs: Any) -> object:  # noqa: ANN401 # any JSON value
+        """Convert a logged list of (broker, value) pairs to an object keyed by broker name."""
+        if type(pairs) is not list or any(type(each) is not list for each in pairs):
+            return pairs
+        for each in filter(None, pairs):
+            each[0] = self._name_of(each[0])
+        is_map = all(len(each) == len(("name", "value")) and type(each[0]) is str for each in pairs)
+        return dict(pairs) if is_map else pairs
+
+    def _in_list(self, names: Any) -> None:  # noqa: ANN401 # any JSON value
+        for each in listed(names):
+            if type(each) is not str:
+                names[:] = map(self._name_of, names)
+                return
+
+    def _name_of(self, term: object) -> object:
+        """Convert a broker name such as `{name, node}` to a string; keep other values."""
+        if not term or not isinstance(term, list | dict):
+            return term
+        self._is_met, whole = True, json.dumps(term, sort_keys=True, ensure_ascii=False)
+        if whole not in self._known and len(self._known) < KEPT:
+            node = node_of(term) or whole
+            self._known[whole] = whole if node in self._taken else node
+            if node in self._taken:
+                self._shared.add(node)
+                self._check(node)
+            self._taken.add(node)
+        return self._known.get(whole, whole)
+
+    def _check(self, node: str) -> None:
+        if node in self._shared and node in self._stores:
+            said = f"several brokers run on {node:.80}, and a store's event names only that node"
+            self._report.flawed("stores", Exit.UNDETERMINED, f"{said}: name its broker there")
+
+
+def listed(term: object) -> list[Any]:
+    """Return the value if it is a list, and otherwise an empty list."""
+    return term if type(term) is list else []
+
+
+def node_of(name: object) -> str | None:
+    """Return the Erlang node in a structured broker name.
+
+    That is the name's last string that contains an @, or else its last string.
+    """
+    parts = list(leaves(name))
+    nodes = [each for each in parts if type(each) is str and "@" in each] or parts[-1:]
+    return nodes[-1] if nodes and type(nodes[-1]) is str else None
+
+
+def leaves(term: object) -> Iterator[object]:
+    """Yield the strings, numbers and other scalars inside a JSON value, in order."""
+    if isinstance(term, list | dict):
+        for each in term.values() if isinstance(term, dict) else term:
+            yield from leaves(each)
+    else:
+        yield term

@@ -1,0 +1,180 @@
+"""Finds hints in an event log that a consumer missed records, and was not told.
+
+These are records that were acknowledged or read before. Whether the consumer really missed one
+depends on the keys and on the consumers' positions, which only a client history shows. So such a
+hint counts neither as harm nor as a pass.
+"""
+
+from collections import OrderedDict
+from dataclasses import dataclass
+from math import inf
+from typing import NamedTuple
+
+from malachi_model.checker.model.calls.environment import ReadEffect
+from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.observe.logs.log_format import Event, Place
+from malachi_model.checker.observe.logs.log_report import Report, Sign
+from malachi_model.checker.observe.logs.logged_calls import Observed
+from malachi_model.checker.observe.logs.segment_facts import Facts
+from malachi_model.checker.observe.logs.stamped import first_stamp
+from malachi_model.spec.replies import Records
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record
+
+RANGES = 8192
+"""The most ranges for which the acknowledged and the read offsets are tracked."""
+RECORDS = 20_000
+"""The most records that are remembered for comparison with later reads."""
+
+
+class Top(NamedTuple):
+    """The highest offset of a range that was acknowledged or read."""
+
+    offset: int
+    place: Place
+    facts: Facts
+
+
+@dataclass(slots=True)
+class Source:
+    """What is known of one range: its highest acknowledged and read offsets, and its keys.
+
+    It also holds the offset at which consumers left the range for a descendant.
+    """
+
+    top: Top | None = None
+    read: Top | None = None
+    block: tuple[object, Place] | None = None
+    """The range's key bounds and ancestors as a frontend logged them, with that event."""
+    left: tuple[float, Place] | None = None
+    """The lowest offset at which a consumer left this range to go on in a descendant range."""
+
+
+class Consumers:
+    """Compares the offsets that consumers read or skip with those that were acknowledged."""
+
+    def __init__(self, report: Report) -> None:
+        self._report = report
+        self._sources: OrderedDict[RangeId, Source] = OrderedDict()
+        self._read: OrderedDict[tuple[RangeId, int], tuple[int, Place]] = OrderedDict()
+
+    def _of(self, range_id: RangeId) -> Source:
+        if range_id not in self._sources:
+            self._sources[range_id] = Source()
+            if len(self._sources) > RANGES:
+                self._close(*self._sources.popitem(last=False))
+        return self._sources[range_id]
+
+    def acknowledged(self, range_id: RangeId, new: Top) -> None:
+        """Note a range's acknowledged offset, and warn if a newer segment reuses old offsets."""
+        source = self._of(range_id)
+        top, began = source.top, new.facts.registered
+        if top is None or top.offset < new.offset:
+            source.top = new
+        elif began and began[1].time > top.place.time + self._report.margin:
+            source.top = new
+            self._warn(
+                new.place,
+                range_id,
+                f"{key_text(range_id)} goes back to offset {new.offset}, though"
+                f" {top.offset} is acknowledged at {top.place}",
+            )
+
+    def delivered(self, range_id: RangeId, records: tuple[Record, ...], new: Top) -> None:
+        """Note the records that a store returned, and warn if an offset's record changed."""
+        source = self._of(range_id)
+        if source.read is None or source.read.offset < new.offset:
+            source.read = new
+        for record in records:
+            at, content = (range_id, record.offset or 0), hash((record.key, record.value))
+            known = self._read.setdefault(at, (content, new.place))
+            if known[0] != content:
+                self._read[at] = content, new.place
+                self._warn(
+                    new.place,
+                    range_id,
+                    f"offset {at[1]} of {key_text(range_id)} holds another record"
+                    f" than at {known[1]}",
+                )
+        while len(self._read) > RECORDS:
+            self._read.popitem(last=False)
+
+    def routed(self, event: Event) -> None:
+        """Note the key bounds and ancestors of an event's ranges, and warn if views disagree."""
+        if "before" not in event.fields:
+            return
+        for range_id, one in first_stamp(event).ranges.items():
+            if one.block and one.block.parents:
+                source = self._of(range_id)
+                block = one.block.key_start, one.block.key_end, one.block.parents
+                if source.block is None or source.block[0] != block:
+                    if source.block:
+                        self._warn(
+                            event.place,
+                            range_id,
+                            f"{key_text(range_id)} has other keys or ancestors"
+                            f" than at {source.block[1]}",
+                        )
+                    source.block = block, event.place
+
+    def paged(self, event: Event, seen: Observed, parents: tuple[RangeId, ...]) -> None:
+        """Note how far a page of `read_consume` read each ancestor range before it moved on."""
+        cursor = seen.args["cursor"]
+        first, offset = cursor if isinstance(cursor, Cursor) else (0, 0)
+        match event.fields:
+            case {"reply": {"ok": [_, [int(last), _], list(skips)]}} if last > first:
+                passed = parents[first:last]
+            case _:
+                return
+        for each in passed:
+            source, left = self._of(each), (reached(offset, each, seen, skips), event.place)
+            source.left, offset = min(source.left or left, left), 0
+
+    def end(self, topic: str | None = None) -> None:
+        """Run the final checks on all ranges, or only on those of a deleted `topic`."""
+        for each in [one for one in self._sources if topic in {None, one.topic}]:
+            self._close(each, self._sources.pop(each))
+        for at in [one for one in self._read if one[0].topic == topic]:
+            del self._read[at]
+
+    def _close(self, range_id: RangeId, source: Source) -> None:
+        """[RDG-20] Warn if a consumer skipped records of a range and was not told so.
+
+        A consumer must be told of expired records too.
+        """
+        for top, verb in ((source.top, "acknowledged"), (source.read, "read")):
+            if top and source.left and source.left[0] <= top.offset:
+                offset, place = source.left
+                self._warn(
+                    place,
+                    range_id,
+                    f"a consumer leaves {key_text(range_id)} at offset {offset} without a"
+                    f" skip, though {top.offset} is {verb} at {top.place}",
+                )
+                return
+
+    def _warn(self, place: Place, range_id: RangeId, text: str) -> None:
+        self._report.doubt("passed", Sign(place, range_id, text))
+
+
+def stretches_read(seen: Observed, source: RangeId) -> list[tuple[int, int]]:
+    """Return the first offset and the end of each read by which a page got records of a range."""
+    return [
+        (got.records[0].offset or 0, (got.records[-1].offset or 0) + 1)
+        for effect, got in seen.effects
+        if isinstance(effect, ReadEffect) and effect.segment.range_id == source
+        if isinstance(got, Records) and got.records
+    ]
+
+
+def reached(offset: float, source: RangeId, seen: Observed, skips: list[object]) -> float:
+    """Return the first offset of a range, from `offset` on, that a page neither reads nor skips."""
+    stretches: list[tuple[int, float]] = [*stretches_read(seen, source)]
+    for skip in skips:
+        match skip:
+            case {"source_range_id": [source.topic, source.seq], "from": int(at), "offsets": many}:
+                stretches.append((at, at + many if isinstance(many, int) else inf))
+            case _:
+                pass
+    for start, end in sorted(stretches):
+        offset = max(offset, end) if start <= offset else offset
+    return offset

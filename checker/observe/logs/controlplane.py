@@ -1,0 +1,308 @@
+"""Replays the command log of one vnode (a shard of the control plane) and compares each reply.
+
+A log that begins in the middle is judged as far as possible: a topic from its creation on, a range
+from its first registration on, and everything from a snapshot on.
+"""
+
+from collections import OrderedDict
+from collections.abc import Iterable, Mapping
+from math import inf
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.calls.recorded_calls import answer
+from malachi_model.checker.model.calls.repairs import OF_PLANE, decided
+from malachi_model.checker.model.calls.terms import Term, count, field
+from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.cases.broken_clauses import COMMANDS
+from malachi_model.checker.observe.logs.log_format import (
+    Event,
+    Place,
+    command_of,
+    command_reply_of,
+    named_by,
+)
+from malachi_model.checker.observe.logs.log_report import Report, Violation
+from malachi_model.checker.observe.logs.logged_calls import Mismatch
+from malachi_model.checker.observe.logs.stamps import ONE_VNODE, Listed, read_stamp, view_of
+from malachi_model.checker.support.wording import in_brief
+from malachi_model.reference import controlplane, vnodes
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.vnodes import View
+from malachi_model.spec import commands, replies
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import CommandReply, Refusal
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Position, Range, RangeId, Segment, SegmentId
+
+VERSIONS = 4096
+"""How many past states are kept for each vnode (shard of the control plane)."""
+ASSUMED = Range(Position(0), Position(2), 2)
+"""A placeholder for a range that is known only because a segment was registered in it."""
+OF_SEGMENT = commands.SealSegment | commands.DeleteSegment | commands.SetSegmentReplicas
+MIDDLE = "the log does not show how the range began: add a snapshot"
+
+
+class Version(NamedTuple):
+    """The state of a vnode (shard of the control plane) after one entry of its log."""
+
+    place: Place
+    entry: Term
+    """The command and its reply; None for a snapshot."""
+    metadata: Metadata | None
+    """The vnode's metadata; None if only a part of it is known."""
+    tops: Map[RangeId, tuple[SegmentId, ...]]
+
+
+def tops_of(listed: Iterable[Listed]) -> tuple[SegmentId, ...]:
+    """Return a range's sealed segment with the highest end, and its active segment.
+
+    Only these decide whether the control plane accepts the registration of a new segment.
+    """
+    edges = {each: edge_of(segment) for each, segment in listed}
+    sealed = sorted((edge, each) for each, edge in edges.items() if edge is not None)
+    return (*(each for _, each in sealed[-1:]), *(each for each in edges if edges[each] is None))
+
+
+class CommandLog:
+    """Replays and checks the command log of one vnode (shard of the control plane)."""
+
+    def __init__(self, report: Report) -> None:
+        self._report = report
+        self.index = 0
+        self.time = -inf
+        """The time at which the vnode's latest log entry was logged."""
+        self.versions: OrderedDict[int, Version] = OrderedDict()
+        self._metadata = Metadata()
+        self._is_whole = True
+        """Whether the vnode's whole state is known.
+
+        If not, only the topics and segments in `_metadata` are known.
+        """
+        self._tops: Map[RangeId, tuple[SegmentId, ...]] = Map()
+        self._repairs: frozenset[str] = frozenset()
+        self._has_all_entries = True
+
+    def restore(self, event: Event) -> Mapping[SegmentId, Segment]:
+        """Continue the replay from a snapshot of the control plane, and return its segments.
+
+        If the replay has already reached the snapshot's index, compare the two instead.
+        """
+        index = count(field(event.fields, "index", ""), "index")
+        stamp = read_stamp(field(event.fields, "state", ""), "state")
+        shown = vnodes.merged(view_of(stamp))
+        if index < self.index or (index == self.index and self._is_whole and self.versions):
+            self._compare_snapshot(event, index, shown)
+            return {}
+        self.index, self._metadata, self._is_whole = index, shown, True
+        self._has_all_entries = not index
+        self._tops = Map({each: tops_of(one.segments) for each, one in stamp.ranges.items()})
+        self._keep(event.place, None)
+        return shown.segments
+
+    def _compare_snapshot(self, event: Event, index: int, shown: Metadata) -> None:
+        """Check that a snapshot lists the same segments as the replay at its index."""
+        known = self.versions.get(index)
+        if known is None or known.metadata is None:
+            return
+        self._report.tally["commands", ""] += 1
+        for each in sorted({*known.metadata.segments, *shown.segments}):
+            due, listed = (described(one.segments.get(each)) for one in (known.metadata, shown))
+            if due != listed:
+                text, about = str(Mismatch(f"segment {key_text(each)}", due, listed)), {each}
+                self._report.refuse(
+                    Violation(
+                        event.place, "commands", "RNG-43", text, (known.place,), frozenset(about)
+                    )
+                )
+                return
+
+    def take(self, event: Event) -> tuple[Command, CommandReply] | None:
+        """Judge a log entry, and return its command and reply.
+
+        Returns None for an entry that was seen before, or that moves a topic between vnodes.
+        """
+        line = event.fields
+        entry: Any = [field(line, "command", ""), field(line, "reply", "")]
+        index = count(field(line, "index", ""), "index")
+        if index <= self.index:
+            self._compare(event, index, entry)
+            return None
+        is_move = isinstance(entry[0], list) and entry[0][:1] in (
+            ["extract_topic"],
+            ["insert_topic"],
+        )
+        if is_move or line.get("previous", index - 1) != self.index:
+            self._forget()
+        if is_move:
+            self.index = index
+            self._report.tally["commands", "a topic moved between vnodes: add a snapshot"] += 1
+            return None
+        command, reply = command_of(entry[0], "command"), command_reply_of(entry[1], "reply")
+        self.index, self._repairs = index, event.header.repairs & OF_PLANE
+        if self._is_decided(command, reply):
+            self._judge(event, command, reply)
+        else:
+            self._report.tally["commands", MIDDLE] += 1
+            self._assume(command, reply)
+        self._keep(event.place, entry)
+        return command, reply
+
+    def _compare(self, event: Event, index: int, entry: Term) -> None:
+        """Check that two replicas of the control plane logged the same entry at one log index."""
+        known = self.versions.get(index)
+        if known is None or known.entry is None:
+            self._report.tally["commands", "an entry comes behind later ones"] += 1
+            return
+        self._report.tally["commands", ""] += 1
+        if known.entry != entry:
+            text = str(Mismatch(f"entry {index}", known.entry, entry))
+            self._report.refuse(Violation(event.place, "commands", "RNG-43", text, (known.place,)))
+
+    def _judge(self, event: Event, command: Command, reply: CommandReply) -> None:
+        due = self._apply(command)
+        is_due = due == reply or answer(due) == answer(reply)
+        if not is_due and self._repairs and not self._has_all_entries:
+            self._report.tally["commands", "a repair may remember commands that the log lacks"] += 1
+            self._forget()
+            return
+        self._report.tally["commands", ""] += 1
+        if is_due:
+            return
+        about = frozenset(named_by(event.fields))
+        earlier = [each.place for each in self.versions.values() if is_about(each.entry, command)]
+        path = f"the reply to {in_brief(event.fields['command'])}"
+        text, clause = str(Mismatch(path, answer(due), answer(reply))), COMMANDS.get(command.tag)
+        self._report.refuse(
+            Violation(event.place, "commands", clause or "RNG-4", text, tuple(earlier[-2:]), about)
+        )
+        self._forget()
+
+    def _apply(self, command: Command) -> CommandReply:
+        """Apply a command to the replayed control plane, and return the reference's reply.
+
+        A registration is checked only against the segments that decide it: the range's last sealed
+        and active ones, and one with the same id.
+        """
+        whole = self._metadata
+        if not isinstance(command, commands.RegisterSegment):
+            self._metadata, reply = self._decide(whole, command)
+            if isinstance(command, commands.DeleteTopic):
+                self._tops = Map(
+                    one for one in self._tops.items() if one[0] in self._metadata.ranges
+                )
+            elif isinstance(command, commands.DeleteSegment):
+                self._find_tops(command.segment_id)
+            return reply
+        one, range_id = command.segment_id, command.range_id
+        ids = (*self._tops.get(range_id, ()), one)
+        near = {each: whole.segments[each] for each in ids if each in whole.segments}
+        after, reply = self._decide(replace(whole, segments=Map(near)), command)
+        if not isinstance(reply, Refusal):
+            self._metadata = replace(after, segments=whole.segments.update(after.segments))
+            self._tops = self._tops.set(range_id, tops_of(after.segments.items()))
+        return reply
+
+    def _decide(self, metadata: Metadata, command: Command) -> tuple[Metadata, CommandReply]:
+        """Apply a command to one vnode's metadata, with the repairs of the control plane."""
+
+        def view_with(one: Metadata) -> View:
+            return replace(ONE_VNODE, vnodes=Map({vnodes.DEFAULT_VNODE: one}))
+
+        def documented(view: View, request: Command) -> tuple[View, CommandReply]:
+            after, reply = controlplane.apply(view.vnodes[vnodes.DEFAULT_VNODE], request)
+            return view_with(after), reply
+
+        if not self._repairs:
+            return controlplane.apply(metadata, command)
+        view, reply = decided(self._repairs, documented, view_with(metadata), command)
+        return view.vnodes[vnodes.DEFAULT_VNODE], reply
+
+    def _find_tops(self, gone: SegmentId) -> None:
+        range_id = gone.range_id
+        if gone in self._tops.get(range_id, ()):
+            listed = controlplane.segments_of(self._metadata, range_id)
+            self._tops = self._tops.set(range_id, tops_of(listed))
+
+    def _is_decided(self, command: Command, reply: CommandReply) -> bool:
+        """Return whether enough of the state is known to determine the reply to a command."""
+        known = self._metadata
+        topic = getattr(command, "topic", None) or vnodes.topic_of(command)
+        if self._is_whole or topic in known.topics:
+            return True
+        if isinstance(reply, replies.Migrating):
+            return False
+        if isinstance(command, OF_SEGMENT):
+            return command.segment_id in known.segments
+        if isinstance(command, commands.RegisterSegment):
+            is_older = reply == replies.SegmentExists() and command.segment_id not in known.segments
+            tops = [known.segments[each] for each in self._tops.get(command.range_id, ())]
+            return bool(tops) and not is_older and all((each.length or 0) >= 0 for each in tops)
+        return isinstance(command, commands.SplitRange) and bool(
+            controlplane.active_segment(known, command.range_id)
+        )
+
+    def _assume(self, command: Command, reply: CommandReply) -> None:
+        """Apply a command whose logged reply cannot be checked, and trust that reply."""
+        match command:
+            case _ if isinstance(reply, Refusal | replies.Unexpected):
+                pass
+            case commands.CreateTopic():
+                self._forget_ranges(each for each in self._tops if each.topic == command.topic)
+                self._apply(command)
+            case commands.RegisterSegment(range_id):
+                self._forget_ranges([range_id])
+                ranges = self._metadata.ranges.set(range_id, ASSUMED)
+                self._metadata = replace(self._metadata, ranges=ranges)
+                self._apply(command)
+            case commands.SplitRange(range_id):
+                self._forget_ranges([range_id])
+            case commands.MergeRanges(first, second):
+                self._forget_ranges([first, second])
+            case commands.SealTopic(topic) | commands.DeleteTopic(topic):
+                self._forget_ranges(each for each in self._tops if each.topic == topic)
+            case _:
+                pass
+
+    def _forget_ranges(self, ranges: Iterable[RangeId]) -> None:
+        known, gone = self._metadata, {each for each in ranges if each in self._tops}
+        if gone:
+            self._tops = Map(one for one in self._tops.items() if one[0] not in gone)
+            self._metadata = replace(
+                known,
+                ranges=Map(one for one in known.ranges.items() if one[0] not in gone),
+                segments=Map(one for one in known.segments.items() if one[1].range_id not in gone),
+            )
+
+    def _forget(self) -> None:
+        self._metadata, self._is_whole, self._tops = Metadata(), False, Map()
+        self._has_all_entries = False
+
+    def _keep(self, place: Place, entry: Term) -> None:
+        known = self._metadata if self._is_whole else None
+        self.time = place.time
+        self.versions[self.index] = Version(place, entry, known, self._tops)
+        if len(self.versions) > VERSIONS:
+            self.versions.popitem(last=False)
+
+
+def described(one: Segment | None) -> Term:
+    """Return a segment's start, length and replicas, for comparison with a snapshot."""
+    if one is None:
+        return "not listed"
+    return {"start": one.start_offset, "length": one.length, "replicas": list(one.replica_set)}
+
+
+def is_about(entry: Any, command: Command) -> bool:  # noqa: ANN401 # a command and its reply
+    """Return whether a log entry changed the segment, range or topic that a command targets."""
+    if entry is None or isinstance(command_reply_of(entry[1], "reply"), Refusal):
+        return False
+    other = command_of(entry[0], "command")
+    segment_id = getattr(other, "segment_id", None)
+    if isinstance(command, OF_SEGMENT):
+        return segment_id == command.segment_id
+    if isinstance(command, commands.RegisterSegment | commands.SplitRange):
+        range_id = segment_id.range_id if segment_id else getattr(other, "range_id", None)
+        return range_id == command.range_id
+    return segment_id is None and vnodes.topic_of(other) == vnodes.topic_of(command)

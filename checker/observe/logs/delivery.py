@@ -1,0 +1,305 @@
+"""Finds the acknowledged records that a page omits although it had to deliver them.
+
+A page omits the offsets that its cursor passes unread. If it says that nothing is left, it also
+omits all higher offsets. That is harmless if the records there have expired, or if the frontend
+does not have to know of them yet. It has to know of a record once it has acknowledged it, or has
+refreshed its view and recovered the range since another frontend did.
+"""
+
+from bisect import bisect_left, insort
+from collections import OrderedDict, deque
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from math import inf
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.observe.logs.consumers import (
+    RANGES,
+    RECORDS,
+    Top,
+    reached,
+    stretches_read,
+)
+from malachi_model.checker.observe.logs.log_format import Event, Place
+from malachi_model.checker.observe.logs.log_report import Report, Violation
+from malachi_model.checker.observe.logs.logged_calls import Observed
+from malachi_model.checker.observe.logs.segment_facts import Facts, Omission, Omitted
+from malachi_model.reference import vnodes
+from malachi_model.spec.vocabulary import DONE, Cursor, RangeId, SegmentId, VnodeId
+
+PAGES = frozenset({"read_consume", "stream_history", "read_history"})
+"""The calls that give records to consumers."""
+WINDOW = RECORDS // 2
+"""For how many later acknowledgements and omissions an omission waits before it is checked.
+
+An acknowledgement may come later in the log than a page that it preceded.
+"""
+OFFSET, FIRST = attrgetter("offset"), attrgetter("first")
+
+
+class Refresh(NamedTuple):
+    """What the log shows about the time at which a frontend read one vnode."""
+
+    installed: Place
+    entry: Place | None
+    """The last command that the read saw, if it is logged."""
+    earliest: float
+    """A time before which the read cannot have happened."""
+
+
+class Duty(NamedTuple):
+    """What a frontend has to know of one range."""
+
+    own: Top | None = None
+    """The highest offset that the frontend has acknowledged itself."""
+    refresh: Refresh | None = None
+    """The last refresh after which the frontend has recovered the range."""
+    end: int | None = None
+    """The highest end that a recovery has brought."""
+
+
+@dataclass(slots=True)
+class Duties:
+    """What one frontend has to know, from the calls that it has logged since its start."""
+
+    refreshes: dict[VnodeId | None, Refresh] = field(default_factory=dict)
+    ranges: OrderedDict[RangeId, Duty] = field(default_factory=OrderedDict)
+
+    def of(self, range_id: RangeId) -> Duty:
+        """Return what the frontend has to know of a range."""
+        return self.ranges.get(range_id) or Duty()
+
+    def installed(self, event: Event, entries: Mapping[VnodeId, Place | None], died: float) -> None:
+        """Note a new view, with the last command of each vnode that answered.
+
+        `died` is the time of the frontend's previous event. A restart reads its view after that.
+        """
+        for vnode, entry in entries.items():
+            earliest = min(entry.time, event.place.time) if entry else -inf
+            earliest = max(earliest, died) if event.name == "open" else earliest
+            self.refreshes[vnode] = Refresh(event.place, entry, earliest)
+
+    def acknowledged(self, range_id: RangeId, new: Top) -> None:
+        """Note an offset that the frontend has acknowledged."""
+        duty = self.of(range_id)
+        if duty.own is None or duty.own.offset < new.offset:
+            self._keep(range_id, duty._replace(own=new))
+
+    def recovered(self, event: Event, range_id: RangeId, end: int | None) -> None:
+        """[RFR-23] Note a range's recovery. `end` is None if the primary did not answer."""
+        duty = self.of(range_id)
+        if end is None and (duty.own or duty.end is not None):
+            return  # the frontend may go on with the end that it knows
+        refresh = self.refreshes.get(vnodes.route(event.header.ring, range_id.topic))
+        end = end if duty.end is None or end is None else max(end, duty.end)
+        self._keep(range_id, Duty(duty.own, refresh, end))
+
+    def _keep(self, range_id: RangeId, duty: Duty) -> None:
+        self.ranges[range_id] = duty
+        self.ranges.move_to_end(range_id)
+        if len(self.ranges) > RANGES:
+            self.ranges.popitem(last=False)
+
+
+class Acknowledged(NamedTuple):
+    """The acknowledgements of one segment."""
+
+    first: int
+    """The offset of the first one in the log."""
+    facts: Facts
+    steps: list[Top]
+    """The recent ones, by offset. One is left out if a higher offset was acknowledged earlier."""
+
+    def add(self, new: Top) -> None:
+        """Insert an acknowledgement into `steps`."""
+        steps = self.steps
+        begin = end = bisect_left(steps, new.offset, key=OFFSET)
+        if end < len(steps) and steps[end].place.time <= new.place.time:
+            return
+        while begin and steps[begin - 1].place.time > new.place.time:
+            begin -= 1
+        steps[begin:end] = [new]
+
+    def earliest(self, omission: Omission) -> Top | None:
+        """Return the earliest known acknowledgement of an offset that a page omits."""
+        at = bisect_left(self.steps, omission.start, key=OFFSET)
+        lowest = [Top(*self.facts.lowest, self.facts)] if self.facts.lowest else []
+        known = (each for each in lowest + self.steps[at : at + 1] if omission.has(each.offset))
+        return min(known, key=attrgetter("place"), default=None)
+
+
+class Delivery:
+    """Compares the offsets that pages omit with those that are acknowledged.
+
+    What it finds goes into the `Facts` of the segment, because a deletion may still be logged.
+    """
+
+    def __init__(self, report: Report) -> None:
+        self._report = report
+        self._segments: dict[SegmentId, Acknowledged] = {}
+        self._ranges: dict[RangeId, list[Acknowledged]] = {}
+        self._recent: deque[tuple[list[Top], int]] = deque()
+        self._waiting: deque[tuple[int, Omission, Duty]] = deque()
+        self._count = 0
+
+    def acknowledged(self, segment_id: SegmentId, new: Top) -> None:
+        """[RDG-37] Note an acknowledged offset, or one that a page read before that."""
+        if (known := self._segments.get(segment_id)) is None:
+            known = self._segments[segment_id] = Acknowledged(new.offset, new.facts, [])
+            insort(self._ranges.setdefault(segment_id.range_id, []), known, key=FIRST)
+        known.add(new)
+        self._recent.append((known.steps, new.offset))
+        if len(self._recent) > RECORDS:
+            steps, offset = self._recent.popleft()
+            del steps[: min(bisect_left(steps, offset + 1, key=OFFSET), len(steps) - 1)]
+        self._advance()
+
+    def forget(self, segment_id: SegmentId) -> None:
+        """Drop a segment that the judge no longer tracks."""
+        if gone := self._segments.pop(segment_id, None):
+            listed = self._ranges[segment_id.range_id]
+            at = bisect_left(listed, gone.first, key=FIRST)
+            del listed[next(each for each in range(at, len(listed)) if listed[each] is gone)]
+            if not listed:
+                del self._ranges[segment_id.range_id]
+
+    def omitted(self, omission: Omission, duty: Duty) -> None:
+        """Note offsets that a page omits, and what its frontend had to know of their range."""
+        self._waiting.append((self._count, omission, duty))
+        self._advance()
+
+    def end(self) -> None:
+        """Check the omissions that are still waiting."""
+        while self._waiting:
+            self._check(*self._waiting.popleft()[1:])
+
+    def _advance(self) -> None:
+        self._count += 1
+        if self._waiting and self._waiting[0][0] < self._count - WINDOW:
+            self._check(*self._waiting.popleft()[1:])
+
+    def _check(self, omission: Omission, duty: Duty) -> None:
+        """Note in each segment an omitted record that the page had to deliver, or may have had."""
+        margin, listed = self._report.margin, self._ranges.get(omission.range_id, [])
+        own = duty.own
+        if own and omission.has(own.offset) and own.place.time <= omission.page.time:
+            note(own, omission, is_due=True)
+        begin = max(0, bisect_left(listed, omission.start, key=FIRST) - 1)
+        for known in map(listed.__getitem__, range(begin, len(listed))):
+            facts = known.facts
+            if facts.lowest and facts.lowest[0] >= omission.stop:
+                return
+            if omission.may_follow(facts.deleted, margin) or not (
+                record := known.earliest(omission)
+            ):
+                continue
+            is_due = is_record_due(record, omission, duty, margin)
+            # Later segments have later records, or were noted together with this one.
+            if is_due is False or not note(record, omission, is_due=bool(is_due)):
+                return
+
+
+def note(record: Top, omission: Omission, *, is_due: bool) -> bool:
+    """Keep an omitted record in its segment's facts; return False if that adds nothing."""
+    # The page that read a record may have failed, or dropped it for its key.
+    is_certain = is_due and omission.is_certain and record.place.name not in PAGES
+    new = Omitted(record.offset, record.place, omission)
+    old = record.facts.omitted.get(is_certain)
+    if old is None or omission.page < old.omission.page:
+        record.facts.omitted[is_certain] = new
+        return True
+    return old.omission.page == omission.page or old.omission.stop < omission.stop
+
+
+def is_record_due(record: Top, omission: Omission, duty: Duty, margin: float) -> bool | None:
+    """Return whether a page had to deliver a record, whoever acknowledged it.
+
+    Returns None if the log cannot tell. It shows when a view was installed, but not when the view
+    was read or when a recovery began.
+    """
+    refresh, time, registered = duty.refresh, record.place.time, record.facts.registered
+    if omission.is_passed:
+        # A later segment has these offsets only if they start again, which `Consumers` notices.
+        began = min(time, registered[1].time if registered else inf)
+        return None if abs(began - omission.page.time) < margin else began <= omission.page.time
+    if refresh is None or time + margin >= omission.page.time:
+        return False
+    if refresh.entry and registered and refresh.entry < registered[1]:
+        return False  # the view was read before the segment began
+    is_recovered = duty.end is not None and record.offset < duty.end
+    # Only after a restart can no older recovery be under way.
+    if time + margin < refresh.earliest and (is_recovered or refresh.installed.name == "open"):
+        return True
+    is_open = time + (-margin if is_recovered else margin) <= refresh.installed.time
+    return None if is_open else False
+
+
+def shows_reads(event: Event) -> bool:
+    """Return whether a page's event shows what was read. An empty page may leave out `effects`."""
+    match event.fields.get("reply"):
+        case {"ok": [] | [[], *_]}:
+            return True
+        case _:
+            return "effects" in event.fields
+
+
+def omissions_of(
+    event: Event, seen: Observed, parents: tuple[RangeId, ...], *, is_certain: bool
+) -> Iterator[Omission]:
+    """Yield the stretches of offsets that a page omits, in its range and in the ancestors.
+
+    `is_certain` says that `parents` are the ancestors in the frontend's own view.
+    """
+    sources, cursor = (*parents, seen.args["range"]), seen.args.get("cursor")
+    first, start = cursor if isinstance(cursor, Cursor) else (0, 0)
+    is_stream = seen.op == "read_consume"
+    skips: list[Any] = []
+    match seen.op, seen.reply:
+        case "read_consume", {"ok": [list(records), [int(last), int(stop)], list(skips)]}:
+            is_end = not records
+        case "stream_history", {"ok": [_, [int(last), int(stop)]]}:
+            is_end = False
+        case ("stream_history", {"ok": [_, "done"]}) | ("read_history", {"ok": _}):
+            last, stop, is_end = len(parents), 0, True
+        case _:
+            return
+    if cursor == DONE or min(first, start) < 0:
+        return
+    for at in range(first, min(last + 1, len(sources))):
+        source, is_own, unread = sources[at], at == len(parents), start if at == first else 0
+        gaps: list[tuple[float, float]] = []
+        for begin, end in sorted(stretches_read(seen, source)):
+            gaps.append((unread, begin))
+            unread = max(unread, end)
+        # A consumer that leaves an ancestor without a skip is noticed by `Consumers`.
+        passed = stop if at == last else reached(unread, source, seen, skips) if is_stream else inf
+        found = [(*each, is_stream) for each in (*gaps, (unread, passed))]
+        if is_own and is_end:
+            found.append((max(unread, passed), inf, False))
+        # An ancestor also holds records of other keys, which the page does not have to deliver.
+        is_sure = is_certain and is_own and event.header.skew is not None
+        for low, high, is_passed in found:
+            if low < high:
+                yield Omission(
+                    event.place, event.until, event.header, source, low, high, is_passed, is_sure
+                )
+
+
+def omission_text(segment_id: SegmentId, omitted: Omitted) -> str:
+    """Describe an omitted record in one sentence."""
+    start, stop = omitted.omission.start, omitted.omission.stop
+    name = key_text(segment_id.range_id)
+    told = f"told that {name} ends at {start}" if stop == inf else f"moved from {start} to {stop}"
+    verb = "read" if omitted.acknowledged.name in PAGES else "acknowledged"
+    record = f"offset {omitted.offset} is {verb} in segment {key_text(segment_id)}"
+    return f"a consumer is {told}, but {record}"
+
+
+def undelivered(segment_id: SegmentId, omitted: Omitted) -> Violation:
+    """Return the violation for a stored record that a page had to deliver, and omits."""
+    omission, about = omitted.omission, frozenset({segment_id})
+    clause = "RDG-18" if omission.stop == inf else "RDG-14"
+    text = f"{omission_text(segment_id, omitted)}, which has not expired"
+    return Violation(omission.page, "durability", clause, text, (omitted.acknowledged,), about)

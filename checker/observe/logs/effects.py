@@ -1,0 +1,149 @@
+"""Parses the requests that a logged call made, and infers the frontend's options from them.
+
+These requests (commands, batches and reads) are the call's effects.
+"""
+
+from typing import Any
+
+from malachi_model.checker.conform.variants import Repairs
+from malachi_model.checker.model.calls import recorded_calls
+from malachi_model.checker.model.calls.environment import (
+    CommandAnswer,
+    CommandEffect,
+    Effect,
+    Installed,
+    ReadEffect,
+    ReplicateEffect,
+)
+from malachi_model.checker.model.calls.recording_codecs import form_of
+from malachi_model.checker.model.calls.terms import Term, field, fields, text, whole, wrong
+from malachi_model.checker.observe.logs.log_format import (
+    Event,
+    Line,
+    arguments_in,
+    brokers_of,
+    command_of,
+    command_reply_of,
+    effects_in,
+    records_of,
+    remembered,
+    segment_of,
+)
+from malachi_model.checker.observe.logs.logged_calls import UNSAID, Observed
+from malachi_model.checker.observe.logs.stamps import UNKNOWN_OPTIONS, Stamp, read_stamp, view_of
+from malachi_model.reference.frontend import Options
+from malachi_model.spec.commands import RegisterSegment
+from malachi_model.spec.replies import Failed, Records, Sealed, Unexpected
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    Offset,
+    PolicyName,
+    SegmentId,
+    TopicPolicy,
+)
+
+POLICY = form_of(TopicPolicy | None)
+policy_of = remembered(POLICY.decode)
+TO_STORE: dict[str, Any] = {"primary": text, "segment": segment_of}
+REQUESTS = {
+    "replicate": TO_STORE
+    | {"replica_set": brokers_of, "base_offset": whole, "records": records_of},
+    "read": TO_STORE | {"offset": whole, "max": whole},
+}
+NEVER_FULL = ByteSize(1 << 128)
+
+
+def observed_in(event: Event) -> Observed:
+    """Parse the arguments, effects and reply of an event's call. Raises MalformedError."""
+    line, op = event.fields, event.name
+    args = arguments_in(op, line.get("args", {}))
+    effects: list[tuple[Effect, object]] = []
+    seen = Observed(op, args, effects, line.get("reply", UNSAID), event.header.mode)
+    if event.header.repairs:
+        seen.repairs = Repairs(demanded=event.header.repairs)
+    for each in effects_in(line) if "effects" in line else ():
+        if each.get("kind") == "policy":
+            name = PolicyName(text(field(each, "request", "effects"), "effects.request"))
+            seen.policies = seen.policies.set(name, policy_of(each.get("reply"), "effects.reply"))
+        else:
+            effects.append(effect_of(each))
+            seen.brings_view |= each.get("view") is not None and each["kind"] == "command"
+    return seen
+
+
+def effect_of(term: Line) -> tuple[Effect, object]:
+    """Parse one request that a logged call made, such as a command, with its answer."""
+    kind, request, reply = term.get("kind"), term.get("request"), field(term, "reply", "effects")
+    if kind == "command":
+        effect = CommandEffect(command_of(request, "effects.request"))
+        got = answer_of(reply, "effects.reply")
+        if term.get("view") is not None:
+            view = view_of(read_stamp(term["view"], "effects.view"))
+            return effect, CommandAnswer(got.reply, Installed(view))
+        return effect, got
+    if not isinstance(kind, str) or kind not in REQUESTS:
+        raise wrong("effects.kind", "command, replicate, read or policy", kind)
+    given, name = fields(request, "effects.request"), "effects.request"
+    parts = [read(field(given, each, name), name) for each, read in REQUESTS[kind].items()]
+    if kind == "replicate":
+        match reply:
+            case {"error": ["sealed", int(end)]}:
+                return ReplicateEffect(*parts), Sealed(Offset(end))
+            case _:
+                return ReplicateEffect(*parts), recorded_calls.ANSWERS["replicate"](
+                    reply, "effects.reply"
+                )
+    if isinstance(reply, dict) and "ok" in reply:
+        return ReadEffect(*parts), Records(records_of(reply["ok"], "effects.reply"))
+    return ReadEffect(*parts), recorded_calls.ANSWERS["read"](reply, "effects.reply")
+
+
+@remembered
+def answer_of(term: Term, name: str) -> CommandAnswer:
+    """Parse the control plane's reply to a command, for a reply that brought no new view."""
+    got = command_reply_of(term, name)
+    return CommandAnswer(got, "keep" if isinstance(got, Failed | Unexpected) else "apply")
+
+
+@remembered
+def options_of(term: Term, name: str) -> Options:
+    """Parse the `options` of a produce event, which are written like the arguments of `open`."""
+    given = arguments_in("open", fields(term, name))
+    return replace(UNKNOWN_OPTIONS, **given)
+
+
+def placing_as_seen(options: Options, seen: Observed) -> Options:
+    """Return frontend options that place each new segment on the replicas that the log shows."""
+    commands = [each.command for each, _ in seen.effects if isinstance(each, CommandEffect)]
+    placed = {
+        one.segment_id: one.replica_set for one in commands if isinstance(one, RegisterSegment)
+    }
+
+    def rank(segment_id: SegmentId, broker: Broker) -> int:
+        replicas = placed.get(segment_id) or next(iter(placed.values()), ())
+        return len(replicas) - replicas.index(broker) if broker in replicas else 0
+
+    brokers = tuple(broker for replicas in placed.values() for broker in replicas)
+    return Options(
+        brokers or (Broker("any broker"),),
+        max([1, *map(len, placed.values())]),
+        options.segment_max_bytes,
+        position_fun=options.position_fun,
+        rank_fun=rank,
+    )
+
+
+def rolling_as_seen(options: Options, limit: int | None, before: Stamp, after: Stamp) -> Options:
+    """Return a frontend's options with the maximum segment size set to `limit`.
+
+    If the log gives no limit, choose one that makes the call roll exactly the segments that its
+    logged states show as rolled.
+    """
+    full = (
+        one.head.bytes
+        for each, one in after.ranges.items()
+        if one.head and one.roll and each in before.ranges and not before.ranges[each].roll
+    )
+    return replace(options, segment_max_bytes=ByteSize(limit or min(full, default=NEVER_FULL)))

@@ -1,0 +1,485 @@
+"""Reads events from the lines of log files, and reports skipped, damaged or missing lines."""
+
+import heapq
+import re
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from io import DEFAULT_BUFFER_SIZE, RawIOBase
+from itertools import islice
+from math import inf
+from operator import attrgetter
+from pathlib import Path
+
+import orjson
+
+from malachi_model.checker.model.calls.terms import MalformedError, count, field, quoted, text
+from malachi_model.checker.observe.histories.formats import OURS, PACKED
+from malachi_model.checker.observe.logs import otlp
+from malachi_model.checker.observe.logs.broker_names import Names
+from malachi_model.checker.observe.logs.json_documents import Batch, one_a_line
+from malachi_model.checker.observe.logs.log_format import (
+    FORMAT,
+    KIND_OF,
+    ROLE_OF,
+    Event,
+    Header,
+    Line,
+    Place,
+    header_of,
+    holds_event,
+    json_of,
+)
+from malachi_model.checker.observe.logs.log_report import Report
+from malachi_model.checker.observe.logs.mapping import Item, LogMapping
+from malachi_model.checker.observe.logs.times import is_ordinary, time_of
+from malachi_model.checker.observe.pipes import STANDARD_INPUT
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.inputs import UnreadableError, read_batches
+from malachi_model.checker.support.wording import unknown
+from malachi_model.spec.values import replace
+
+NODES = 4096
+"""The most nodes whose last sequence number is remembered, to detect lost events."""
+AHEAD = 1 << 18
+"""The most bytes that are buffered ahead of the judge, summed over all files."""
+LINE = 512
+"""The usual size in bytes of an event that includes the frontend's state."""
+ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
+"""Maps each event name to the role, such as frontend or store, of the node that logs it.
+
+A node numbers its events separately in each role.
+"""
+OBJECT = re.compile(rb'\{\s*"[^"]*("\s*(:|$)|$)|^\{\s*$')
+"""Matches the start of a JSON object, even a truncated one, but not an Elixir tuple."""
+PIECE = re.compile(rb'\{("[^"{]*("\s*)?)?$')
+"""Matches a JSON object that is truncated before its first colon."""
+COLOUR = re.compile(rb"\x1b\[[0-9;]*m")
+PLAIN = re.compile(rb"[ -~]{40,}")
+SWAPPED = re.compile("[" + "".join(chr(each << 8) for each in range(0x20, 0x7F)) + "]{40,}")
+"""Matches ASCII text that was decoded as UTF-16 in the wrong byte order."""
+VARIED = 16
+"""How many distinct characters a text needs before it counts as wrongly decoded ASCII.
+
+This applies to matches of `PLAIN` and `SWAPPED`. Matches in real Chinese text and in box drawings
+have fewer.
+"""
+DISORDER = 1000
+"""By how many milliseconds a node's events may be out of time order without a warning."""
+TIME = attrgetter("place.time")
+OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
+
+
+@dataclass(slots=True)
+class Last:
+    """The last event that a node logged in one role, such as frontend or store."""
+
+    incarnation: object
+    number: int | None
+    damaged: int
+    """The number of unreadable lines before this event."""
+    header: Header
+    begun: float | None = None
+    """The time of the node's first event, the one with sequence number 1."""
+    time: float = -inf
+    """The time of the node's last event, if that event has no sequence number."""
+
+
+class Numbering:
+    """Finds lost and repeated events in all log files, by their sequence numbers."""
+
+    def __init__(self, report: Report) -> None:
+        self._report = report
+        self._last: OrderedDict[tuple[str, str], Last] = OrderedDict()
+        self.names = Names(report)
+        self.damaged = 0
+        """How many lines could not be read. Each may have been an event of any node."""
+
+    def checked(self, events: Iterable[Event]) -> Iterator[Event]:
+        """Yield the events without repetitions, marking each one that follows lost events."""
+        for event in events:
+            line, role = event.fields, (event.node, ROLES[event.name])
+            number, last = line.get("n"), self._last.get(role)
+            if (
+                last is not None
+                and last.number
+                and number == last.number + 1
+                and last.header is event.header
+                and last.incarnation == line.get("incarnation")
+            ):
+                last.number, last.damaged = number, self.damaged
+            elif not self._goes_on(event, role, last):
+                continue
+            self._last.move_to_end(role)
+            yield event
+
+    def _goes_on(self, event: Event, role: tuple[str, str], known: Last | None) -> bool:
+        """Handle an event whose sequence number is not simply the next one of its node.
+
+        Returns False if the event is a duplicate and should be skipped.
+        """
+        place, incarnation, number = event.place, *map(event.fields.get, ("incarnation", "n"))
+        self._report.has_unnumbered |= number is None
+        last = known or Last(incarnation, 0, 0, event.header)
+        if known is None or last.header is not event.header:
+            self._report.meet(role[1], place, event.header)
+        is_restart = number == 1 and incarnation is None and place.time != last.begun
+        if last.incarnation != incarnation or is_restart:
+            # A node that started again may have lost its last lines.
+            is_lost = known is not None or number not in {1, None}
+        elif number is None or last.number is None:
+            is_lost = last.damaged != self.damaged
+            if last.header is not event.header:
+                is_lost = True
+                said = f"{place} goes on behind a footer or another header; without `n`, lines may"
+                self._report.flawed("seam", Exit.UNDETERMINED, f"{said} be missing or repeated")
+        elif known and number <= last.number:
+            said = f"{place} is skipped: it is event {number} of its node, behind {last.number}"
+            said += "; lines are repeated, or files are joined in the wrong order"
+            self._report.flawed("repeated", Exit.UNDETERMINED, said)
+            self._last.move_to_end(role)
+            return False
+        elif (is_lost := number > last.number + 1) and known:
+            said = f"{place} is event {number} of its node, behind {last.number}: lines are missing"
+            self._report.flawed("gap", Exit.UNDETERMINED, said)
+            event.header.has_gap = True
+        is_lost |= self._goes_back(event, last)
+        begun = place.time if number == 1 else last.begun
+        time = place.time if number is None else -inf
+        self._last[role] = Last(incarnation, number, self.damaged, event.header, begun, time)
+        if len(self._last) > NODES:
+            self._last.popitem(last=False)
+        event.is_behind_gap = is_lost
+        return True
+
+    def _goes_back(self, event: Event, last: Last) -> bool:
+        """Return whether an event is much older than the previous one of its node, and report it.
+
+        This is for events without a sequence number.
+        """
+        if is_back := event.until + self._report.margin + DISORDER < last.time:
+            said = f"{event.place} is {last.time - event.until:,.0f} ms older than its node's last"
+            said += " event: a time is damaged, or lines are repeated or out of order"
+            self._report.flawed("disorder", Exit.UNDETERMINED, said)
+        return is_back
+
+
+class LogFile:
+    """Parses the lines of one log file, or of a pipe, into events."""
+
+    def __init__(
+        self, name: str, report: Report, numbering: Numbering, mapping: LogMapping | None = None
+    ) -> None:
+        self._name = name
+        self._report = report
+        self._numbering = numbering
+        self._mapping = mapping
+        self._header = replace(mapping.header) if mapping and mapping.header else None
+        self._count = 0
+        """How many events came since the last footer."""
+        self._has_events = False
+        self._has_footer = False
+        self._unfit = 0
+        """The number of the first line since the last footer that may be a damaged event.
+
+        This is a line that no rule of the mapping file matches.
+        """
+        self._has_damage = False
+        """Whether a line since the last footer could not be read."""
+        if self._header:
+            report.begin(self._header)
+
+    def events(self, batches: Iterable[Batch]) -> Iterator[Event]:
+        """Parse batches of numbered lines, and yield their events.
+
+        Raises CommandError for a file of another format. Consecutive events in a batch are parsed
+        together. Any other line, such as a header or a footer, is processed only after the events
+        before it have been yielded.
+        """
+        number = 0
+        ahead: list[Event] = []
+        for batch in batches:
+            for number, raw in batch:
+                for item in self._items(number, raw):
+                    try:
+                        if type(item) is dict and (name := event_named(item)):
+                            ahead.append(self._event(number, name, item))
+                        else:
+                            yield from handed_on(ahead)
+                            self._take_other(number, raw, item)
+                    except (MalformedError, RecursionError) as error:
+                        yield from handed_on(ahead)
+                        self._numbering.damaged += 1
+                        self._has_damage = True
+                        self._flawed("damaged", Exit.USAGE, number, str(error))
+            yield from handed_on(ahead)
+        self._tell_unfit()
+        if self._header is None:
+            said = f"{self._name} holds no event of {FORMAT}; --mapping reads other logs"
+            self._report.flawed("empty", Exit.USAGE, said)
+        elif self._count or not self._has_footer:
+            said = "the log ends without a footer, so it may be incomplete"
+            if self._mapping:
+                said += '; if it is complete, append the line {"footer": {}}'
+            self._flawed("open", Exit.UNDETERMINED, number, said)
+        elif not self._has_events:
+            said = f"{self._name} holds no event: check its recorder, or leave the file out"
+            self._report.flawed("idle", Exit.UNDETERMINED, said)
+
+    def _items(self, number: int, raw: bytes) -> Sequence[Item]:
+        """Return the JSON objects in a line. If the line is malformed, return `[error]` instead."""
+        try:
+            return self._objects(number, raw)
+        except (MalformedError, RecursionError) as error:
+            return [error]
+
+    def _objects(self, number: int, raw: bytes) -> Sequence[Item]:
+        """Return the objects in a line, ignoring text that a logger put around them."""
+        if raw.startswith(b"{"):
+            try:
+                found = json_of(raw)
+            except orjson.JSONDecodeError:
+                pass
+            else:
+                return [found] if self._mapping is None else self._mapped(number, raw, found)
+        raw = COLOUR.sub(b"", raw)
+        try:
+            is_otlp = self._mapping is not None and self._mapping.is_otlp
+            found = object_in(otlp.repaired(raw) if is_otlp else raw, is_native=not self._mapping)
+        except orjson.JSONDecodeError as error:
+            if self._mapping and self._mapping.skips(raw.decode(errors="replace")):
+                return [{}]
+            self._refuse_packed(number, raw)
+            raise MalformedError(why_unread(raw, error)) from None
+        if found is None or b"\0" in raw:
+            self._refuse_packed(number, raw)
+        return self._mapped(number, raw, found)
+
+    def _mapped(self, number: int, raw: bytes, found: Line | None) -> Sequence[Item]:
+        if self._mapping is None:
+            return [found or {}]
+        lines = self._mapping.lines_of(found, raw) or [{}]
+        if not self._unfit and self._mapping.has_unfit_text(found, raw):
+            self._unfit = number
+        if (
+            "wide" not in self._report.flaws
+            and any(lines)
+            and self._mapping.skips_event(found, raw)
+        ):
+            said = (
+                "the mapping's `skip` also fits this event, so it may hide damaged ones: narrow it"
+            )
+            self._flawed("wide", Exit.OK, number, said)
+        if found is None and any(lines) and not raw.endswith(b"\n"):
+            said = "not judged: this line has no line end, so it may be cut off in the middle"
+            self._flawed("cut", Exit.UNDETERMINED, number, said)
+            return []
+        return lines
+
+    def _refuse_packed(self, number: int, raw: bytes) -> None:
+        for magic, said in PACKED.items() if number == 1 else ():
+            if raw.startswith(magic):
+                raise CommandError(f"{self._name} is {said}")
+        if b"\0" in raw and self._header is None:
+            raise CommandError(f"{self._name} is neither UTF-8 nor UTF-16: save it as UTF-8")
+        if b"\0" in raw or is_misread(raw):
+            raise MalformedError("damaged or in another encoding, and counted as a lost event")
+
+    def _take_other(self, number: int, raw: bytes, line: Item) -> None:
+        """Handle a line that is not an event: a header, a footer, an error or other text."""
+        if isinstance(line, Exception):
+            raise line
+        if isinstance(line, otlp.Cut):
+            self._unfit, line = self._unfit or number, {}
+        name = line.get("event")
+        if str(line.get("format")).startswith("malachi-"):
+            self._begin(number, line)
+        elif isinstance(line.get("footer"), dict) and self._header is not None:
+            self._header.is_ended = self._end(number, line["footer"]) and not self._header.has_gap
+        elif isinstance(name, str) and "node" in line:
+            said = unknown("event", name, KIND_OF, "malachi-model schema events")
+            self._flawed("unknown", Exit.UNDETERMINED, number, f"skipped, as {said}")
+        elif "resourceLogs" in line:
+            self._flawed("otlp", Exit.USAGE, number, "this is OpenTelemetry: add --mapping otlp")
+        elif self._mapping is None and self._header and holds_event(raw.decode(errors="replace")):
+            raise MalformedError(
+                "an event is wrapped in other JSON or CSV; --mapping reads such lines"
+            )
+        elif self._mapping and self._mapping.is_otlp:
+            self._flawed("other", Exit.OK, number, "a record is skipped, as it is no event")
+        else:
+            self._flawed("other", Exit.OK, number, f"skipped, as it is no event: {quoted(raw)}")
+
+    def _end(self, number: int, footer: Line) -> bool:
+        """Process the footer of a log, and return whether all events before it are present."""
+        due = None if footer.get("events") is None else count(footer["events"], "footer.events")
+        counted, self._count, self._has_footer = self._count, 0, True
+        is_whole = not (self._has_damage or self._unfit) if due is None else due == counted
+        if due is None:
+            self._tell_unfit()
+        self._unfit, self._has_damage = 0, False
+        if due is not None and due != counted:
+            said = f"the footer counts {due} events, and there are {counted}"
+            if self._report.has_unnumbered:
+                said += "; without `n`, lost or repeated lines can make an event look impossible"
+            self._flawed("footer", Exit.USAGE, number, said)
+        return is_whole
+
+    def _tell_unfit(self) -> None:
+        if self._unfit and self._has_footer:
+            said = "text here fits no rule, and may be a damaged event: name other text in the"
+            said += " mapping's `skip`, or give the footer the number of events"
+            self._flawed("unfit", Exit.UNDETERMINED, self._unfit, said)
+
+    def _begin(self, number: int, line: Line) -> None:
+        for ours, said in OTHERS.items():
+            if line["format"].startswith(ours):
+                raise CommandError(f"{self._name} is {said}")
+        if self._count:
+            said = "another recording begins, and the one before it has no footer"
+            self._flawed("open", Exit.UNDETERMINED, number, said)
+        self._count, self._has_footer = 0, False
+        try:
+            self._header = header_of(line)
+        except MalformedError as error:
+            raise CommandError(f"{self._name}:{number}: {error}") from None
+        self._report.begin(self._header)
+
+    def _event(self, number: int, name: str, line: Line) -> Event:
+        if self._header is None:
+            said = "no header comes before the first event, so no kind counts as complete"
+            said += "; join rotated files in their order: `cat OLD NEW | malachi-model judge -`"
+            self._flawed("header", Exit.UNDETERMINED, number, said)
+            self._header = Header(repairs=self._report.repairs)
+        elif not self._count and self._has_footer:
+            self._header = replace(self._header, has_gap=False)  # another recording
+        self._count, self._has_events = self._count + 1, True
+        if None in line.values():  # an optional field that is null is not there
+            line = {key: each for key, each in line.items() if each is not None or key == "reply"}
+        if self._numbering.names.rename(line) and not self._header.is_placement_own:
+            self._header.is_placement_own = True
+            said = "the choice of replicas is not judged, as brokers are not named by strings"
+            self._flawed("placement", Exit.OK, number, said)
+        node, time, unit = line.get("node"), line.get("time"), self._header.time_unit
+        if type(node) is not str or type(line.get("n", 0)) is not int:
+            count(line.get("n", 0), "n")
+            node = text(field(line, "node", ""), "node")
+        if unit or type(time) is not int or not is_ordinary(time):
+            time = time_of(field(line, "time", ""), "time", unit)
+        until = time_of(line["until"], "until", unit) if "until" in line else time
+        self._header.is_ended, self._header.until = False, time
+        place = tuple.__new__(Place, (time, self._name, number, node, name))  # in half the time
+        return Event(name, node, place, until, line, self._header)
+
+    def _flawed(self, sort: str, code: Exit, number: int, said: str) -> None:
+        self._report.flawed(sort, code, f"{self._name}:{number}: {said}")
+
+
+def event_named(line: Line) -> str | None:
+    """Return the event name of a JSON object, or None if it is not a known event."""
+    name = line.get("event")
+    return name if type(name) is str and name in KIND_OF else None
+
+
+def handed_on(ahead: list[Event]) -> list[Event]:
+    """Return the buffered events, and clear the buffer `ahead`.
+
+    The first event gets the others in its `ahead` field, so that the judge can prepare them
+    together.
+    """
+    events = ahead.copy()
+    ahead.clear()
+    if events:
+        events[0].ahead = events[1:]
+    return events
+
+
+def object_in(raw: bytes, *, is_native: bool) -> Line | None:
+    """Return the JSON object embedded in a line, or None. Raises JSONDecodeError if damaged."""
+    begun = OBJECT.search(raw)
+    before = raw[: begun.start() if begun else None]
+    if b'"event":' in before:
+        raise MalformedError("the beginning of this line is missing; it counts as a lost event")
+    if begun is None:
+        return None
+    if PIECE.search(before):
+        raise MalformedError("a line that was cut off runs into this one; both count as lost")
+    end = raw.rfind(b"}") + 1
+    found: Line
+    try:
+        found = json_of(raw[begun.start() : None if b"{" in raw[end:] else end])
+    except orjson.JSONDecodeError as error:
+        # Only in our own format can an event be told from a logger's object behind it.
+        if not is_native or not is_remark(error.doc[error.pos :]):
+            raise
+        found = json_of(error.doc[: error.pos].encode())
+    return found
+
+
+def is_remark(behind: str) -> bool:
+    """Return whether the text after a JSON object was added by a logger, and can be ignored."""
+    is_closed = behind.count("{") == behind.count("}") and behind.find("{") < behind.find("}")
+    return is_closed and not re.search(r'"(event|node|footer|format)"', behind)
+
+
+def is_misread(raw: bytes) -> bool:
+    """Whether a line has another encoding than its file, as in files joined with `cat`."""
+    if raw.isascii():
+        return False
+    said = raw.decode(errors="replace")
+    rows = PLAIN.findall(said.encode("utf-16-le")) + SWAPPED.findall(said)
+    is_binary = said.count("\N{REPLACEMENT CHARACTER}") > max(len(said) // 3, VARIED)
+    return is_binary or any(len(set(each)) >= VARIED for each in rows)
+
+
+def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:
+    """Explain why a line is not valid JSON, with a hint on how to fix it."""
+    if raw.strip() == b"{" or re.match(rb"\[\s*\{", raw):
+        return "not one object a line: `jq -c .` rewrites objects so, and `jq -c '.[]'` a list"
+    if b"}\r{" in raw:
+        return "carriage returns end the lines from here on: `tr '\\r' '\\n'` mends that"
+    if not raw.endswith(b"\n"):
+        return "the log was cut off in the middle of this line"
+    try:
+        raw.decode()
+    except UnicodeDecodeError as undecodable:
+        return f"not UTF-8 at byte {undecodable.start}: save the file as UTF-8"
+    return f"not JSON, and counted as a lost event: {error.msg}, column {error.colno}"
+
+
+def batches_of(path: Path, size: int, stream: RawIOBase | None = None) -> Iterator[Batch]:
+    """Yield the lines of a file or of standard input in batches. Raises CommandError."""
+    try:
+        source = Path("/dev/stdin") if path == STANDARD_INPUT else path
+        yield from one_a_line(read_batches(stream or source, size=size))
+    except UnreadableError as error:
+        raise CommandError(error.located(path)) from None
+
+
+def events_of(
+    paths: Sequence[Path],
+    report: Report,
+    mapping: LogMapping | None = None,
+    streams: Mapping[Path, RawIOBase] | None = None,
+) -> Iterator[Event]:
+    """Yield the events of several files, merged by time. Each file's events keep their order.
+
+    `streams` has the content of each path that is already open.
+    """
+    streams = streams or {}
+    numbering, size = Numbering(report), max(AHEAD // (len(paths) or 1), DEFAULT_BUFFER_SIZE)
+    files = [
+        LogFile(str(path), report, numbering, mapping).events(
+            batches_of(path, size, streams.get(path))
+        )
+        for path in paths
+    ]
+    return numbering.checked(heapq.merge(*files, key=TIME))
+
+
+def events_in(lines: Iterable[bytes], report: Report, name: str = "log") -> Iterator[Event]:
+    """Yield the events of a log whose lines are already in memory."""
+    numbering = Numbering(report)
+    left = (each for each in enumerate(lines, 1) if not each[1].isspace())
+    batches = iter(lambda: list(islice(left, AHEAD // LINE)), [])
+    return numbering.checked(LogFile(name, report, numbering).events(one_a_line(batches)))

@@ -1,0 +1,334 @@
+"""The report on an event log: its violations, and how completely each invariant was checked."""
+
+from bisect import insort
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from malachi_model.checker.observe.logs.log_format import (
+    FRONTEND_KINDS,
+    ROLE_OF,
+    ROLES,
+    Header,
+    Place,
+)
+from malachi_model.checker.support.exits import Exit, worst
+from malachi_model.checker.support.wording import counted
+from malachi_model.spec.clauses import sentence_of
+from malachi_model.spec.vocabulary import RangeId, SegmentId
+
+KEPT = 1000
+"""The most violations of each sort (impossible events, harm to clients) that a report keeps.
+
+Further ones are only counted.
+"""
+TOLD = 10
+IDLE = "no event puts it to the test"
+
+
+class Law(NamedTuple):
+    """An invariant that is checked on an event log."""
+
+    sentence: str
+    kinds: tuple[str, ...]
+    """The kinds of events that must be logged for the invariant to be judged completely."""
+
+
+LAWS: Mapping[str, Law] = {
+    **{kind: Law("each call does what the reference does", (kind,)) for kind in FRONTEND_KINDS},
+    "continuity": Law("a frontend changes only by its calls", ()),
+    "commands": Law("the control plane answers as the reference does", ("command",)),
+    "replies": Law("a frontend hears what the control plane answered", ("command",)),
+    "views": Law("a refresh installs the view that it read", ("command", "refresh")),
+    "stores": Law("a store answers as the reference does", ("append", "fence")),
+    "answers": Law(
+        "a frontend hears what a store answered", ("append", "fence", "produce", "seal")
+    ),
+    "lengths": Law("a sealed length is what a fence answered", ("command", "fence")),
+    "durability": Law("acknowledged records are in the log", ("command", "produce")),
+}
+
+
+def roles_of(law: str) -> set[str]:
+    """Return the roles of the nodes whose events an invariant compares."""
+    roles = {ROLE_OF[kind] for kind in LAWS[law].kinds}
+    return roles | {"frontend"} if law in {"continuity", "replies"} else roles
+
+
+class Violation(NamedTuple):
+    """An event that breaks an invariant."""
+
+    place: Place
+    law: str
+    clause: str
+    text: str
+    """A description of what the log shows, and of what the specification allows."""
+    contradicts: tuple[Place, ...] = ()
+    about: frozenset[RangeId | SegmentId] = frozenset()
+
+    def lines(self, word: str) -> Iterator[str]:
+        """Yield the lines of the human-readable report."""
+        yield f"{self.place}: {word}"
+        yield f"  {self.text}"
+        yield f"  {self.clause}: {sentence_of(self.clause)}"
+        yield from (f"  contradicts {each}" for each in self.contradicts)
+
+    def content(self) -> dict[str, object]:
+        """Return the content of the JSON report."""
+        said = {name: getattr(self, name) for name in ("law", "clause", "text")}
+        others = [each._asdict() for each in self.contradicts]
+        return {"event": self.place._asdict(), **said, "contradicts": others}
+
+
+class Sign(NamedTuple):
+    """An event that suggests, but does not prove, that consumers of a range missed a record."""
+
+    place: Place
+    range_id: RangeId
+    text: str
+
+
+class Variation(NamedTuple):
+    """Counts the calls of one function that differ from the reference, but are allowed."""
+
+    first: Place
+    times: int
+    allowance: str
+    """What allows the difference: choices that the specification leaves open, or remedies."""
+
+
+class Share(NamedTuple):
+    """How often an invariant applied to an event, and how often it could be checked."""
+
+    law: str
+    judged: int
+    of: int
+    reason: str
+    """The most frequent reason for not judging; empty if the invariant was judged completely."""
+
+
+@dataclass(slots=True)
+class Report:
+    """Collects the violations, the problems of the log itself, and the counts of checks."""
+
+    events: int = 0
+    produces: int = 0
+    """How many calls of `produce` and `produce_plan` are logged."""
+    acknowledged: int = 0
+    """How often a frontend learned that a batch is stored."""
+    impossible: list[Violation] = field(default_factory=list)
+    """The events that no correct node could have logged, the earliest first."""
+    harm: list[Violation] = field(default_factory=list)
+    """The broken guarantees to clients, such as a lost acknowledged record.
+
+    A hole in the protocol can cause these even if every node followed the rules.
+    """
+    variations: dict[str, Variation] = field(default_factory=dict)
+    signs: list[Sign] = field(default_factory=list)
+    counts: Counter[str] = field(default_factory=Counter)
+    tally: dict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
+    """Counts the skipped checks, by invariant and by the reason for skipping.
+
+    The entry with an empty reason counts the checks that were made.
+    """
+    kinds: set[str] = field(default_factory=set)
+    """The kinds of events that are logged completely, according to at least one header."""
+    repairs: frozenset[str] = frozenset()
+    """The repairs that the user says every node has, beside those that its header names."""
+    flaws: dict[str, tuple[Exit, str]] = field(default_factory=dict)
+    """For each sort of problem with the log itself, its exit code and its first message."""
+    nodes: dict[str, set[str]] = field(default_factory=dict)
+    """The nodes that have events, by role."""
+    lacking: dict[str, str] = field(default_factory=dict)
+    """For each kind of event, a file whose nodes could log it but whose header omits it."""
+    margin: float = 0
+    """The greatest difference between two nodes' clocks, in milliseconds."""
+    has_history: bool = False
+    """Whether a complete client history is judged together with the log."""
+    announce: Callable[[str, Violation], None] | None = None
+    """A callback that is given each violation as soon as it is found.
+
+    A violation is an event that no correct node could log, or a broken guarantee to clients.
+    """
+    warn: Callable[[str, str], None] | None = None
+    """A callback that warns of a problem with the log itself, such as missing lines.
+
+    It is called for the first problem of each sort that prevents exit code 0.
+    """
+    seen: set[str] = field(default_factory=set)
+    """The kinds of events that occurred in the log."""
+    has_unnumbered: bool = False
+    """Whether any event lacked its sequence number `n`."""
+
+    def begin(self, header: Header) -> None:
+        """Note a header's clock skew, and the kinds of events it says are logged completely."""
+        header.repairs |= self.repairs
+        self.kinds |= header.kinds
+        self.margin = max(self.margin, 2 * (header.skew or 0))
+
+    def meet(self, role: str, place: Place, header: Header) -> None:
+        """Register a node and its role, such as store, at its first event after a header."""
+        if len(self.nodes.setdefault(role, set())) < KEPT:
+            self.nodes[role].add(place.node)
+        # Of the replicated log, one whole replica is enough.
+        for kind in set(ROLES[role]) - header.kinds - {"command"}:
+            self.lacking.setdefault(kind, place.file)
+
+    def refuse(self, found: Violation) -> None:
+        """Record an event that no correct node could have logged."""
+        self._keep("impossible", self.impossible, found)
+
+    def harmed(self, found: Violation) -> None:
+        """Record harm: a guarantee to clients was broken."""
+        self._keep("harm", self.harm, found)
+
+    def allow(self, place: Place, allowance: str) -> None:
+        """Count a call that differs from the reference in a way that the specification allows."""
+        first, times, _ = self.variations.get(place.name, (place, 0, allowance))
+        self.variations[place.name] = Variation(min(first, place), times + 1, allowance)
+
+    def _keep(self, sort: str, kept: list[Violation], found: Violation) -> None:
+        self.counts[sort] += 1
+        insort(kept, found, key=lambda each: each.place)
+        del kept[KEPT:]
+        if self.announce:
+            self.announce(sort, found)
+
+    def flawed(self, sort: str, code: Exit, text: str) -> None:
+        """Record a problem with the log itself, and the exit code that it implies."""
+        self.counts[sort] += 1
+        if sort not in self.flaws:
+            self.flaws[sort] = code, text
+            if self.warn and code is not Exit.OK:
+                self.warn(sort, text)
+
+    def note_absent_kinds(self) -> None:
+        """Report the kinds of events that a header declares as logged, but that never occurred.
+
+        If all events have sequence numbers, report only the kinds that a broken invariant needs.
+        """
+        absent = self.kinds - self.seen
+        if not self.has_unnumbered:
+            absent &= {kind for each in self.impossible for kind in LAWS[each.law].kinds}
+        if absent:
+            said = f"no event of these kinds came: {', '.join(sorted(absent))}. If they were"
+            self.flawed("absent", Exit.OK, f"{said} filtered out, take them out of the header")
+
+    def doubt(self, sort: str, sign: Sign) -> None:
+        """Record an event that suggests that consumers missed a record.
+
+        This leaves the verdict undecided, unless a complete client history is judged too.
+        """
+        if len(self.signs) < KEPT:
+            self.signs.append(sign)
+        if not self.has_history:
+            said = "Consumers may have missed records; --history decides that"
+            self.flawed(sort, Exit.OK, f"{sign.place}: {sign.text}. {said}")
+            self.tally["durability", "only a client history shows what readers get"] += 1
+
+    def notes(self) -> list[str]:
+        """Return one line for each sort of problem that the log has."""
+        return [
+            text + (f" (and {self.counts[sort] - 1:,} more)" if self.counts[sort] > 1 else "")
+            for sort, (_, text) in self.flaws.items()
+        ]
+
+    def shares(self) -> Iterator[Share]:
+        """Yield for each invariant how often it was checked, and why some checks were skipped."""
+        for name, law in LAWS.items():
+            reasons = Counter({why: n for (each, why), n in self.tally.items() if each == name})
+            total, judged = reasons.total(), reasons.pop("", 0)
+            reason = reasons.most_common(1)[0][0] if reasons else ""
+            if missing := [kind for kind in law.kinds if kind not in self.kinds]:
+                reason = f"the header's kinds lack {', '.join(missing)}"
+            elif kind := next((each for each in law.kinds if each in self.lacking), None):
+                reason = f"the kinds of {self.lacking[kind]} lack {kind}"
+            elif absent := sorted(roles_of(name) - self.nodes.keys()):
+                reason = f"no {absent[0]} is logged"
+            elif name == "durability" and self.produces and not self.acknowledged:
+                reason = f"nothing is acknowledged in {counted(self.produces, 'produce')}"
+            yield Share(name, judged, total, reason if reason or total else IDLE)
+
+    def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
+        """Return the exit code, which is 0 only if the required invariants were fully judged.
+
+        By default an invariant is required only if it applied at least once, because a correct log
+        may lack some kinds of events, such as heals.
+        """
+        if required is None:
+            required = [each.law for each in self.shares() if each.reason != IDLE] or LAWS
+        codes = [code for code, _ in self.flaws.values()]
+        if self.impossible or (self.harm and not allows_harm):
+            codes.append(Exit.BROKEN)
+        if not self.events:
+            return Exit.USAGE if Exit.USAGE in codes else Exit.NOTHING
+        if any(each.reason and each.law in required for each in self.shares()):
+            codes.append(Exit.UNDETERMINED)
+        return worst(codes)
+
+    def lines(self, most: int = TOLD, required: Collection[str] = ()) -> Iterator[str]:
+        """Yield the lines of the human-readable report. `required` has the names in `--require`."""
+        for each in self.impossible[:most]:
+            yield from each.lines("impossible")
+        for each in self.harm[:TOLD]:
+            yield from each.lines("harm")
+        if self.harm and not self.impossible:
+            yield (
+                "No judged event is impossible. The documented protocol can do such harm by"
+                " itself: see `malachi-model findings`."
+            )
+        for first, times, _ in sorted(self.variations.values()):
+            more = f" (and {times - 1:,} more)" if times > 1 else ""
+            yield f"{first}: differs from the reference in a way that is allowed{more}"
+        yield from self.notes()
+        if self.events and not self.impossible:
+            yield from self._checks(required)
+            nodes = ", ".join(listing(*each) for each in sorted(self.nodes.items()))
+            calls = f"; {counted(self.produces, 'produce')}, {self.acknowledged:,} acknowledged"
+            yield f"Logged: {nodes}{calls if self.produces else ''}"
+        said = f"{counted(self.events, 'event')}: {self.counts['impossible'] or 'none'} impossible"
+        if self.harm:
+            said += f"; harm in {counted(self.counts['harm'], 'segment')}"
+        if self.events and not self.impossible:
+            whole = sum(not each.reason for each in self.shares())
+            said += f"; {whole} of {len(LAWS)} checks judged whole"
+        yield said
+
+    def _checks(self, required: Collection[str]) -> Iterator[str]:
+        """Yield the lines on checks that lack events. If some are required, describe only those."""
+        shares = [each for each in self.shares() if not required or each.law in required]
+        harmed = {each.law for each in self.harm}
+        passed = [each.law for each in shares if not each.reason and each.law not in harmed]
+        if required and passed:
+            yield f"These required checks passed on the logged events: {', '.join(passed)}"
+        if partial := [each for each in shares if each.reason not in {"", IDLE}]:
+            yield "The log says too little for these checks:"
+        for law, judged, total, reason in partial:
+            share = f"{100 * judged // total}% of {total:,}" if total else "nothing"
+            share = f"only the {total:,} logged" if 0 < total == judged else share
+            yield f"  {law:<11} {share} judged: {reason}"
+        if idle := [each.law for each in shares if each.reason == IDLE]:
+            yield f"No event puts these checks to the test: {', '.join(idle)}"
+        if others := [each.law for each in self.shares() if each.reason and each not in shares]:
+            yield f"Not required, and not judged whole: {', '.join(others)}"
+
+    def content(self) -> dict[str, object]:
+        """Return the content of the JSON report."""
+        return {
+            "events": self.events,
+            "impossible": [each.content() for each in self.impossible],
+            "harm": [each.content() for each in self.harm],
+            "allowed": [
+                {"first": first._asdict(), "times": times, "by": allowance}
+                for first, times, allowance in sorted(self.variations.values())
+            ],
+            "laws": [{**each._asdict(), "sentence": LAWS[each.law][0]} for each in self.shares()],
+            "notes": self.notes(),
+        }
+
+
+def listing(role: str, nodes: set[str]) -> str:
+    """List the nodes with one role, such as store, so that the user can see if a log is missing."""
+    names = sorted(nodes)[:TOLD] + ["..."] * (len(nodes) > TOLD)
+    return f"{counted(len(nodes), role)} ({', '.join(names)})"

@@ -1,0 +1,99 @@
+"""The JSON Schema of one line of an event log; arguments are derived from the table of calls."""
+
+from malachi_model.checker.model.calls.json_schemas import (
+    COUNT,
+    WHOLE,
+    WORD,
+    array,
+    by_name,
+    line,
+    one_of,
+    or_null,
+    ref,
+    row,
+    said,
+)
+from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
+from malachi_model.checker.model.calls.recording_codecs import NOUNS
+from malachi_model.checker.model.calls.wire_codecs import Schema
+from malachi_model.checker.observe.logs.log_format import FORMAT, FRONTEND_KINDS, KINDS, MODES
+from malachi_model.checker.observe.logs.stamps import stamp_schema
+from malachi_model.checker.observe.logs.times import UNITS
+
+TIME = said("A number in the header's unit, or a date of RFC 3339.", {"type": ["number", "string"]})
+REPLY = said('As in a recording: "ok", {"ok": ...}, {"error": ...}, or a plain value.', {})
+HEADER = line(
+    {"format": {"const": FORMAT}},
+    kinds=said("The kinds of which the nodes log every event.", array({"enum": list(KINDS)})),
+    mode={"enum": list(MODES)},
+    repairs=said("The repairs that the nodes have.", array(WORD)),
+    skew_ms=said("By how much a clock is off at most.", COUNT),
+    since=TIME,
+    time_unit=said("The unit of times that are numbers. The default is ms.", {"enum": list(UNITS)}),
+    vnodes=said("Each vnode with its token.", array(row(WORD, WHOLE))),
+    segment_max_bytes=COUNT,
+    placement={"enum": ["phash2", "own"]},
+)
+EFFECT = line(
+    {"kind": {"enum": ["command", "replicate", "read", "policy"]}, "request": {}, "reply": REPLY},
+    index=said("Of a command: its entry in the replicated log.", or_null(COUNT)),
+    view=ref("stamp"),
+)
+RECORD = one_of(
+    line({"key": or_null(WORD), "value": WORD}, offset=or_null(WHOLE)),
+    line({"hash": COUNT, "size": COUNT}, offset=or_null(WHOLE)),
+)
+
+
+def arguments_of(name: str) -> Schema:
+    """Return the schema of the named call's arguments."""
+    arguments = ARGUMENTS[name].values()
+    needed = {each.said_as: each.form.used() for each in arguments if each.is_needed}
+    others = {each.said_as: each.form.used() for each in arguments if not each.is_needed}
+    return line(needed, **others)
+
+
+def of_call(name: str) -> Schema:
+    """Return the schema of the event for the named call of a frontend."""
+    return {**ref("call"), "properties": {"args": arguments_of(name)}}
+
+
+def events_schema() -> Schema:
+    """Return the JSON Schema of one line of an event log."""
+    segment, entry = {"segment": ref("segment")}, {"index": COUNT}
+    fields = {
+        "command": line(
+            {**entry, "command": ref("command"), "reply": REPLY}, vnode=WORD, previous=COUNT
+        ),
+        "snapshot": line({**entry, "state": ref("stamp")}, vnode=WORD),
+        "append": line({**segment, "count": COUNT, "reply": REPLY}, records=array(ref("record"))),
+        "fence": line({**segment, "reply": REPLY}),
+        "copy": line({**segment, "end": COUNT}),
+        "drop": line(segment),
+        **{name: of_call(name) for names in FRONTEND_KINDS.values() for name in names},
+    }
+    event = line(
+        {"event": {"enum": list(fields)}, "node": WORD, "time": TIME},
+        until=TIME,
+        n=said("Counts the logged events of the node's incarnation from 1.", COUNT),
+        incarnation=said("Another value after each restart.", {"type": ["integer", "string"]}),
+    )
+    cases = [{"if": line({"event": {"const": name}}), "then": one} for name, one in fields.items()]
+    call = line(
+        {},
+        reply=REPLY,
+        effects=array(EFFECT),
+        index=said("Up to which entry a view was read.", one_of(COUNT, by_name(COUNT))),
+        options=said("Of a produce: the frontend's options.", arguments_of("open")),
+        unlogged=said("By kind, the calls so far that have no event.", by_name(COUNT)),
+        before=ref("stamp"),
+        after=ref("stamp"),
+    )
+    own = {"stamp": stamp_schema(), "call": call, "record": RECORD}
+    nouns = {name: NOUNS[name] for name in sorted(NOUNS.keys() - {"state", "store", "metadata"})}
+    return {
+        "$schema": "https://json-schema.org/draft/2020-12/schema",
+        "title": f"A line of {FORMAT}: the header, an event, or the footer",
+        "oneOf": [HEADER, line({"footer": line({}, events=COUNT)}), {**event, "allOf": cases}],
+        "$defs": nouns | own,
+    }

@@ -1,0 +1,437 @@
+"""Judges a logged call by running the reference with the answers that the call received.
+
+The documented behaviour is tried first. If the call differs from it, every alternative that the
+conformance tests allow is tried: the choices that the specification leaves open
+(`spec/freedoms.py`), and the remedies of findings.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, NamedTuple
+
+from malachi_model.checker.conform import mismatches
+from malachi_model.checker.conform.steps import EPOCH
+from malachi_model.checker.conform.variants import NONE, Repairs
+from malachi_model.checker.conform.ways import (
+    UNLEARNED,
+    Ahead,
+    Asked,
+    Branch,
+    Way,
+    is_readable,
+    known_of,
+    other_ways,
+    remedied,
+    way_of,
+    ways,
+)
+from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments
+from malachi_model.checker.model.calls.environment import (
+    KINDS,
+    CommandAnswer,
+    CommandEffect,
+    Effect,
+    Exchange,
+    Fault,
+    Mode,
+    ReadEffect,
+    World,
+    came,
+    replicating,
+)
+from malachi_model.checker.model.calls.operations import OPERATIONS, with_changes
+from malachi_model.checker.model.calls.recorded_calls import REQUESTS, answer, reply_writer
+from malachi_model.checker.model.calls.terms import Term
+from malachi_model.checker.observe.logs.log_format import KIND_OF, Unshown, stand_ins
+from malachi_model.checker.support.wording import in_brief
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command, SealSegment
+from malachi_model.spec.freedoms import FREEDOMS, READS
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Eof, Failed, Ok, ReadReply, Records, Refusal
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Broker,
+    Count,
+    Dispatch,
+    Offset,
+    PolicyName,
+    RangeId,
+    SegmentId,
+    TopicPolicy,
+)
+
+UNSAID = "(absent)"
+SHOWN_EQUAL = 4
+"""If more leading items of two lists agree, a report leaves them out to show the difference."""
+UNANSWERED = Failed("never asked")
+NO_POLICIES: Map[PolicyName, TopicPolicy] = Map()
+WRITERS = {name: reply_writer(call.reply) for name, call in CALLS.items()}
+
+
+@dataclass(slots=True)
+class Observed:
+    """A call as the log shows it: its arguments, its effects with their answers, and its reply."""
+
+    op: str
+    args: Arguments
+    effects: Sequence[tuple[Effect, Any]]
+    """The requests that the call made (commands, batches and reads), each with its answer."""
+    reply: Term
+    mode: Mode
+    policies: Map[PolicyName, TopicPolicy] = NO_POLICIES
+    planned: frozenset[RangeId] = frozenset()
+    """The ranges whose real end offset the frontend may not know.
+
+    Their offset counter may come only from the offsets that `produce_plan` reserved.
+    """
+    brings_view: bool = False
+    """Whether the log shows that the frontend got a new view with the reply to a command."""
+    repairs: Repairs = NONE
+    authorities: Sequence[View] = ()
+    """The control plane's state before the call and after each command; empty if unknown."""
+
+
+class Mismatch(NamedTuple):
+    """The first field in which a logged value differs from the one that is allowed."""
+
+    path: str
+    allowed: Term
+    observed: Term
+    clause: str = ""
+
+    def __str__(self) -> str:
+        path, allowed, observed, _ = self
+        if isinstance(allowed, list) and isinstance(observed, list):
+            pairs = enumerate(zip(allowed, observed, strict=False))
+            shorter = min(len(allowed), len(observed))
+            equal = next((at for at, pair in pairs if mismatch(path, *pair)), shorter)
+            if equal > SHOWN_EQUAL:
+                path = f"{path}, after {equal:,} items that agree,"
+                allowed, observed = allowed[equal:] or UNSAID, observed[equal:] or UNSAID
+        return f"{path} is {in_brief(observed)}; allowed: {in_brief(allowed)}"
+
+
+StateCheck = Callable[[Frontend], Mismatch | None]
+"""A function that compares a state of the reference with the logged state after the call."""
+
+
+def reply_term(op: str, reply: object) -> Term:
+    """Encode the reply of a call as it appears in an event."""
+    if type(reply) is Ok:
+        return "ok"
+    return answer(reply) if isinstance(reply, Refusal) else WRITERS[op](reply)
+
+
+def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
+    """Return the first difference between two JSON values, or None.
+
+    Only the fields that both objects have are compared.
+    """
+    if allowed == observed or isinstance(allowed, Unshown) != isinstance(observed, Unshown):
+        return None
+    if isinstance(observed, dict) and observed.get("hash") is not None:
+        observed = stand_ins(observed)
+    if isinstance(allowed, dict) and isinstance(observed, dict) and allowed.keys() & observed:
+        inside = [
+            (f"{path}.{key}", allowed[key], observed[key]) for key in allowed if key in observed
+        ]
+    elif (
+        isinstance(allowed, list)
+        and isinstance(observed, list)
+        and len(allowed) == len(observed)
+        and all(isinstance(each, list | dict) for each in allowed[:1])
+    ):
+        inside = [(f"{path}[{at}]", each, observed[at]) for at, each in enumerate(allowed)]
+    else:
+        return Mismatch(path, allowed, observed)
+    return next(filter(None, (mismatch(*each) for each in inside)), None)
+
+
+class OtherEffectError(Exception):
+    """Raised when the reference's next command, batch or read is not the one in the log."""
+
+
+class Replay:
+    """Answers the reference's requests (commands, batches, reads) with the logged answers.
+
+    Raises OtherEffectError if a request differs from the logged one.
+    """
+
+    __slots__ = ("_seen", "left")
+
+    def __init__(self, seen: Observed) -> None:
+        self._seen = seen
+        self.left = iter(seen.effects)
+
+    def command(self, view: View, command: Command) -> tuple[View, Any]:
+        """Return the new view and the logged reply for a command to the control plane."""
+        found = self._answer(CommandEffect(command))
+        return came(found.view, view, command, EPOCH), found.reply
+
+    def replicate(self, dispatch: Dispatch) -> Any:  # noqa: ANN401 # what was seen
+        """Return the logged answer to a batch."""
+        return self._answer(replicating(dispatch))
+
+    def read(
+        self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
+    ) -> Any:  # noqa: ANN401
+        """Return the logged answer to a read from a store."""
+        return self._answer(ReadEffect(broker, segment_id, offset, max_records))
+
+    def policy(self, name: PolicyName) -> TopicPolicy | None:
+        """Return the topic policy with this name."""
+        return self._seen.policies.get(name)
+
+    def _answer(self, effect: Effect) -> Any:  # noqa: ANN401 # what was seen
+        asked, answered = next(self.left, (None, None))
+        if asked != effect:
+            raise OtherEffectError
+        return answered
+
+
+def documented(front: Frontend, seen: Observed) -> Answered | None:
+    """Run a logged call on the reference with its repairs; return the frontend and the reply.
+
+    Returns None if the reference's effects differ from the logged ones.
+    """
+    replay, call = Replay(seen), CALLS[seen.op]
+    try:
+        if repairs := seen.repairs.demanded:
+            repaired = with_changes(OPERATIONS[seen.op], repairs)
+            found = repaired.run(front, {**call.later, **seen.args}, replay)
+        else:
+            found = call.run(front, seen.args, replay)
+    except OtherEffectError:
+        return None
+    return None if next(replay.left, None) else found
+
+
+def as_documented(front: Frontend, seen: Observed, check: StateCheck | None) -> Frontend | None:
+    """Return the frontend after a logged call if it matches the reference exactly, else None."""
+    found = documented(front, seen)
+    if found is None:
+        return None
+    after, reply = found
+    if reply_term(seen.op, reply) != seen.reply and of_reply(reply, seen):
+        return None
+    return None if check and check(after) else after
+
+
+def judge_call(
+    fronts: Sequence[Frontend], seen: Observed, check: StateCheck | None, *, is_whole: bool = True
+) -> list[Frontend] | Mismatch:
+    """Return the frontend's possible states after a logged call, or else the mismatch.
+
+    `fronts` are its possible states before the call. `check` compares a resulting state with the
+    logged one. If that covers the whole state (`is_whole`), the first allowed behaviour that fits
+    is enough.
+    """
+    is_determined = len(fronts) == 1 and ((check and is_whole) or CALLS[seen.op].is_query)
+    if is_determined and not seen.repairs and (found := as_documented(fronts[0], seen, check)):
+        return [found]
+    fitting: list[Frontend] = []
+    wrong: list[tuple[int, Mismatch]] = []
+    for way in (each for front in fronts for each in allowed_ways(front, seen)):
+        if differs := of_effects(way, seen):
+            wrong.append((0, differs))
+        elif differs := of_reply(way.reply, seen):
+            wrong.append((1, differs))
+        elif check and (differs := check(way.front)):
+            wrong.append((2, differs))
+        elif way.front not in fitting:
+            fitting.append(way.front)
+            if is_determined and seen.repairs:
+                break
+    return fitting or max(wrong, key=lambda pair: pair[0])[1]
+
+
+def allowance_of(op: str) -> str:
+    """Return a description of the ways in which a call may differ from the reference.
+
+    These are the choices that the specification leaves open (freedoms), and the remedies of
+    findings.
+    """
+    freedoms = [f"`{each.name}`" for each in FREEDOMS if op in each.calls]
+    findings = sorted({name for each in remedied().get(op, ()) for name in each.findings})
+    named = ("the freedom", freedoms), ("the remedy of", findings)
+    return ", or ".join(f"{what} {' or '.join(some)}" for what, some in named if some)
+
+
+def allowed_ways(front: Frontend, seen: Observed) -> Iterator[Way]:
+    """Yield every allowed behaviour of a logged call, given the answers that it received."""
+    authority = seen.authorities[0] if seen.authorities else front.view
+    world = World(seen.mode, authority, policies=seen.policies, repairs=seen.repairs.of_plane)
+    asked = Asked(OPERATIONS[seen.op], seen.args, tuple(script_of(seen)), EPOCH)
+    repairs = seen.repairs
+    if seen.op not in READS.calls:
+        yield from ways(
+            asked, Branch(front), world, lambda one, *rest: way_of(*one, *rest), repairs
+        )
+        yield from other_ways(asked, front, world, repairs)
+        if seen.op == UNLEARNED.name and seen.args["range"] in seen.planned & {*front.offsets}:
+            yield way_of(*asked._replace(operation=UNLEARNED), front, world)
+        return
+    reads = [(one, got) for one, got in seen.effects if isinstance(one, ReadEffect)]
+    made = [one for one, _ in reads]
+    for knows in (None, front):
+        yield from ways(
+            asked, Branch(front), world, partial(reading_way, reads, knows), repairs, made
+        )
+    yield from (Way((), got, front) for _, got in reads if isinstance(got, Refusal))
+
+
+def script_of(seen: Observed) -> Iterator[Fault]:
+    """Yield `Fault` entries that make the simulated environment answer as the log shows.
+
+    There is one for each logged answer to a command or a batch.
+    """
+    for kind in ("command", "replicate"):
+        answers = (got for effect, got in seen.effects if KINDS[type(effect)] == kind)
+        for at, got in enumerate(answers):
+            if isinstance(got, CommandAnswer):
+                authority = seen.authorities[at + 1] if seen.authorities else None
+                yield Fault(kind, at, got.reply, view=got.view, authority=authority)
+            else:
+                yield Fault(kind, at, got)
+        yield Fault(kind, None, UNANSWERED)
+
+
+Reads = Sequence[tuple[ReadEffect, ReadReply]]
+
+
+def reading_way(
+    reads: Reads, knows: Frontend | None, asked: Asked, front: Frontend, world: World
+) -> Way:
+    """Run a read call against simulated stores that hold the records that the log shows."""
+    stores = SeenStores(world, reads, knows)
+    return stores.way(asked.operation, *asked.operation.run(front, asked.args, stores))
+
+
+class SeenStores(Ahead):
+    """Simulated stores that hold only what the logged reads of one call returned.
+
+    A read that they cannot answer is added to `exchanges`.
+    """
+
+    def __init__(self, world: World, reads: Reads, knows: Frontend | None) -> None:
+        super().__init__(world)
+        self._reads = reads
+        self._knows = knows
+        """If set, reads of an active segment stop at this frontend's offset counter."""
+
+    def read(
+        self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
+    ) -> ReadReply:
+        """Answer a read with the logged answer of any replica for this offset.
+
+        Records take precedence over an `eof` or a failure.
+        """
+        found: ReadReply | None = None
+        for effect, got in self._reads:
+            if effect.segment != segment_id or effect.offset > offset:
+                continue
+            records = got.records if isinstance(got, Records) else ()
+            above = tuple(each for each in records if (each.offset or 0) >= offset)
+            if above:
+                some = Records(above[:max_records])
+                return some if self._knows is None else known_of(self._knows, segment_id, some)
+            if effect.offset == offset:
+                found = got if found is None or effect.primary == broker else found
+            elif records and len(records) < effect.max:
+                found = found or Eof()
+        if found is None:
+            missed = ReadEffect(broker, segment_id, offset, max_records)
+            self.exchanges.append(Exchange(missed, UNANSWERED, self.world))
+        return found or UNANSWERED
+
+
+def of_effects(way: Way, seen: Observed) -> Mismatch | None:
+    """Compare a call's logged requests with the allowed ones; return the first mismatch or None."""
+    due: list[Effect | None] = [each.effect for each in way.exchanges]
+    made: list[Effect | None] = [effect for effect, _ in seen.effects]
+    if seen.op in READS.calls:
+        is_free = partial(is_readable, way.front, seen.op, seen.args["range"])
+        made = [each for each in made if not (isinstance(each, ReadEffect) and is_free(each))]
+    for one, other in zip([*due, None], [*made, None], strict=False):
+        if one != other:
+            allowed, observed = (
+                UNSAID if each is None else REQUESTS[type(each)](each) for each in (one, other)
+            )
+            if one is not None and other is not None and type(one) is not type(other):
+                allowed = {KINDS[type(one)]: allowed}
+            if isinstance(other, CommandEffect) and is_out_of_place(other.command, due, seen.op):
+                return unasked(other.command, allowed, observed, seen.op)
+            clause = mismatches.clause_of_effect(seen.op, one, "")
+            return Mismatch(f"effect ({KINDS[type(other or one)]})", allowed, observed, clause)
+    return None
+
+
+def is_out_of_place(command: Command, due: Sequence[Effect | None], op: str) -> bool:
+    """Return whether a call sends a kind of command that it has no reason to send."""
+    is_due = any(isinstance(one, CommandEffect) and one.command.tag == command.tag for one in due)
+    return not is_due and KIND_OF[op] not in {"seal", "heal"}
+
+
+def unasked(command: Command, allowed: Term, observed: Term, op: str) -> Mismatch:
+    """Return the mismatch for a command that the call should not send, with its clause."""
+    if isinstance(command, SealSegment):
+        return Mismatch("a seal without a fence: effect (command)", allowed, observed, "ROL-3")
+    clause = mismatches.clause_of_effect(op, CommandEffect(command), "")
+    return Mismatch("effect (command)", allowed, observed, clause)
+
+
+def of_reply(reply: object, seen: Observed) -> Mismatch | None:
+    """Return the mismatch between the logged reply and the allowed `reply`, or None."""
+    found = mismatch("reply", reply_term(seen.op, reply), seen.reply)
+    if found is None or seen.reply == UNSAID:
+        return None
+    path = found.path
+    if seen.op in {"produce", "produce_plan"} and in_range_order(seen.reply) != seen.reply:
+        return of_reply(reply, replace(seen, reply=in_range_order(seen.reply)))
+    parts = mismatches.REPLY_PARTS.get(
+        "read_consume" if seen.op == "stream_history" else seen.op, ()
+    )
+    for index, name in enumerate(parts):
+        path = path.replace(f"reply.ok[{index}]", f"reply.{name}")
+    clause = mismatches.clause_of_refusal(seen.op, [reply])
+    match seen.reply:
+        case {"error": str(error)} if not clause:
+            clause = mismatches.refused_by(seen.op, error)
+    clause = clause or mismatches.clause_of_reply(seen.op, path)
+    is_page = path == ("reply.ok" if seen.op == "read" else "reply.records")
+    if is_page and isinstance(found.observed, list) and len(found.observed) > seen.args["max"]:
+        clause = "RDG-9"
+    return found._replace(path=path, clause=clause)
+
+
+def in_range_order(reply: Term) -> Term:
+    """Return an encoded produce reply with its placements and dispatches sorted by range."""
+
+    def key(one: Term) -> tuple[str, int]:
+        match one:
+            case [[str(topic), int(number)], _] | {"range_id": [str(topic), int(number)]}:
+                return topic, number
+            case _:
+                return "", 0
+
+    match reply:
+        case {"ok": [list() as placements, [dict(), *_] as dispatches]}:
+            return {"ok": [sorted(placements, key=key), sorted(dispatches, key=key)]}
+        case {"ok": list() as placements}:
+            return {"ok": sorted(placements, key=key)}
+        case _:
+            return reply
+
+
+def with_guesses(front: Frontend, ranges: Iterable[RangeId]) -> list[Frontend]:
+    """[RFR-35] Return copies of a frontend that differ in which offset counters are guesses.
+
+    A counter is a guess if no answer has confirmed the range's end, and the log does not show which
+    are. The copies mark none, one or all of `ranges` as guessed.
+    """
+    open_ones = [each for each in sorted(ranges) if each in front.offsets]
+    choices = dict.fromkeys(map(frozenset, ([], *([each] for each in open_ones), open_ones)))
+    return [replace(front, guessed=each) for each in choices]

@@ -1,0 +1,114 @@
+"""Reads the log records in an OpenTelemetry JSON export request.
+
+A request mixes events with the records of other software. Each record is read separately, so that a
+bad record does not affect the others. As in all protobuf JSON, null means that a field is absent.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import orjson
+
+from malachi_model.checker.model.calls.terms import MalformedError, fields, items
+from malachi_model.checker.observe.logs.log_format import Line, holds_event, json_of
+
+OWN = frozenset(
+    {"args", "reply", "effects", "before", "after", "segment", "command", "state", "incarnation"}
+)
+"""The fields that distinguish our events from other log records with an `event` field."""
+FIRST_KEY = re.compile(r'\{\s*"([^"]*)("?)')
+SURROGATE = re.compile(r"(?i)(\\ud[89ab]..\\ud[c-f]..)|\\ud[89a-f]..")
+"""Matches an escaped surrogate pair (captured in group 1), or an escaped lone surrogate."""
+UNDECODED = "\N{REPLACEMENT CHARACTER}"
+
+
+class Cut(str):
+    """The body of a log record that starts like a JSON object, but is invalid JSON.
+
+    It may be a truncated event.
+    """
+
+    __slots__ = ()
+
+
+def repaired(raw: bytes) -> bytes:
+    """Replace each half of a broken Unicode character in an export request by a placeholder."""
+    said = raw.decode(errors="replace").replace("\\\\", "\0")  # no valid line has a zero byte
+    said = SURROGATE.sub(lambda found: found[1] or UNDECODED, said)
+    return said.replace("\0", "\\\\").encode()
+
+
+def records_of(request: Line) -> Iterator[Line]:
+    """Yield each log record of an export request, with its OpenTelemetry resource and scope.
+
+    Raises MalformedError if the structure around the records is invalid.
+    """
+    for resource in objects(request, "resourceLogs"):
+        shared = plain_pairs(resource.get("resource"), "attributes")
+        for scope in objects(resource, "scopeLogs"):
+            for record in objects(scope, "logRecords"):
+                given = {key: one for key, one in record.items() if one not in ("0", 0, None)}
+                yield given | {"resource": shared, "scope": scope.get("scope") or {}}
+
+
+def with_plain_values(record: Line) -> tuple[Line, str]:
+    """Unwrap a log record's typed values for the mapping rules; also return its body as a string.
+
+    Raises MalformedError.
+    """
+    body = plain(record.get("body"))
+    held = object_of(body) if isinstance(body, str) else body
+    line = record | {"attributes": plain_pairs(record, "attributes"), "body": held}
+    return line, str(held if str(body).startswith('{"') else body)
+
+
+def object_of(body: str) -> object:
+    """Return the JSON object or embedded event in a record's body, or else the body's text.
+
+    Raises MalformedError for a damaged event.
+    """
+    begun = FIRST_KEY.match(body)
+    if not begun and not holds_event(body):
+        return body
+    try:
+        return json_of(body[body.find("{") : body.rfind("}") + 1].encode())
+    except orjson.JSONDecodeError as error:
+        is_foreign = begun and begun[2] and begun[1] not in OWN | {"event", "node", "footer"}
+        if is_foreign and not holds_event(body):
+            return Cut(body)
+        raise MalformedError(f"a body is not JSON: {error.msg}") from None
+
+
+def objects(term: Line, key: str) -> list[Line]:
+    """Return the list of objects under `key`; empty if it is missing or null.
+
+    Raises MalformedError.
+    """
+    return [fields(each, key) for each in items(term.get(key) or [], key) if each is not None]
+
+
+def plain_pairs(term: object, key: str) -> Line:
+    """Convert an OpenTelemetry list of key-value pairs to an object, skipping invalid entries."""
+    pairs = term.get(key) if isinstance(term, dict) else None
+    return {
+        one["key"]: plain(one.get("value"))
+        for one in (pairs if isinstance(pairs, list) else ())
+        if isinstance(one, dict) and isinstance(one.get("key"), str)
+    }
+
+
+def plain(value: Any) -> Any:  # noqa: ANN401 # any value of JSON
+    """Unwrap a typed OpenTelemetry value. An `intValue` string becomes an integer."""
+    match value:
+        case {"intValue": str(digits)} if re.fullmatch("-?[0-9]{1,19}", digits):
+            return int(digits)
+        case {"arrayValue": dict(inside)}:
+            values = inside.get("values")
+            return list(map(plain, values)) if isinstance(values, list) else []
+        case {"kvlistValue": dict(inside)}:
+            return plain_pairs(inside, "values")
+        case dict():
+            return next((each for each in value.values() if each is not None), None)
+        case _:
+            return value

@@ -1,0 +1,220 @@
+"""Collects what all nodes log about one segment, and finds the lost records that this shows."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from itertools import product
+from math import inf
+from typing import NamedTuple
+
+from malachi_model.checker.observe.logs.log_format import Header, Place
+from malachi_model.spec.vocabulary import RangeId, VnodeId
+
+
+class Loss(NamedTuple):
+    """An acknowledged offset that no reader can get, with the reason and the causing event."""
+
+    offset: int
+    acknowledged: Place
+    why: str
+    cause: Place
+
+
+class Omission(NamedTuple):
+    """Consecutive offsets of a range that a page passes unread, or says to be empty."""
+
+    page: Place
+    until: float
+    header: Header
+    range_id: RangeId
+    start: float
+    stop: float
+    is_passed: bool
+    """Whether a consumer's cursor moves past the offsets, so that no later page delivers them."""
+    is_certain: bool
+    """Whether every record at these offsets is known to belong to the page's stream."""
+
+    def has(self, offset: int) -> bool:
+        """Return whether an offset is one of these."""
+        return self.start <= offset < self.stop
+
+    def may_follow(self, event: Place | None, margin: float) -> bool:
+        """Return whether the page may have ended after an event, if clocks differ by `margin`."""
+        return event is not None and event.time <= self.until + margin
+
+
+class Omitted(NamedTuple):
+    """An acknowledged offset that a page omits."""
+
+    offset: int
+    acknowledged: Place
+    omission: Omission
+
+
+class Span(NamedTuple):
+    """The offsets from the lowest to the highest of some batches, with the latest append."""
+
+    start: int
+    end: int
+    place: Place
+
+
+def widen(spans: dict[str, Span], new: Span) -> None:
+    """Add a batch to the span of the store that took it."""
+    old = spans.get(new.place.node, new)
+    spans[new.place.node] = Span(min(old.start, new.start), max(old.end, new.end), new.place)
+
+
+@dataclass(slots=True)
+class Batch:
+    """The logged appends and acknowledgements of one batch, identified by its last offset."""
+
+    appended: Place | None = None
+    count: int = 1
+    again: Place | None = None
+    """The append of a second batch that ends at the same offset, if any."""
+    acknowledged: Place | None = None
+    latest: float = -inf
+    """The time of the batch's latest acknowledgement."""
+
+
+@dataclass(slots=True)
+class Facts:
+    """Everything that the event log shows about the segment with one id."""
+
+    latest: float = -inf
+    opened: float = inf
+    """When the segment was first registered successfully in the control plane."""
+    starts: set[int] = field(default_factory=set)
+    """The start offsets with which frontends tried to register the segment.
+
+    Refused attempts count too, because such a frontend may go on using its own start offset.
+    """
+    replicas: set[str] = field(default_factory=set)
+    """All brokers that were ever named as replicas of the segment."""
+    listed: tuple[str, ...] = ()
+    """The segment's replicas according to the control plane."""
+    latches: dict[tuple[int, str], Place] = field(default_factory=dict)
+    """The first event in which a store's fenced copy reported an end offset.
+
+    The key is the pair (end offset, store).
+    """
+    stored: tuple[int, Place] | None = None
+    """The highest end offset that an append reached, with its event."""
+    is_rising: bool = True
+    """Whether all appends to the segment went to one store, with ever higher end offsets."""
+    ends: dict[str, int] = field(default_factory=dict)
+    """The last known end offset of each store's copy."""
+    dropped: dict[str, Place] = field(default_factory=dict)
+    """The stores whose last action was to drop their copy of the segment, with that event."""
+    lowest: tuple[int, Place] | None = None
+    """The lowest acknowledged offset in the segment, with its event."""
+    acknowledged: tuple[int, Place] | None = None
+    """The highest acknowledged end offset, with its event."""
+    begun: tuple[int, Place] | None = None
+    """The lowest start offset of any acknowledged append, with its event."""
+    overwritten: Loss | None = None
+    """The lost record at the first offset that was acknowledged for two different batches."""
+    newest: tuple[Place, int, Place] | None = None
+    """The latest acknowledged append: its event, its last offset, and the acknowledging event."""
+    rewound: Loss | None = None
+    """The first loss caused by a store that wrote a batch over acknowledged offsets."""
+    read: tuple[tuple[int, Place], tuple[int, Place]] | None = None
+    """The lowest and the highest offset that a consumer's page has read."""
+    unanswered: tuple[int, Place] | None = None
+    """The first offset at which the primary answered `eof` though it should hold a record."""
+    omitted: dict[bool, Omitted] = field(default_factory=dict)
+    """The first page that omits a record, by whether it certainly had to deliver it if stored."""
+    appended: dict[str, Span] = field(default_factory=dict)
+    """The batches that each store accepted."""
+    confirmed: dict[str, Span] = field(default_factory=dict)
+    """The batches that each store accepted, and that were then acknowledged."""
+    rewritten: Place | None = None
+    """The first read from a store that had accepted a batch after the segment was sealed."""
+    doubled: tuple[int, Place] | None = None
+    """An acknowledged offset at which two batches were stored, with the second append.
+
+    The log does not show which of the two was acknowledged.
+    """
+    vnode: VnodeId | None = None
+    """The vnode (shard of the control plane) whose log holds the segment's commands."""
+    registered: tuple[int, Place] | None = None
+    """The segment's start offset in the control plane, with the registering event."""
+    refused: Place | None = None
+    sealed: tuple[int, Place] | None = None
+    """The end offset at which the segment is sealed, with the sealing event."""
+    deleted: Place | None = None
+    is_reused: bool = False
+    """Whether several segments may have had this id, so that their facts may be mixed up."""
+    is_told: bool = False
+    """Whether a loss in the segment has already been reported."""
+
+
+def lasting_losses(facts: Facts, margin: float) -> Iterator[Loss]:
+    """[ROL-35] Yield the losses of acknowledged records that no later event can undo.
+
+    Two events count as ordered only if their times differ by more than `margin`.
+    """
+    if not facts.acknowledged or not facts.lowest or not facts.registered:
+        return
+    (end, place), (start, registration) = facts.acknowledged, facts.registered
+    if facts.sealed and facts.sealed[0] < end:
+        yield Loss(end - 1, place, f"which is sealed at {facts.sealed[0]}", facts.sealed[1])
+    if facts.lowest[0] < start:
+        yield Loss(*facts.lowest, f"which starts at {start}", registration)
+    if facts.sealed and facts.newest and facts.sealed[1].time + margin < facts.newest[0].time:
+        yield Loss(*facts.newest[1:], "which was sealed before that batch came", facts.sealed[1])
+    if facts.overwritten:
+        yield facts.overwritten
+    # Behind the seal, a replica may have been replaced or have expired.
+    back, closed = facts.rewound, facts.sealed[1] if facts.sealed else facts.deleted
+    is_open = back and (not closed or back.cause.time + margin < closed.time)
+    if back and is_open and back.cause.node in facts.listed:
+        yield back
+
+
+def signs_of_loss(facts: Facts, margin: float) -> Iterator[tuple[Place, str]]:
+    """Yield each event that suggests consumers lost a record, but could also be harmless."""
+    expiry = facts.deleted.time - margin if facts.deleted else inf
+    if facts.unanswered and facts.unanswered[1].time < expiry:
+        yield facts.unanswered[1], f"its primary answers eof for offset {facts.unanswered[0]}"
+    if facts.doubled:
+        yield facts.doubled[1], f"two batches are stored at acknowledged offset {facts.doubled[0]}"
+    yield from forks(facts)
+    if facts.rewritten:
+        yield facts.rewritten, "a page is read from a store that took batches behind the seal"
+    start = facts.registered[0] if facts.registered else -inf
+    if facts.begun and facts.begun[0] < start:
+        yield facts.begun[1], f"a batch is stored from {facts.begun[0]}, below the start {start}"
+    for offset, place in facts.read or ():
+        if offset < start:
+            yield place, f"offset {offset} is read, below the start {start}"
+        elif facts.sealed and facts.sealed[0] <= offset:
+            yield place, f"offset {offset} is read, and the seal is at {facts.sealed[0]}"
+        elif facts.refused and not facts.registered:
+            yield place, f"offset {offset} is read, and the registration was refused"
+
+
+def forks(facts: Facts) -> Iterator[tuple[Place, str]]:
+    """Yield each acknowledged append at whose offsets the primary may have other records."""
+    for (store, own), (other, span) in product(facts.confirmed.items(), facts.appended.items()):
+        is_shared = store != other and max(own.start, span.start) < min(own.end, span.end)
+        if is_shared and facts.listed and store != facts.listed[0]:
+            yield own.place, f"{store} is not the primary, and {other} took the same offsets"
+
+
+def open_losses(facts: Facts) -> Iterator[Loss]:
+    """[ROL-35] Yield the losses of records that are not yet final.
+
+    A later registration, copy or deletion could still undo them.
+    """
+    if not facts.acknowledged or facts.deleted:
+        return
+    end, place = facts.acknowledged
+    if facts.refused and not facts.registered:
+        yield Loss(end - 1, place, "whose registration was refused", facts.refused)
+    # A copy that reached above the edge may only have been cut.
+    edge = facts.sealed[0] if facts.sealed else inf
+    removed = {node: at for node, at in facts.dropped.items() if facts.ends.get(node, inf) <= edge}
+    if facts.listed and removed.keys() >= set(facts.listed):
+        last = max(removed[each] for each in facts.listed)
+        yield Loss(end - 1, place, "whose listed replicas have all dropped it", last)

@@ -1,0 +1,241 @@
+"""Runs in advance the checks that need only a call's own event, not the earlier events.
+
+These checks do not depend on the order of events. So they run for many events at once, sorted by
+the name of the call: the processor then runs the same code many times in a row, which is much
+faster.
+"""
+
+from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from malachi_model.checker.conform.mismatches import clause_of_state
+from malachi_model.checker.model.calls.calls import CALLS
+from malachi_model.checker.model.calls.environment import CommandAnswer, Installed
+from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.observe.logs import stamps
+from malachi_model.checker.observe.logs.effects import (
+    observed_in,
+    options_of,
+    placing_as_seen,
+    rolling_as_seen,
+)
+from malachi_model.checker.observe.logs.log_format import KIND_OF, KINDS, Event, Value, remembered
+from malachi_model.checker.observe.logs.logged_calls import Mismatch, Observed, as_documented
+from malachi_model.checker.observe.logs.stamps import (
+    FIELDS,
+    HELD,
+    UNKNOWN_OPTIONS,
+    Selection,
+    Stamp,
+)
+from malachi_model.reference.frontend import Frontend, Options
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.freedoms import LEAST, is_documented
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import PolicyName, TopicName
+
+INSTALLS = frozenset({"open", "put_cache"})
+PRODUCES = frozenset({"produce", "produce_plan"})
+UNREADABLE = (MalformedError, RecursionError)
+ALONE = frozenset(CALLS.keys() & KIND_OF) - INSTALLS - {*KINDS["start"]}
+"""The calls that can be judged from their own event, without earlier events.
+
+They depend only on their logged state and arguments, and on the frontend's options and journal.
+"""
+
+
+@dataclass(slots=True)
+class Stamped:
+    """A logged call with its stamps: the frontend's logged states before and after it."""
+
+    seen: Observed
+    before: Stamp
+    front: Frontend
+    """The frontend built from the logged state before the call."""
+    after: Stamp
+    documented: Frontend | None = None
+    """The frontend after the call, if the call is known to match the reference exactly."""
+    options: Options | None = None
+    """The frontend options that were assumed when this produce call was checked in advance."""
+
+
+@remembered
+def before_of(term: Term, name: str) -> tuple[Stamp, Frontend]:
+    """Parse a frontend's logged state, and return it together with a `Frontend` in that state."""
+    stamp = stamps.read_stamp(term, name)
+    return stamp, stamps.frontend_of(stamp)
+
+
+def first_stamp(event: Event) -> Stamp:
+    """Return the logged state before an event's call. Raises MalformedError."""
+    if type(event.prepared) is Stamped:
+        return event.prepared.before
+    return before_of(event.fields["before"], "before")[0]
+
+
+def stamped_in(event: Event, seen: Observed) -> Stamped:
+    """Parse the states before and after an event's call. Raises MalformedError."""
+    line = event.fields
+    before, front = before_of(line["before"], "before")
+    after = stamps.read_stamp(line["after"], "after", before) if "after" in line else before
+    return Stamped(seen, before, front, after)
+
+
+def prepare(events: Collection[Event], options_at: Callable[[str], Options | None]) -> None:
+    """Parse the calls that have logged states, and run the reference on each in advance.
+
+    A call that does not match here is judged later, in log order. `options_at` returns a frontend's
+    currently known options, which are assumed for its upcoming produce calls.
+    """
+    opened: dict[str, Options] = {}
+    calls: list[tuple[Event, Options | None]] = []
+    for event in events:
+        if event.name == "open":
+            with suppress(*UNREADABLE):
+                opened[event.node] = options_of(event.fields.get("args"), "args")
+        if "before" in event.fields and event.name in CALLS:
+            is_placing = event.name in PRODUCES
+            likely = (opened.get(event.node) or options_at(event.node)) if is_placing else None
+            calls.append((event, likely))
+    calls.sort(key=lambda pair: pair[0].name)
+    observed = [or_none(observed_in, event) for event, _ in calls]
+    stamped = [
+        or_none(stamped_in, event, seen) if seen else None
+        for (event, _), seen in zip(calls, observed, strict=True)
+    ]
+    for (event, known), call in zip(calls, stamped, strict=True):
+        if call:
+            event.prepared = call
+            call.documented = or_none(tried, event, call, known)
+
+
+def or_none(work: Callable[..., Value], *given: object) -> Value | None:
+    """Return `work(*given)`, or None if it fails because the event is malformed."""
+    try:
+        return work(*given)
+    except UNREADABLE:
+        return None
+
+
+def tried(event: Event, call: Stamped, options: Options | None) -> Frontend | None:
+    """Run the reference on a logged call, using only the call's own event.
+
+    Returns the frontend after the call if the reference does exactly what was logged. Returns None
+    if it does not, or if the call depends on earlier events.
+    """
+    seen, front, op = call.seen, call.front, event.name
+    if op not in ALONE or (op == "take_journal" and call.before.journal) or lacks_range(call):
+        return None
+    if event.header.repairs or (op in LEAST and not is_documented(op, seen.args)):
+        return None  # a repair may remember earlier calls
+    if op in PRODUCES:
+        call.options = options or told_options(event)
+        front = producing(event, call, call.options)
+    return as_documented(front, seen, partial(state_mismatch, event, call, front))
+
+
+def lacks_range(call: Stamped) -> bool:
+    """Return whether a call's arguments name a range that is missing from its logged state."""
+    args = call.seen.args
+    one = args["roll"].range_id if "roll" in args else args.get("range")
+    return one is not None and one not in call.before.ranges
+
+
+def told_options(event: Event) -> Options | None:
+    """Return the frontend options that a produce event includes, or None."""
+    told = event.fields.get("options")
+    return None if told is None else options_of(told, "options")
+
+
+def producing(event: Event, call: Stamped, options: Options | None) -> Frontend:
+    """Return the frontend's state before a logged produce call, with its options filled in.
+
+    Options that the log does not give are inferred from the call.
+    """
+    seen, front, limit = call.seen, call.front, event.header.segment_max_bytes
+    known = options or rolling_as_seen(UNKNOWN_OPTIONS, limit, call.before, call.after)
+    is_known = options is not None and is_placement_known(event, seen, front)
+    return replace(front, options=known if is_known else placing_as_seen(known, seen))
+
+
+def is_placement_known(event: Event, seen: Observed, front: Frontend) -> bool:
+    """Return whether the log shows enough to know which replicas a produce call must choose.
+
+    That depends on the frontend's options and on the topic's policy.
+    """
+    views = [front.view]
+    # A view that comes with one registration may name another policy for the next.
+    for _, got in seen.effects if seen.brings_view else ():
+        if isinstance(got, CommandAnswer) and isinstance(got.view, Installed):
+            views.append(got.view.view)
+    is_shown = all(each in seen.policies for each in policies_named(seen.args["topic"], views))
+    return is_shown and not event.header.is_placement_own
+
+
+def policies_named(name: TopicName, views: Iterable[View]) -> list[PolicyName]:
+    """Return the distinct policy names that a topic has in the given views."""
+    found = []
+    for view in views:
+        topic = metadata_of(view, name).topics.get(name)
+        if topic and topic.policy is not None and topic.policy not in found:
+            found.append(topic.policy)
+    return found
+
+
+def state_mismatch(
+    event: Event, call: Stamped, begun: Frontend, front: Frontend
+) -> Mismatch | None:
+    """Return the mismatch between the logged state after a call and the reference's, or None."""
+    seen, before, after = call.seen, call.before, call.after
+    if front is begun and after is before:
+        return None
+    journal = None if front.journal is None else len(front.journal)
+    if journal is not None:
+        journal += (before.journal or 0) - len(begun.journal or ())
+    if front.view is begun.view:
+        listed = before.ranges
+        ranges: Any = {
+            each: stamps.held_of(front, each) + listed.get(each, stamps.NOTHING)[HELD:]
+            for each in after.ranges
+        }
+        due = Stamp(ranges, before.topics, journal)
+    else:
+        ids: dict[Any, list[Any]] = {each: [] for each in after.ranges}
+        for each in {one for known in front.view.vnodes.values() for one in known.segments}:
+            ids.get(each.range_id, []).append(each)
+        selection = Selection(ids, after.topics, stamps.has_positions(event.fields))
+        due = stamps.stamp_of(front, selection)
+        due.journal = journal
+    if seen.brings_view:
+        # The view may have changed outside the stamp, and the journal follows that.
+        due.journal = after.journal
+    if due == after:
+        return None
+    return stamp_mismatch(due, after, lambda part: clause_of_state(seen.op, part, seen.mode))
+
+
+def stamp_mismatch(due: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mismatch | None:
+    """Return the mismatch for the first part in which two logged states differ, or None."""
+    pairs: list[tuple[Any, ...]] = [
+        (
+            key_text(each),
+            *(stamps.written_range(each, stamps.RangeStamp(*x)) for x in (due.ranges[each], one)),
+        )
+        for each, one in after.ranges.items()
+    ]
+    pairs += [
+        (name, *(stamps.written_topic(name, x) for x in (due.topics.get(name, one), one)))
+        for name, one in after.topics.items()
+    ]
+    for name, allowed, observed in pairs:
+        for part in allowed | observed:
+            if allowed.get(part) != observed.get(part):
+                path, field = f"after the call, {part} of {name}", FIELDS.get(part, "view")
+                return Mismatch(path, allowed.get(part), observed.get(part), clause(field))
+    if due.journal == after.journal:
+        return None
+    return Mismatch("the length of the journal", due.journal, after.journal, clause("journal"))

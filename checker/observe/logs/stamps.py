@@ -1,0 +1,520 @@
+"""Reads and writes stamps: the part of a frontend's state that an event logs for one call.
+
+A stamp is parsed into a small frontend. For that call, the reference behaves on it as on the full
+one.
+"""
+
+from bisect import bisect_left
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import pairwise
+from operator import itemgetter
+from types import NoneType
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.calls.json_schemas import (
+    COUNT,
+    FLAG,
+    WHOLE,
+    WORD,
+    array,
+    line,
+    or_null,
+)
+from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
+from malachi_model.checker.model.calls.recording_codecs import RANGE, form_of
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    Term,
+    field,
+    fields,
+    flag,
+    items,
+    text,
+    wrong,
+)
+from malachi_model.checker.model.calls.wire_codecs import Schema, once
+from malachi_model.checker.observe.logs.log_format import (
+    KEPT,
+    KIND_OF,
+    Line,
+    brokers_of,
+    named_by,
+    position_of,
+    range_id_of,
+    range_of,
+    remembered,
+    without_nulls,
+)
+from malachi_model.reference import vnodes
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.frontend import Frontend, Options
+from malachi_model.reference.repairs import MovedSegment
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.commands import Positions
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Fencing,
+    Group,
+    Head,
+    Offset,
+    Range,
+    RangeId,
+    Roll,
+    Segment,
+    SegmentId,
+    Sequence,
+    State,
+    Topic,
+    TopicName,
+)
+
+Listed = tuple[SegmentId, Segment]
+
+
+class RangeStamp(NamedTuple):
+    """The logged state of one range: the frontend's own fields, and the entries in its view."""
+
+    counter: Offset | None
+    sequence: Sequence | None
+    head: Head | None
+    roll: Roll | None
+    fence: Fencing | None
+    unrecovered: bool
+    block: Range | None
+    segments: tuple[Listed, ...]
+
+
+FIELDS = {
+    "counter": "offsets",
+    "sequence": "sequences",
+    "head": "heads",
+    "roll": "rolling",
+    "fence": "fencing",
+    "unrecovered": "unrecovered",
+}
+"""Maps each field of a range's logged state, except the view, to its field in `Frontend`."""
+HELD = len(FIELDS)
+NOTHING = RangeStamp(None, None, None, None, None, False, None, ())
+
+
+class TopicStamp(NamedTuple):
+    """The logged state of one topic, as the frontend's view lists it."""
+
+    topic: Topic | None
+    migrating: bool
+    committed: Map[Group, Positions]
+
+
+@dataclass(slots=True)
+class Stamp:
+    """The logged part of a frontend's state: some ranges and topics, and the journal's length."""
+
+    ranges: Mapping[RangeId, RangeStamp]
+    topics: Mapping[TopicName, TopicStamp]
+    journal: int | None
+    """The number of commands in the frontend's journal; None if it keeps no journal."""
+
+
+class Selection(NamedTuple):
+    """The ranges, segments and topics to include when a frontend's state is logged."""
+
+    ranges: Mapping[RangeId, Collection[SegmentId]]
+    topics: Collection[TopicName]
+    has_positions: bool
+
+
+UNKNOWN_OPTIONS = Options((), position_fun=position_of)
+ONE_VNODE = vnodes.single()
+EMPTY: Map[Any, Any] = Map()
+
+
+# From a stamp to a frontend, and back
+
+
+VIEWS: dict[tuple[int, ...], tuple[View, object]] = {}
+"""A cache of the views built from logged states, as most calls do not change the view.
+
+The key is the `id` of each part of the state. Each entry keeps these parts alive, so that their ids
+stay unique.
+"""
+
+
+def view_of(stamp: Stamp, ring: View = ONE_VNODE) -> View:
+    """Build a view that contains the topics, ranges and segments of a logged state."""
+    key = (id(ring), *map(id, stamp.topics.values()))
+    for one in stamp.ranges.values():
+        key += id(one.block), id(one.segments)
+    if known := VIEWS.get(key):
+        return known[0]
+    topics, blocks, segments, committed, migrating = EMPTY, EMPTY, EMPTY, EMPTY, set()
+    for each, one in stamp.ranges.items():
+        blocks = blocks.set(each, one.block) if one.block else blocks
+        segments = segments.update(one.segments)
+    for name, (topic, is_migrating, groups) in stamp.topics.items():
+        topics = topics.set(name, topic) if topic else topics
+        migrating |= {name} if is_migrating else set()
+        for group, positions in groups.items():
+            committed = committed.set((group, name), positions)
+    metadata = Metadata(topics, blocks, segments, committed, frozenset(migrating))
+    view = View(ring.ring, Map(dict.fromkeys(ring.vnodes, metadata)))
+    if len(VIEWS) >= KEPT:
+        VIEWS.clear()
+    VIEWS[key] = view, (stamp, ring)
+    return view
+
+
+def frontend_of(stamp: Stamp) -> Frontend:
+    """Build a frontend from a logged state. Its journal is empty."""
+    offsets = sequences = heads = rolling = fencing = EMPTY
+    waiting: frozenset[RangeId] = frozenset()
+    for each, (counter, sequence, head, roll, fence, waits, _, _) in stamp.ranges.items():
+        offsets = offsets if counter is None else offsets.set(each, counter)
+        sequences = sequences if sequence is None else sequences.set(each, sequence)
+        heads = heads if head is None else heads.set(each, head)
+        rolling = rolling if roll is None else rolling.set(each, roll)
+        fencing = fencing if fence is None else fencing.set(each, fence)
+        waiting = waiting | {each} if waits else waiting
+    journal, view = None if stamp.journal is None else (), view_of(stamp)
+    return Frontend(
+        UNKNOWN_OPTIONS, view, offsets, heads, sequences, rolling, fencing, waiting, journal
+    )
+
+
+def held_of(front: Frontend, one: RangeId) -> tuple[Any, ...]:
+    """Return what a frontend stores for one range outside its view, in the order of `FIELDS`."""
+    return (
+        front.offsets.get(one),
+        front.sequences.get(one),
+        front.heads.get(one),
+        front.rolling.get(one),
+        front.fencing.get(one),
+        one in front.unrecovered,
+    )
+
+
+def stamp_of(front: Frontend, selection: Selection) -> Stamp:
+    """Return the selected ranges and topics of a frontend's state, as an event would log them."""
+    ranges, topics = {}, {}
+    for range_id, ids in selection.ranges.items():
+        known = metadata_of(front.view, range_id.topic)
+        listed = [(one, bare(known.segments[one])) for one in sorted(ids) if one in known.segments]
+        parts = (*held_of(front, range_id), known.ranges.get(range_id), tuple(listed))
+        ranges[range_id] = RangeStamp._make(parts)
+    for name in selection.topics:
+        known = metadata_of(front.view, name)
+        rows = known.committed.items() if selection.has_positions else ()
+        committed = Map({group: at for (group, topic), at in rows if topic == name})
+        topics[name] = TopicStamp(known.topics.get(name), name in known.migrating, committed)
+    return Stamp(ranges, topics, None if front.journal is None else len(front.journal))
+
+
+def bare(one: Segment) -> Segment:
+    """Return a segment without its size and its times, which no frontend uses."""
+    if one.byte_size is None and one.opened_at is None:
+        return one
+    return replace(one, byte_size=None, opened_at=None, sealed_at=None)
+
+
+# What a stamp has to show
+
+OF_HELD = frozenset(
+    {"fences_to_send", "due_rolls", "range_awaiting_fence", "drop_stale_active_segments"}
+)
+"""The calls that look at all ranges in which the frontend has work in progress.
+
+These are the ranges with a head segment, a pending roll or an awaited fence.
+"""
+
+
+def has_positions(event: Line) -> bool:
+    """Return whether the logged states of an event include the groups' committed positions."""
+    name = event["event"]
+    return KIND_OF[name] in {"admin", "heal"} or name in {"replay_journal", "put_cache", "open"}
+
+
+def topics_due(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
+    """Return the topics that a call's logged states must include.
+
+    These are the topics that the call names. If the call may change the view, the topics of
+    `ranges` are included too.
+    """
+    args = event.get("args", {})
+    named = [args.get("topic"), args.get("name")]
+    if has_positions(event) or KIND_OF[event["event"]] == "seal":
+        named += [each.topic for each in ranges]
+    for each in args["commands"] if "commands" in ARGUMENTS[event["event"]] else ():
+        named += each[2:3] if each[0] == "commit_offset" else each[1:2]
+    return {TopicName(each) for each in named if isinstance(each, str)}
+
+
+def ranges_due(event: Line, named: Iterable[RangeId | SegmentId], view: View) -> set[RangeId]:
+    """Return the ranges that an event names. For a read of history, add their ancestors."""
+    ranges = set(map(range_of, named))
+    if KIND_OF[event["event"]] == "read" and event["event"] != "read":
+        for each in list(ranges):
+            block = metadata_of(view, each.topic).ranges.get(each)
+            ranges.update(block.parents if block else ())
+    return ranges
+
+
+def selection_of(event: Line, before: Frontend, after: Frontend, *between: Frontend) -> Selection:
+    """Return the ranges, segments and topics that a call's logged states must include."""
+    named, name = named_by(event), event["event"]
+    ranges, fronts = ranges_due(event, named, before.view), (before, after, *between)
+    topics = topics_due(event, ranges)
+    is_placed = name not in {"produce", "produce_plan"} or "ok" in event["reply"]
+    if has_positions(event) or not is_placed:
+        for listed in (one for front in fronts for one in front.view.vnodes.values()):
+            topics.update(listed.topics if name in {"put_cache", "open"} else ())
+            ranges.update(
+                each
+                for each, block in listed.ranges.items()
+                if each.topic in topics and block.state is State.ACTIVE
+            )
+    if name in OF_HELD:
+        ranges.update(before.heads, before.rolling, before.fencing)
+    if after is not before:
+        held = {one for front in fronts for part in FIELDS.values() for one in getattr(front, part)}
+        ranges.update(one for one in held if held_of(before, one) != held_of(after, one))
+    args = event.get("args", {})
+    cursor = args.get("cursor")
+    offset = cursor[1] if isinstance(cursor, list) else args.get("offset")
+    ids = [each for each in named if isinstance(each, SegmentId)]
+    shown = {each: segments_due(before, each, ids, offset) for each in sorted(ranges)}
+    for front in (after, *between):
+        for each in shown if front.view is not before.view else ():
+            shown[each] |= segments_due(front, each, ids, offset)
+    return Selection(shown, sorted(topics), has_positions(event))
+
+
+@once
+def by_range(metadata: Metadata) -> Mapping[RangeId, list[Listed]]:
+    """Group the segments in the metadata by range, each list sorted by id."""
+    found: dict[RangeId, list[Listed]] = {}
+    for pair in sorted(metadata.segments.items()):
+        found.setdefault(pair[0].range_id, []).append(pair)
+    return found
+
+
+def segments_due(
+    front: Frontend, range_id: RangeId, named: Iterable[SegmentId], offset: int | None
+) -> set[SegmentId]:
+    """Return the segments of a range that a call may look at, and so must be logged.
+
+    These are the first, the last, those that the call refers to, and their neighbours. If the
+    listed segments may overlap, all are returned.
+    """
+    listed = by_range(metadata_of(front.view, range_id.topic)).get(range_id, [])
+    ids = [each for each, _ in listed]
+    if any(
+        one.length is None or one.start_offset + max(one.length, 0) > other.start_offset
+        for (_, one), (_, other) in pairwise(listed)
+    ):
+        return set(ids)
+    head, roll = front.heads.get(range_id), front.rolling.get(range_id)
+    wanted = [*named, *([head.id] if head else []), *([roll.segment_id] if roll else [])]
+    anchors = {-1, len(ids)} | {bisect_left(ids, one) for one in wanted if one[0] == range_id}
+    if offset is not None:
+        anchors.add(bisect_left(listed, offset, key=lambda pair: pair[1].start_offset))
+    kept = set(anchors)
+    for anchor in anchors:
+        for side in (range(anchor + 1, len(ids)), range(anchor - 1, -1, -1)):
+            for at in side:
+                kept.add(at)
+                if (listed[at][1].length or 0) > 0:
+                    break
+    return {ids[at] for at in kept if 0 <= at < len(ids)}
+
+
+# How a stamp is written
+
+TOPIC = form_of(Topic | None)
+COMMITTED = form_of(Map[Group, Positions])
+
+
+@lru_cache(KEPT)
+def written_range(range_id: RangeId, one: RangeStamp) -> Line:
+    """Encode the logged state of one range as JSON."""
+    head, roll, fence, block = one.head, one.roll, one.fence, one.block
+    return {
+        "range": RANGE.encode(range_id),
+        "counter": one.counter,
+        "sequence": one.sequence,
+        "head": head and [head.id.seq, head.start_offset, head.bytes, list(head.replica_set)],
+        "roll": roll and [roll.segment_id.seq, roll.start_offset, roll.primary, roll.fence_sent_at],
+        "fence": fence and [fence.segment_id.seq, fence.sent_at],
+        "unrecovered": one.unrecovered,
+        "block": block
+        and [
+            *(block.key_start, block.key_end, block.keyspace_size, block.state.value),
+            [each.seq for each in block.parents],
+        ],
+        "segments": [
+            [each.seq, segment.start_offset, segment.length, list(segment.replica_set)]
+            + ([segment.moves] if isinstance(segment, MovedSegment) else [])
+            for each, segment in one.segments
+        ],
+    }
+
+
+def written_topic(name: TopicName, one: TopicStamp) -> Line:
+    """Encode the logged state of one topic as JSON."""
+    term: Line = {"name": name, "topic": TOPIC.encode(one.topic)}
+    if one.migrating:
+        term["migrating"] = True
+    if one.committed:
+        term["committed"] = COMMITTED.encode(one.committed)
+    return term
+
+
+def written(stamp: Stamp, before: Stamp | None = None) -> Line:
+    """Encode a frontend's logged state as JSON.
+
+    Ranges and topics that are unchanged from the state `before` are omitted.
+    """
+    ranges, topics = ({}, {}) if before is None else (before.ranges, before.topics)
+    term: Line = {
+        "ranges": [
+            written_range(*one) for one in stamp.ranges.items() if one not in ranges.items()
+        ],
+        "topics": [
+            written_topic(*one) for one in stamp.topics.items() if one not in topics.items()
+        ],
+    }
+    return {name: some for name, some in term.items() if some} | {"journal": stamp.journal}
+
+
+ROWS = {
+    "head": "number, start, bytes, replicas",
+    "roll": "number, start, primary, fence sent at",
+    "fence": "number, sent at",
+    "block": "key start, key end, keyspace size, state, ancestors",
+    "segments": "number, start, length, replicas",
+}
+"""The fields of a range's logged state that are JSON lists, with the names of their items."""
+PARTS = itemgetter("range", *RangeStamp._fields)
+NUMBER = (int, NoneType)
+SHAPES: Mapping[str, set[tuple[type, ...]]] = {
+    "head": {(int, int, int, list)},
+    "roll": {(int, int, str, each) for each in NUMBER},
+    "fence": {(int, int)},
+    "block": {(int, int, int, str, list)},
+    "segments": {(int, int, each, list, *moves) for each in NUMBER for moves in ((), (int,))},
+}
+
+
+@remembered
+def row_of(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
+    """Parse a field of a range's logged state that is written as a JSON list.
+
+    `term` holds the field's name, the range, and the list.
+    """
+    part, range_id, row = term[0], range_id_of(term[1], name), term[2]
+    if type(row) is not list or tuple(map(type, row)) not in SHAPES[part]:
+        raise wrong(f"{name}.{part}", f"[{ROWS[part]}]", row)
+    one = SegmentId(range_id, row[0])
+    match part:
+        case "head":
+            return Head(one, row[1], row[2], brokers_of(row[3], name))
+        case "roll":
+            return Roll(range_id, one, row[2], row[1], row[3])
+        case "fence":
+            return Fencing(one, row[1])
+        case "block":
+            parents = tuple(range_id_of([range_id.topic, each], name) for each in row[4])
+            return Range(
+                row[0], row[1], max(row[2], 1), form_of(State).decode(row[3], name), parents
+            )
+        case _:
+            state = State.ACTIVE if row[2] is None else State.SEALED
+            parts = range_id, brokers_of(row[3], name), row[1], state, row[2]
+            return one, MovedSegment(*parts, moves=row[4]) if row[4:] else Segment(*parts)
+
+
+@remembered
+def listing_of(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Listed, ...]]:  # noqa: ANN401
+    """Parse what a logged view says about one range: its id, its `Range` and its segments."""
+    one, block, segments = term
+    listed = dict([row_of(["segments", one, each], name) for each in items(segments, name)])
+    return (
+        range_id_of(one, f"{name}.range"),
+        None if block is None else row_of(["block", one, block], name),
+        tuple(sorted(listed.items())),
+    )
+
+
+@remembered
+def read_range(term: Term, name: str) -> tuple[RangeId, RangeStamp]:
+    """Parse the logged state of one range. Every part must be present, even if it is null."""
+    try:
+        one, counter, sequence, head, roll, fence, waits, block, listed = PARTS(fields(term, name))
+    except KeyError as error:
+        raise MalformedError(f"{name}.ranges: {error.args[0]} is missing") from None
+    if type(counter) not in NUMBER or type(sequence) not in NUMBER or type(waits) is not bool:
+        said = "counter and sequence are whole numbers or null, and unrecovered is true or false"
+        raise MalformedError(f"{name}.ranges: {said}")
+    range_id, block, listed = listing_of([one, block, listed], name)
+    parts = (
+        counter,
+        sequence,
+        None if head is None else row_of(["head", one, head], name),
+        None if roll is None else row_of(["roll", one, roll], name),
+        None if fence is None else row_of(["fence", one, fence], name),
+        waits,
+        block,
+        listed,
+    )
+    return range_id, tuple.__new__(RangeStamp, parts)
+
+
+@remembered
+def read_topic(term: Term, name: str) -> tuple[TopicName, TopicStamp]:
+    """Parse the logged state of one topic."""
+    given = fields(term, name)
+    return TopicName(text(field(given, "name", name), f"{name}.name")), TopicStamp(
+        TOPIC.decode(field(given, "topic", name), f"{name}.topic"),
+        flag(without_nulls(given).get("migrating", False), f"{name}.migrating"),
+        COMMITTED.decode(without_nulls(given).get("committed", {}), f"{name}.committed"),
+    )
+
+
+def read_stamp(term: Term, name: str, before: Stamp | None = None) -> Stamp:
+    """Parse a logged state. Ranges and topics that it omits are taken from `before`."""
+    given = fields(term, name)
+    ranges, topics = ({}, {}) if before is None else ({**before.ranges}, {**before.topics})
+    for each in () if given.get("ranges") is None else items(given["ranges"], name):
+        range_id, ranges[range_id] = read_range(each, name)
+    for each in () if given.get("topics") is None else items(given["topics"], name):
+        topic, topics[topic] = read_topic(each, name)
+    journal = given.get("journal")
+    if journal is not None and type(journal) is not int:
+        raise wrong(f"{name}.journal", "a number of commands, or null", journal)
+    return Stamp(ranges, topics, journal)
+
+
+def stamp_schema() -> Schema:
+    """Return the JSON Schema of a stamp, the logged state of a frontend."""
+
+    def row(said: str, *parts: Schema) -> Schema:
+        shape = {"prefixItems": list(parts), "minItems": len(parts), "items": False}
+        return {"description": said, "type": "array", **shape}
+
+    number, brokers = or_null(WHOLE), array(WORD)
+    block = (COUNT, COUNT, COUNT, form_of(State).schema, array(COUNT))
+    listed = row(f"{ROWS['segments']}, and optionally moves", WHOLE, WHOLE, number, brokers)
+    of_range = {
+        "range": RANGE.used(),
+        "counter": number,
+        "sequence": number,
+        "head": or_null(row(ROWS["head"], WHOLE, WHOLE, WHOLE, brokers)),
+        "roll": or_null(row(ROWS["roll"], WHOLE, WHOLE, WORD, number)),
+        "fence": or_null(row(ROWS["fence"], WHOLE, WHOLE)),
+        "unrecovered": FLAG,
+        "block": or_null(row(ROWS["block"], *block)),
+        "segments": array({**listed, "items": COUNT, "maxItems": 5}),
+    }
+    topic = line({"name": WORD, "topic": TOPIC.used()}, migrating=FLAG, committed=COMMITTED.used())
+    return line({}, ranges=array(line(of_range)), topics=array(topic), journal=number)

@@ -1,0 +1,148 @@
+"""Checks the events of one store against the reference's store."""
+
+from collections import OrderedDict
+from typing import NamedTuple
+
+from malachi_model.checker.model.calls import recorded_calls
+from malachi_model.checker.model.calls.terms import MalformedError, count, field, whole
+from malachi_model.checker.observe.logs.log_format import Event, Place, segment_of
+from malachi_model.checker.observe.logs.log_report import Report, Violation
+from malachi_model.checker.observe.logs.logged_calls import Mismatch
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference import store
+from malachi_model.reference.store import Latch, Log
+from malachi_model.spec.replies import Appended, Sealed
+from malachi_model.spec.vocabulary import ByteSize, Offset, Record, SegmentId
+
+COPIES = 4096
+"""The most segment copies that are remembered for one store."""
+ONE = (Record(None, b""),)
+GROWING = frozenset({"append", "copy"})
+"""The kinds of store events that add records to a segment copy that is not fenced."""
+
+
+class Copy(NamedTuple):
+    """The state of a store's copy of a segment after an event."""
+
+    segment_id: SegmentId
+    end: int
+    is_fenced: bool
+    place: Place
+    size: int | None = None
+    """The size in bytes that a fence reported."""
+    failed: frozenset[str] = frozenset()
+    """The kinds of requests to the store that failed since the copy was in this state.
+
+    They may still have taken effect.
+    """
+
+
+def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
+    """Return the state of a copy after a store's event, or None if the request failed."""
+    line, place = event.fields, event.place
+    if place.name == "copy":
+        return Copy(segment_id, whole(field(line, "end", ""), "end"), False, place)
+    match place.name, field(line, "reply", ""):
+        case "append", {"ok": int(last)}:
+            count(field(line, "count", ""), "count")
+            return Copy(segment_id, last + 1, False, place)
+        case "append", {"error": ["sealed", int(end)]}:
+            return Copy(segment_id, end, True, place)
+        case "fence", {"ok": [int(end), int() | None as size]}:
+            return Copy(segment_id, end, True, place, size)
+        case _, {"error": _}:
+            return None
+        case _:
+            due = '{"ok": LAST}' if place.name == "append" else '{"ok": [END, BYTES]}'
+            raise MalformedError(f"reply is neither an error nor {due} in integers")
+
+
+class Store:
+    """Judges the events of one store, and tracks its copies of segments."""
+
+    def __init__(self, report: Report, first: Event) -> None:
+        self._report = report
+        self._copies: OrderedDict[SegmentId, Copy] = OrderedDict()
+        self._unsure: set[SegmentId] = set()
+        """The segments whose copy may have been changed by events that are missing from the log."""
+        self.last = first
+        self.since = first.place.time if first.header.since is None else first.header.since
+        """The time from which the log has every event of this store."""
+
+    def lose(self, event: Event) -> None:
+        """Note that events are missing before this one, so the store's copies may have changed."""
+        self._unsure = set(self._copies)
+        self.since = event.until
+
+    def take(self, event: Event) -> Copy | None:
+        """Judge a store's event, and return the copy's new state; None after a drop or failure."""
+        if event.is_behind_gap:
+            self.lose(event)
+        self.last = event
+        segment_id = segment_of(field(event.fields, "segment", ""), "segment")
+        before = self._copies.pop(segment_id, None)
+        after = None if event.name == "drop" else copy_after(event, segment_id)
+        if after is None:
+            if before is not None and event.name != "drop":
+                self._copies[segment_id] = before._replace(failed=before.failed | {event.name})
+            return None
+        if before is not None:
+            self._judge(event, before, after)
+        is_same = before is not None and before[:3] == after[:3] and after.size is None
+        is_same = is_same and segment_id not in self._unsure
+        self._unsure.discard(segment_id)
+        self._copies[segment_id] = before if before and is_same else after
+        if len(self._copies) > COPIES:
+            self._copies.popitem(last=False)
+        return after
+
+    def _judge(self, event: Event, before: Copy, after: Copy) -> None:
+        if not event.header.kinds & {"append", "fence"}:
+            self._report.tally["stores", "a copy may have been removed unseen"] += 1
+            return
+        is_unsure = after.segment_id in self._unsure
+        logged = frozenset() if is_unsure else event.header.kinds - before.failed
+        found = departure(event, logged, before, after)
+        if found and is_unsure:
+            said = f"{event.place}: {found}. Since {before.place} the store has lost data"
+            self._report.flawed("store", Exit.UNDETERMINED, f"{said}, or a `drop` is not logged")
+            self._report.tally["stores", "a copy may have been removed unseen"] += 1
+            return
+        self._report.tally["stores", ""] += 1
+        if found:
+            about = frozenset({after.segment_id})
+            self._report.refuse(
+                Violation(event.place, "stores", found.clause, str(found), (before.place,), about)
+            )
+
+
+def departure(event: Event, kinds: frozenset[str], before: Copy, after: Copy) -> Mismatch | None:
+    """Return a mismatch if the reference's store cannot give the logged answer, else None.
+
+    The copy's state before the event may not be known exactly. The reference then starts from the
+    possible state that best fits the event.
+    """
+    name = event.name
+    if name == "copy":
+        if after.end == before.end or (after.end > before.end and not before.is_fenced):
+            return None
+        return Mismatch("end", before.end, after.end, "ROL-2" if before.is_fenced else "ROL-34")
+    size = count(field(event.fields, "count", ""), "count") if name == "append" else 0
+    end = before.end
+    if not before.is_fenced and not kinds >= GROWING:
+        end = max(end, after.end if after.is_fenced else after.end - size)
+    is_fenced = before.is_fenced or (after.is_fenced and "fence" not in kinds)
+    latch = Latch(Offset(end), ByteSize(before.size or 0)) if is_fenced else None
+    if name == "fence":
+        _, due, held = store.fence(Log(Offset(end), (), latch))
+        answered = after.size if None in {before.size, after.size} else held
+        if (due, answered) == (after.end, after.size):
+            return None
+        clause = "ROL-1" if before.is_fenced else "ROL-43"
+        return Mismatch("reply", {"ok": [due, answered]}, event.fields["reply"], clause)
+    # The last record stands for its batch, however long that is.
+    _, reply = store.append(Log(Offset(end + size - 1), (), latch), ONE)
+    if reply == (Sealed(Offset(after.end)) if after.is_fenced else Appended(Offset(after.end - 1))):
+        return None
+    clause = "ROL-2" if is_fenced else "ROL-31"
+    return Mismatch("reply", recorded_calls.answer(reply), event.fields["reply"], clause)

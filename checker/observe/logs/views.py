@@ -1,0 +1,71 @@
+"""Compares the views that different frontends install, when the control plane's log is missing."""
+
+from collections import OrderedDict
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.observe.logs.continuity import ALL, unexplained, unseen
+from malachi_model.checker.observe.logs.log_format import Event, Place
+from malachi_model.checker.observe.logs.log_report import Report, Violation
+from malachi_model.checker.observe.logs.logged_calls import Mismatch
+from malachi_model.checker.observe.logs.stamps import (
+    HELD,
+    NOTHING,
+    RangeStamp,
+    Stamp,
+    written_range,
+    written_topic,
+)
+from malachi_model.reference import vnodes
+from malachi_model.spec.vocabulary import RangeId, TopicName, VnodeId
+
+READS = 8192
+"""The most logged ranges and topics that are kept to compare the views of frontends.
+
+Each is kept with the vnode and the log index at which it was read.
+"""
+
+
+class Views:
+    """[RFR-1] Checks that frontends get the same view if they read at the same log index.
+
+    The index is that of one vnode (shard of the control plane).
+    """
+
+    def __init__(self, report: Report) -> None:
+        self._report = report
+        self._read: OrderedDict[object, tuple[Any, Place]] = OrderedDict()
+
+    def installed(self, event: Event, after: Stamp, indexes: Mapping[VnodeId, int]) -> None:
+        """Compare a newly installed view with earlier ones that were read at the same index.
+
+        A vnode that was not reached has the index 0, and is skipped.
+        """
+        shown: dict[Any, Any] = {**after.topics}
+        shown.update(after.ranges)
+        for name, one in shown.items():
+            topic = name.topic if isinstance(name, RangeId) else name
+            vnode = vnodes.route(event.header.ring, topic)
+            if vnode is None or not indexes.get(vnode):
+                continue
+            first, place = self._read.setdefault((vnode, indexes[vnode], name), (one, event.place))
+            if len(self._read) > READS:
+                self._read.popitem(last=False)
+            for found in differences(name, first, one) if first is not one else ():
+                text = f"in the view at index {indexes[vnode]}, {found}, or the other read is wrong"
+                self._report.refuse(Violation(event.place, "views", "RFR-1", text, (place,)))
+                return
+
+
+def differences(name: RangeId | TopicName, first: Any, other: Any) -> Iterator[Mismatch]:  # noqa: ANN401
+    """Yield a mismatch if two logged states of a range or topic cannot come from the same view."""
+    if not isinstance(name, RangeId):
+        if first != other:
+            yield Mismatch(f"topic {name}", written_topic(name, first), written_topic(name, other))
+        return
+    first, other = (RangeStamp._make(NOTHING[:HELD] + each[HELD:]) for each in (first, other))
+    part = unexplained(first, other, unseen(ALL), has_view=True)
+    if part := part or ("segments" if first.segments[:1] != other.segments[:1] else None):
+        allowed, observed = (written_range(name, each)[part] for each in (first, other))
+        yield Mismatch(f"{part} of {key_text(name)}", allowed, observed)

@@ -1,0 +1,360 @@
+"""Plays many seeds: chooses the next seed, finds the cause of each failure, and shrinks it.
+
+A frontend is blamed only if one of its calls is a mismatch with the specification. Harm to clients
+is attributed to that mismatch if it disappears when the same schedule runs with the reference as
+every frontend. Harm without a mismatch is a hole in the documented protocol.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from enum import IntEnum
+from itertools import count, pairwise
+from typing import Any, NamedTuple
+
+from malachi_model.checker.conform.faulty import FaultyBroker
+from malachi_model.checker.conform.ways import remedied
+from malachi_model.checker.model.invariants.bindings import all_invariants
+from malachi_model.checker.observe.simulation.client_history import Clients
+from malachi_model.checker.observe.simulation.coverage import Coverage
+from malachi_model.checker.observe.simulation.implementations import Crashed, Local, Member
+from malachi_model.checker.observe.simulation.known_failures import place_in
+from malachi_model.checker.observe.simulation.monitor import judge_events
+from malachi_model.checker.observe.simulation.run_types import Harm, Run, Served
+from malachi_model.checker.observe.simulation.schedule import (
+    SEED,
+    Dice,
+    Schedule,
+    Shape,
+    jittered,
+    schedule_of,
+)
+from malachi_model.checker.observe.simulation.seeded_run import play
+from malachi_model.checker.observe.simulation.shrinking import ScheduleShrinker
+from malachi_model.checker.support.wording import counted
+
+WARM = 8
+"""The number of new seeds that are played before any earlier seed is mutated."""
+CONTROLS = 4
+LATE = 20
+"""A client request counts as late if it ends this many milliseconds later than with the reference.
+
+For comparison, a message takes up to six milliseconds.
+"""
+SERVICE = "worse service"
+OF_RECORDS = frozenset({"lost", "duplicated", "reordered", "phantom", "false skip", "no skip"})
+
+
+class Damage(IntEnum):
+    """How much harm a mismatch caused to clients in the simulated runs."""
+
+    NONE = 0
+    SERVICE = 1
+    """No guarantee is broken, but a client request has a worse outcome than with the reference.
+
+    This is judged by the first request whose outcome differs.
+    """
+    PROMISE = 2
+    """A guarantee to clients is broken, although the reference keeps it on the same schedule."""
+
+
+@dataclass(slots=True)
+class Failure:
+    """One cause of failure, with the run in which it does the most harm to clients."""
+
+    run: Run
+    harm: Harm | None
+    seeds: int = 1
+    """The number of runs that showed this failure."""
+
+    @property
+    def damage(self) -> Damage:
+        """How much harm this failure caused to clients."""
+        if self.harm is None:
+            return Damage.NONE
+        return Damage.SERVICE if self.harm.kind == SERVICE else Damage.PROMISE
+
+
+def cause_of(run: Run) -> tuple[str, str] | None:
+    """Return the call name and the clause of a run's mismatch, or None if it has none."""
+    return run.departure and (run.departure.op, run.departure.mismatch.clause)
+
+
+def signature_of(run: Run) -> tuple[object, ...]:
+    """Return a key that identifies a run's failure, so that shrinking keeps the same failure.
+
+    The key is the mismatch's call, clause and field, and whether the call crashed. Without a
+    mismatch, it only says whether the run showed a known failure.
+    """
+    if run.departure is None:
+        return (bool(run.known),)
+    reply = getattr(run.steps[run.departure.step], "reply", None)
+    return cause_of(run), place_in(run.departure.mismatch.path), isinstance(reply, Crashed)
+
+
+def alone(run: Run, member: Local, schedule: Schedule | None = None) -> Run:
+    """Replay a run's schedule, or `schedule`, with one implementation for all frontends."""
+    member.blank = run.blank
+    return play(
+        schedule or run.schedule, [member] * run.schedule.shape.frontends, needs_steps=False
+    )
+
+
+def kinds_in(run: Run) -> set[str]:
+    """Return every kind of harm that clients suffer in a run."""
+    return {each.kind for each in (*run.harm, *run.isolated)}
+
+
+def harm_of(run: Run, controls: int = 0) -> Harm | None:
+    """Return the harm that clients suffer in a run, but not when the reference replays it.
+
+    Any mismatch shifts later events, and so may hit a hole of the protocol by chance. To rule that
+    out, the reference replays the run `controls` more times with slightly different timing, and
+    must not show the same harm.
+    """
+    reference = Local(repairs=run.schedule.shape.repairs)
+    twin = alone(run, reference)
+    kinds = {each.kind for each in run.harm} - kinds_in(twin)
+    for number in range(controls if kinds else 0):
+        kinds -= kinds_in(alone(run, reference, jittered(run.schedule, number)))
+    # One hole harms records in several ways, so none counts where the reference has one.
+    if any(each.kind in OF_RECORDS for each in twin.harm):
+        kinds -= OF_RECORDS
+    if kinds:
+        return next(each for each in run.harm if each.kind in kinds)
+    return worse_service(run, twin)
+
+
+def worse_service(run: Run, twin: Run) -> Harm | None:
+    """Return the first request that ends differently in `twin`, if it ends worse in `run`.
+
+    `twin` is the same schedule, played by the reference.
+    """
+    served = Clients(twin).served
+    pairs = [
+        (one, other)
+        for key, one in Clients(run).served.items()
+        if (other := served.get(key)) and (is_worse(one, other) or is_worse(other, one))
+    ]
+    if not pairs or run.departure is None:
+        return None
+    one, other = min(pairs, key=lambda pair: min(pair[0].time, pair[1].time))
+    if not is_worse(one, other) or one.time < run.steps[run.departure.step].time:
+        return None
+    said = f"{one.outcome}; with the reference it {other.outcome}"
+    if one.rank == other.rank:
+        said = f"{one.outcome} {one.time - other.time} ms later than with the reference"
+    return Harm(SERVICE, "", f"{one.request} {said}")
+
+
+def is_worse(one: Served, other: Served) -> bool:
+    """Return whether request `one` has a worse outcome than `other`, or succeeds much later."""
+    is_late = one.rank == other.rank and any(one.rank) and one.time - other.time >= LATE
+    return one.rank < other.rank or is_late
+
+
+def remedies_for(run: Run, harm: Harm) -> list[str]:
+    """Return the findings whose remedy, applied to every frontend, removes this harm of a run."""
+    calls: dict[tuple[str, ...], dict[str, Any]] = {}
+    for op, several in remedied().items():
+        for each in several:
+            calls.setdefault(each.findings, {})[op] = each.operation.run
+
+    def is_harmed(member: Local) -> bool:
+        twin = alone(run, member)
+        if harm.kind in all_invariants():
+            judge_events(twin, [member] * run.schedule.shape.frontends)
+        return harm.kind in twin.reported if harm in run.isolated else bool(twin.harm)
+
+    if run.schedule.shape.repairs or not is_harmed(Local()):
+        return []  # the reference does not take the freedom that leads there
+    return [
+        names[0]
+        for names, changed in calls.items()
+        if not is_harmed(Local(FaultyBroker("remedy", "", changed)))
+    ]
+
+
+@dataclass(slots=True)
+class Parent:
+    """A seed that found something new, and whose schedule is therefore mutated for further runs."""
+
+    seed: str
+    worth: float
+    departs: int
+    """The percentage of the seed's actions that precede its mismatch; 0 if it has none.
+
+    Runs derived from this seed keep those actions and vary the rest, to find harm that the mismatch
+    causes.
+    """
+
+
+def share_before_departure(run: Run) -> int:
+    """Return the percentage of a run's actions that began before its mismatch, or 0 if none."""
+    if run.departure is None:
+        return 0
+    time, actions = run.steps[run.departure.step].time, run.schedule.actions
+    return min(95, 1 + 100 * sum(each.at <= time for each in actions) // len(actions))
+
+
+class Seeds(NamedTuple):
+    """A range of seeds that can be played independently of the others, on any machine.
+
+    Which seeds are mutated depends only on the runs of this range.
+    """
+
+    first: str
+    runs: int
+
+    def __str__(self) -> str:
+        return f"{counted(self.runs, 'seed')} from {self.first}"
+
+
+def ranges_of(first: str, runs: int, number: int) -> list[Seeds]:
+    """Split `runs` seeds, starting at `first`, into at most `number` disjoint ranges."""
+    starts = sorted({runs * at // number for at in range(number + 1)})
+    base = int(first.partition(".")[0])
+    return [Seeds(str(base + at) if at else first, end - at) for at, end in pairwise(starts)]
+
+
+@dataclass(slots=True)
+class Campaign:
+    """Plays many seeds on a set of frontends, and collects their failures and coverage."""
+
+    members: Sequence[Member]
+    shape: Shape
+    coverage: Coverage = field(default_factory=Coverage)
+    seed: str = ""
+    """The seed that is currently being played or shrunk."""
+    runs: int = 0
+    calls: int = 0
+    judged: Counter[str] = field(default_factory=Counter)
+    """Totals over all runs: records acknowledged, records delivered, and answers checked."""
+    departures: dict[tuple[str, str], Failure] = field(default_factory=dict)
+    holes: dict[str, Failure] = field(default_factory=dict)
+    """The failures that harm clients although every call was allowed, by the kind of harm."""
+    runs_with_holes: int = 0
+    """The number of runs that showed at least one of `holes`."""
+    unjudged: set[str] = field(default_factory=set)
+    known: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """For each known failure, the number of runs that showed it.
+
+    Harm in those runs is not attributed to a hole of the protocol.
+    """
+
+    @property
+    def damage(self) -> Damage | None:
+        """The worst effect of any mismatch on clients; None if there was no mismatch."""
+        return max((each.damage for each in self.departures.values()), default=None)
+
+    def played(
+        self, first: str, number: int, *, is_steered: bool = True, needs_steps: bool = False
+    ) -> Iterator[Run]:
+        """Play `number` seeds, and yield each run.
+
+        With `is_steered`, every second seed is a mutation of an earlier seed that reached new
+        coverage. `needs_steps` says that the caller reads `Run.steps`, as an event log does.
+        """
+        corpus: list[Parent] = []
+        fresh = int(first.partition(".")[0])
+        for turn in range(number):
+            kept = 0
+            if turn == 0:
+                self.seed = first
+            elif is_steered and turn >= WARM and turn % 2 and corpus:
+                parent = max(corpus, key=lambda each: each.worth)
+                parent.worth /= 2
+                kept = parent.departs or 33 + Dice(turn).below(50)
+                self.seed = f"{parent.seed}.{turn}{kept:02}"
+            else:
+                fresh += 1
+                self.seed = str(fresh)
+            score = self.coverage.score
+            with self.coverage.taken():
+                schedule = schedule_of(self.seed, self.shape)
+                run = play(schedule, self.members, self.coverage, needs_steps=needs_steps)
+            judge_events(run, self.members)
+            # What is new after many runs is rare, and worth more than what the first ones reach.
+            departs = share_before_departure(run)
+            worth = (self.coverage.score - score + 200 * (departs > kept)) * turn
+            if worth and SEED.fullmatch(f"{self.seed}.0"):
+                corpus.append(Parent(self.seed, worth, departs))
+            self._note(run)
+            yield run
+
+    def _note(self, run: Run) -> None:
+        self.runs += 1
+        self.calls += run.calls
+        self.judged.update(run.judged)
+        self.unjudged |= run.unjudged
+        self.known.update(run.known)
+        if cause := cause_of(run):
+            known = self.departures.setdefault(cause, Failure(run, None, 0))
+            known.seeds += 1
+            if known.damage < (Damage.PROMISE if run.harm else Damage.SERVICE):
+                found = Failure(run, harm_of(run, CONTROLS), known.seeds)
+                self.departures[cause] = max(known, found, key=lambda each: each.damage)
+        elif run.reported and not run.known:
+            self.runs_with_holes += 1
+            for kind, harm in run.reported.items():
+                self.holes.setdefault(kind, Failure(run, harm, 0)).seeds += 1
+
+    def add(self, later: "Campaign") -> None:
+        """Merge the counts, coverage and failures of a later range of seeds into these results."""
+        self.seed = later.seed
+        self.runs += later.runs
+        self.calls += later.calls
+        self.runs_with_holes += later.runs_with_holes
+        self.judged.update(later.judged)
+        self.unjudged |= later.unjudged
+        self.known.update(later.known)
+        self.coverage.add(later.coverage)
+        for cause, found in later.departures.items():
+            known = self.departures.get(cause, Failure(found.run, None, 0))
+            worse = max(known, found, key=lambda each: each.damage)
+            self.departures[cause] = Failure(worse.run, worse.harm, known.seeds + found.seeds)
+        for kind, found in later.holes.items():
+            self.holes.setdefault(kind, Failure(found.run, found.harm, 0)).seeds += found.seeds
+
+    def shrunk(self, failure: Failure, show: Callable[[str], None] | None = None) -> Failure:
+        """Shrink a failure to as few actions and faults as possible, keeping its cause and harm.
+
+        `show` gets a line of progress after each trial.
+        """
+        best, trials = failure, count(1)
+
+        def fails(schedule: Schedule) -> bool:
+            nonlocal best
+            found = self._shown_again(failure, schedule)
+            best = found or best
+            if show is not None:
+                left = counted(len(best.run.schedule.actions), "action")
+                show(f"shrinking seed {self.seed}: {left} after {counted(next(trials), 'trial')}")
+            return found is not None
+
+        self.seed = failure.run.schedule.seed
+        ScheduleShrinker(failure.run.schedule, fails).shrink()
+        return self._shown_again(failure, best.run.schedule, needs_steps=True) or best
+
+    def _shown_again(
+        self, failure: Failure, schedule: Schedule, *, needs_steps: bool = False
+    ) -> Failure | None:
+        """Play a schedule, and return its failure if it has the cause and the harm of `failure`."""
+        wanted = failure.harm
+        run = play(schedule, self.members, until_departure=wanted is None, needs_steps=needs_steps)
+        if signature_of(run) != signature_of(failure.run):
+            return None
+        if wanted is None:
+            return Failure(run, None, failure.seeds)
+        if run.departure is None:
+            if wanted.kind in all_invariants():
+                judge_events(run, self.members)
+            harm = run.reported.get(wanted.kind)
+            # Harm that no known hole explains must not shrink to harm that one does explain.
+            if harm and (harm.invariant != wanted.invariant or (harm.holes and not wanted.holes)):
+                return None
+        elif wanted.kind == SERVICE:
+            harm = worse_service(run, alone(run, Local(repairs=schedule.shape.repairs)))
+        else:
+            harm = harm_of(run) if wanted.kind in kinds_in(run) else None
+        return Failure(run, harm, failure.seeds) if harm and harm.kind == wanted.kind else None

@@ -1,0 +1,169 @@
+"""Builds the client history of a simulated run, and records the outcome of each request."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.cluster.cluster import values_of
+from malachi_model.checker.model.cluster.state import range_named
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.facts import Fact
+from malachi_model.checker.observe.simulation.run_types import Note, Run, Served
+from malachi_model.checker.support.wording import counted
+from malachi_model.spec.vocabulary import Page, Record, TopicName
+
+
+@dataclass(slots=True)
+class Producing:
+    """A produce request that is still waiting for the answers to some of its records."""
+
+    number: int
+    records: tuple[Record, ...]
+    left: int
+    is_ok: bool = True
+
+
+def cursor_of(cursor: object) -> object:
+    """Convert a consumer's cursor to its JSON form in a client history."""
+    return list(cursor) if isinstance(cursor, tuple) else cursor
+
+
+def shown(records: Iterable[Record]) -> list[dict[str, str | None]]:
+    """Convert records to their JSON form in a client history."""
+    return [
+        {
+            "key": None if each.key is None else each.key.decode(errors="replace"),
+            "value": each.value.decode(errors="replace"),
+        }
+        for each in records
+    ]
+
+
+class Clients:
+    """Builds a run's client history, and the outcome of each client request."""
+
+    def __init__(self, run: Run) -> None:
+        self.history: list[dict[str, Any]] = []
+        """The events of the client history, in the format malachi-history/1."""
+        self.served: dict[tuple[int, str], Served] = {}
+        """The outcome of each client request.
+
+        The key is the seed of the scheduled action that made the request, and the request's
+        description.
+        """
+        self.notes: dict[int, list[Note]] = {}
+        """Lines for the printed run that say how each produce ended.
+
+        The key is the index of the step before which a line is printed.
+        """
+        self._producing: dict[bytes, Producing] = {}
+        self._name = ""
+        for each in run.seen:
+            happened, self._time, self._action, self._steps, self._is_final = each
+            self._take(happened)
+
+    def _take(self, happened: Iterable[Fact]) -> None:  # noqa: C901
+        for fact in happened:
+            match fact:
+                case facts.Acting(name):
+                    self._name = name
+                case facts.Requested(topic, records):
+                    number = self._produce(f"a producer at {self._name}", topic, records)
+                    request = Producing(number, records, len(records))
+                    self._producing |= {each.value: request for each in records}
+                case facts.Acknowledged(records) | facts.Refused(records):
+                    self._answer(records, is_ok=isinstance(fact, facts.Acknowledged))
+                case facts.Stored(segment_id, records, is_duplicate=True):
+                    # A store cannot tell a duplicate from a retry, so it is one more attempt.
+                    self._produce("the network", segment_id.range_id.topic, records)
+                case facts.Consuming():
+                    for got in fact.ranges:
+                        self._consume(fact, got)
+                case facts.Fetched(range_id, offset, records):
+                    what = f"the read of {key_text(range_id)} at offset {offset}"
+                    self._serve(what, f"has {values_of(records)}", len(records))
+                case facts.Responded(what, error):
+                    outcome = f"fails with {error}" if error else "succeeds"
+                    self._serve("the request" if what == "it" else what, outcome, not error)
+                case facts.Set() | facts.Shown():
+                    self._positions(fact)
+                case _:
+                    pass
+
+    def _invoke(self, client: str, op: str, topic: str, **fields: object) -> int:
+        number = len(self.history)
+        line = {"invoke": number, "client": client, "op": op, "topic": topic, "time": self._time}
+        self.history.append(line | fields)
+        return number
+
+    def _end(self, number: int, outcome: str, **fields: object) -> None:
+        self.history.append({outcome: number, "time": self._time, **fields})
+
+    def _serve(self, request: str, outcome: str, *rank: float) -> None:
+        """Record a client request's outcome, for comparison with a run of the reference.
+
+        Requests that belong to no action of the schedule are skipped.
+        """
+        if self._action:
+            request = f"{request} at {self._name}"
+            self.served[self._action, request] = Served(self._time, request, outcome, rank)
+
+    def _produce(self, client: str, topic: TopicName, records: tuple[Record, ...]) -> int:
+        return self._invoke(client, "produce", topic, records=shown(records))
+
+    def _answer(self, records: tuple[Record, ...], *, is_ok: bool) -> None:
+        """End a produce once all its batches are answered. An error leaves its outcome unknown."""
+        for record in records:
+            if (request := self._producing.pop(record.value, None)) is None:
+                continue
+            request.left, request.is_ok = request.left - 1, request.is_ok and is_ok
+            if not request.left:
+                self._end(request.number, "ok" if request.is_ok else "lost")
+                what = f"the write of {values_of(request.records)}"
+                outcome = "is acknowledged" if request.is_ok else "fails"
+                note = Note(self._time, f"{what} at {self._name} {outcome}")
+                self.notes.setdefault(self._steps, []).append(note)
+                self._serve(what, outcome, request.is_ok)
+
+    def _consume(self, fact: facts.Consuming, got: facts.Pages) -> None:
+        client = fact.consumer or f"new consumer {len(self.history)} at {self._name}"
+        stream, cursor = key_text(got.range_id), got.asked
+        final = {"frontend": self._name, **({"final": True} if self._is_final else {})}
+        answers: list[Page | None] = [*got.pages, *([None] if got.error else [])]
+        for page in answers if fact.has_skips else ():
+            asked: dict[str, Any] = {"stream": stream, "from": cursor_of(cursor), **final}
+            number = self._invoke(client, "consume", fact.topic, **asked)
+            if page is None:
+                self._end(number, "fail")
+                break
+            passed, cursor = [each.offsets for each in page.skips], page.cursor
+            skipped = "unknown" if None in passed else sum(each or 0 for each in passed)
+            self._end(
+                number, "ok", records=shown(page.records), cursor=cursor_of(cursor), skipped=skipped
+            )
+        records = [each for page in got.pages for each in page.records]
+        skips = sum(len(page.skips) for page in got.pages)
+        request = (
+            f"the read of {stream} from {cursor_of(got.asked)} by {fact.consumer or 'somebody'}"
+        )
+        outcome = f"has {values_of(records)} and {counted(skips, 'skip')}"
+        # An error hides nothing, so it is better than an empty page only if records are owed.
+        self._serve(request, "fails" if got.error else outcome, len(records), skips, not got.error)
+
+    def _positions(self, fact: facts.Set | facts.Shown) -> None:
+        for (topic, key), value in fact.values:
+            group, _, name = key.partition(" in ")
+            if not name or (value is None and group != "g"):
+                continue
+            stream = key_text(range_named(f"{name} of {topic}"))
+            about = {"group": group, "stream": stream, "frontend": self._name}
+            if isinstance(fact, facts.Set):
+                number = self._invoke(group, "commit", topic, cursor=cursor_of(value), **about)
+                self._end(number, "ok" if fact.is_confirmed else "lost")
+                continue
+            self._end(
+                self._invoke(group, "committed", topic, **about), "ok", cursor=cursor_of(value)
+            )
+            rank = value if isinstance(value, tuple) else ()
+            self._serve(f"the position of {group} in {stream}", f"is {cursor_of(value)}", 0, *rank)

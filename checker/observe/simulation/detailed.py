@@ -1,0 +1,161 @@
+"""A simulation that runs any implementations as its frontends, and records each step."""
+
+from collections.abc import Sequence
+from itertools import count
+
+from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
+from malachi_model.checker.model.calls.environment import commanded
+from malachi_model.checker.model.calls.events import Functions
+from malachi_model.checker.model.calls.rules import Function, exchanged
+from malachi_model.checker.model.cluster import producing
+from malachi_model.checker.model.cluster.state import Task
+from malachi_model.checker.model.promises.happenings import Applied, Copied, Happening, Replied
+from malachi_model.checker.observe.simulation.coverage import Coverage
+from malachi_model.checker.observe.simulation.frontend_calls import AbortedError, Node
+from malachi_model.checker.observe.simulation.implementations import Member
+from malachi_model.checker.observe.simulation.run_types import Called, Entry, Note, Snapshot, Stored
+from malachi_model.checker.observe.simulation.schedule import Schedule
+from malachi_model.checker.observe.simulation.simulator import Simulation
+from malachi_model.reference import vnodes
+from malachi_model.reference.calling import PendingRead
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.replies import Appended
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Millis
+
+
+class DetailedSimulation(Simulation):
+    """A simulation that sends each call to its frontend's implementation, and fills `Run.steps`.
+
+    Mismatches, printed runs and event logs need these steps. The invariants do not.
+    """
+
+    def __init__(
+        self, schedule: Schedule, members: Sequence[Member], coverage: Coverage | None = None
+    ) -> None:
+        super().__init__(schedule, members, coverage)
+        self.happenings: list[Happening] = []
+        self.world = self.run.begun
+        """The state of the control plane, with the commands that led to it."""
+        self.nodes = {
+            name: Node(name, one) for name, one in zip(self.setup.frontends, members, strict=True)
+        }
+        self.indexes = dict.fromkeys(sorted(self.control.vnodes), 0)
+        """The number of log entries of each vnode (shard of the control plane)."""
+        self._reads: dict[int, tuple[View, Snapshot]] = {}
+        self._read_numbers, self._is_in_call = count(), False
+        self._installed: Snapshot | None = None
+        """The read of the control plane that the latest refresh began to install."""
+        self.rules = exchanged(self.rules, {"install": self._note_read})
+        for member in members:
+            member.begin()
+
+    def perform(self, task: Task) -> None:
+        """Run a script line or a message, unless one of its calls crashes or is not implemented."""
+        earlier = len(self.run.steps)
+        try:
+            super().perform(task)
+        except AbortedError:
+            return
+        is_heard = (
+            task.name == producing.batch_is_answered.__name__ and len(self.run.steps) > earlier
+        )
+        if is_heard and isinstance(reply := task.given[2], Appended):
+            self.run.acknowledged.append(
+                (task.given[1].segment_id, reply.last, task.given[1].records)
+            )
+
+    def end_step(self) -> None:
+        """Add the step's last changes of control plane and stores to the run."""
+        self.write_down(is_in_call=False)
+
+    def answer(
+        self, call: Call, front: Frontend, args: Arguments, functions: Functions
+    ) -> Answered:
+        """Make a call on the implementation that runs the current frontend, and judge the call."""
+        node = self.nodes[self.name]
+        read = self._reads.pop(id(args["view"]), (None, None))[1] if "view" in args else None
+        node.incarnation, self._is_in_call = self.incarnation, True
+        at, steps = len(self.run.steps), self.run.steps
+        try:
+            return node.call(self, call.name, front, args, functions, read)
+        finally:
+            if call.name == "put_cache" and read is None:
+                steps[at:] = [
+                    each._replace(read=self._installed) if isinstance(each, Called) else each
+                    for each in steps[at:]
+                ]
+            self._is_in_call = False
+            if self.run.departure and not self.run.events_until_departure:
+                self.run.events_until_departure = len(self.events) + 1
+
+    def _note_read(
+        self, install: Function, front: Frontend, read: PendingRead, *tell: object
+    ) -> object:
+        """Install a read, and note which it is: a repair may pass on a changed view."""
+        self._installed = self._reads.get(id(read.view), (None, None))[1]
+        return install(front, read, *tell)
+
+    def note(self, text: str) -> None:
+        """Add a line of text to the run's description, after the changes so far."""
+        self.write_down(is_in_call=self._is_in_call)
+        self.run.steps.append(Note(self.time, text))
+
+    def was_read(self, view: View) -> View:
+        """Record a read of the control plane, and return a new copy of the view that was read.
+
+        The copy's Python `id` later links a call's argument to this read.
+        """
+        self.write_down(is_in_call=False)
+        own, read = (
+            replace(view),
+            Snapshot(self.time, next(self._read_numbers), self.world, {**self.indexes}),
+        )
+        self._reads[id(own)] = own, read
+        self.run.steps.append(read)
+        return own
+
+    def happen(self, happening: Happening) -> None:
+        """Buffer a change of the control plane or a store, to be added to the run's steps."""
+        super().happen(happening)
+        if isinstance(happening, Applied | Replied | Copied):
+            self.happenings.append(happening)
+
+    def write_down(self, *, is_in_call: bool) -> list[Happening]:
+        """Add the buffered changes of control plane and stores to the run, and return them."""
+        if not self.happenings:
+            return []
+        happened, self.happenings = self.happenings, []
+        for each in happened:
+            if isinstance(each, Applied):
+                self._enter(each)
+            elif isinstance(each, Copied):
+                self.run.steps += self._stored(each, is_in_call=is_in_call)
+        return happened
+
+    def _enter(self, applied: Applied) -> None:
+        command = applied.command
+        self.world = commanded(self.world, applied.after, command, Millis(self.time))
+        topic = getattr(command, "topic", None) or vnodes.topic_of(command)
+        vnode = None if topic is None else vnodes.route(applied.after, topic)
+        if vnode is not None:
+            self.indexes[vnode] += 1
+            entry = (self.indexes[vnode], command, applied.reply, applied.caller)
+            self.run.steps.append(Entry(self.time, vnode, *entry))
+
+    def _stored(self, change: Copied, *, is_in_call: bool) -> list[Stored]:
+        """Return the steps that a store logs when its copy of a segment changes.
+
+        Creating or truncating a fenced copy also logs a fence. A new copy replaces what the broker
+        had of the segment, so a drop comes first.
+        """
+        action, log, sent = change.action, change.log, change.dispatch
+        step = Stored(self.time, change.broker, action, change.segment_id, log, change.reply)
+        if sent is not None:
+            planned = sent if action == "append" and not is_in_call else None
+            return [step._replace(records=sent.records, dispatch=planned, reached=change.reached)]
+        is_closed = action != "fence" and log is not None and log.fenced
+        is_replaced = action == "copy" and change.before is not None
+        dropped = [step._replace(name="drop", log=None)] if is_replaced else []
+        return [*dropped, step, *([step._replace(name="fence")] if is_closed else [])]

@@ -1,0 +1,216 @@
+"""Writes a simulated run as an event log in the format malachi-events/1."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator
+from typing import Any
+from zlib import crc32
+
+from malachi_model.checker.conform.oracles import BLANK
+from malachi_model.checker.model.calls import environment
+from malachi_model.checker.model.calls.calls import CALLS
+from malachi_model.checker.model.calls.environment import CommandAnswer
+from malachi_model.checker.model.calls.recorded_calls import (
+    ARGUMENTS,
+    answer,
+    write_args,
+    written_effect,
+)
+from malachi_model.checker.model.calls.recording_codecs import SEGMENT, form_of
+from malachi_model.checker.model.cluster.state import BITS, POLICIES
+from malachi_model.checker.observe.logs import stamps
+from malachi_model.checker.observe.logs.continuity import COUNTED, SETS
+from malachi_model.checker.observe.logs.effects import POLICY
+from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS, Line
+from malachi_model.checker.observe.logs.stamped import PRODUCES, policies_named
+from malachi_model.checker.observe.simulation.frontend_calls import written_reply
+from malachi_model.checker.observe.simulation.run_types import (
+    Called,
+    Entry,
+    Exchanged,
+    Run,
+    Step,
+    Stored,
+)
+from malachi_model.reference.frontend import PositionFun
+from malachi_model.reference.producing import encoded_size
+from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import InsufficientDomains
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Record
+
+
+class Unlogged:
+    """Counts the calls that an event log omits, for each frontend since its last restart."""
+
+    def __init__(self, logged: Collection[str]) -> None:
+        self._kinds = [each for each in SETS if each not in logged]
+        self._counts: Counter[tuple[object, str | None]] = Counter()
+
+    def count(self, life: object, name: str) -> None:
+        """Count one event that the log leaves out."""
+        self._counts[life, COUNTED.get(name)] += 1
+
+    def field(self, life: object) -> Line:
+        """Return the field `unlogged` for a frontend's next event.
+
+        It counts the calls that the log has omitted since the frontend last started.
+        """
+        counts = {each: self._counts[life, each] for each in self._kinds}
+        return {"unlogged": counts} if counts else {}
+
+
+def log_of(
+    run: Run, kinds: Collection[str] = KINDS, skew: int = 0, *, has_stamps: bool = True
+) -> Iterator[Line]:
+    """Yield the lines of a run's event log: header, events of the given kinds, and footer.
+
+    Each node's clock is off by up to `skew`, and the lines are ordered by these skewed times.
+    """
+    names, hashing = {name for kind in kinds for name in KINDS[kind]}, run.blank.options
+    yield {
+        "format": FORMAT,
+        "kinds": [each for each in KINDS if each in kinds],
+        "mode": run.begun.mode,
+        **({"repairs": list(repairs)} if (repairs := run.schedule.shape.repairs) else {}),
+        "skew_ms": skew,
+        "since": -3 * skew - 1,
+        "vnodes": [[vnode, token] for token, vnode in run.begun.authority.ring],
+        "segment_max_bytes": run.schedule.settings.segment_bytes,
+        "placement": "phash2" if hashing.rank_fun is BLANK.options.rank_fun else "own",
+    }
+    timed = [
+        (step.time + crc32(f"{run.schedule.seed} {node}".encode()) % (2 * skew + 1) - skew, step)
+        for step in run.steps
+        for name, node in (name_of(step),)
+        if name in names or name in COUNTED
+    ]
+    options = dict(placing_options(run))
+    numbers: Counter[tuple[str, int]] = Counter()
+    unlogged = Unlogged(kinds)
+    for time, step in sorted(timed, key=lambda pair: pair[0]):
+        name, node = name_of(step)
+        life = node, getattr(step, "incarnation", 0)
+        if name not in names:
+            unlogged.count(life, name)
+            continue
+        numbers[life] += 1
+        event: Line = {"event": name, "node": node, "time": time, "n": numbers[life]}
+        event |= fields_of(step)
+        if isinstance(step, Called) and has_stamps:
+            event |= stamps_of(step, event) | options.get(id(step), {}) | unlogged.field(life)
+        is_own = hashing.position_fun is not BLANK.options.position_fun
+        yield with_hashes(event, hashing.position_fun) if is_own else event
+    yield {"footer": {"events": numbers.total()}}
+
+
+def placing_options(run: Run) -> Iterator[tuple[int, Line]]:
+    """Yield the frontend's options for each produce that chooses a new segment's replicas.
+
+    Each comes with the Python `id` of that produce's step.
+    """
+    given: dict[str, dict[str, Any]] = {}
+    for step in (each for each in run.steps if isinstance(each, Called)):
+        held = given.get(step.node)
+        if step.op == "open":
+            given[step.node] = dict(step.args)
+        elif held and step.op == "set_brokers":
+            held["brokers"] = step.args["brokers"]
+        elif held and step.op == "set_broker_attributes":
+            held["broker_attributes"] = step.args["attributes"]
+        elif (
+            held
+            and step.op in PRODUCES
+            and (
+                isinstance(step.reply, InsufficientDomains)
+                or any(isinstance(each.answer, CommandAnswer) for each in step.effects)
+            )
+        ):
+            yield id(step), {"options": write_args(ARGUMENTS["open"], held)}
+
+
+def name_of(step: Step) -> tuple[str, str]:
+    """Return the event name and the node of a step; both empty if the step has no event."""
+    if isinstance(step, Called):
+        return step.op, step.node
+    if isinstance(step, Stored):
+        return step.name, step.broker
+    return ("command", step.vnode) if isinstance(step, Entry) else ("", "")
+
+
+def fields_of(step: Step) -> Line:
+    """Return the fields of a step's event, apart from its name, node, time and number."""
+    if isinstance(step, Called):
+        return fields_of_call(step)
+    if isinstance(step, Entry):
+        entry = {"command": form_of(Command).encode(step.command), "reply": answer(step.reply)}
+        return {"vnode": step.vnode, "index": step.number, **entry}
+    assert isinstance(step, Stored), "no other step is an event"
+    found: Line = {"segment": SEGMENT.encode(step.segment_id)}
+    if step.name == "append":
+        records = form_of(tuple[Record, ...]).encode(step.records)
+        found |= {"count": len(step.records), "reply": answer(step.reply), "records": records}
+    elif step.log and step.name == "fence":
+        found["reply"] = answer(step.log.latch)
+    elif step.log and step.name == "copy":
+        found["end"] = step.log.end
+    return found
+
+
+def fields_of_call(step: Called) -> Line:
+    """Return the fields of a call's event, apart from the states before and after."""
+    args = write_args(ARGUMENTS[step.op], step.args)
+    found: Line = {"incarnation": step.incarnation, "args": args, "reply": written_reply(step)}
+    if step.read is not None:
+        found["index"] = step.read.indexes
+    if step.effects or CALLS[step.op].effects:
+        found["effects"] = [effect_of(each) for each in step.effects]
+    if "policy" in CALLS[step.op].effects and step.before and step.effects:
+        views = [step.before.view, *(each.view for each in step.effects if each.view)]
+        found["effects"] += [
+            {"kind": "policy", "request": each, "reply": POLICY.encode(POLICIES.get(each))}
+            for each in policies_named(step.args["topic"], views)
+        ]
+    return found
+
+
+def effect_of(one: Exchanged) -> Line:
+    """Encode an effect and its answer for an event log."""
+    reply = one.answer.reply if isinstance(one.answer, CommandAnswer) else one.answer
+    term: Line = written_effect(environment.KINDS[type(one.effect)], one.effect, reply)
+    return term if one.entry is None else term | {"index": one.entry}
+
+
+def stamps_of(step: Called, event: Line) -> Line:
+    """Return the frontend's states `before` and `after` a call, for the call's event.
+
+    They are given only if the implementation reports its state.
+    """
+    if step.before is None or step.after is None:
+        return {}
+    brought = [
+        (term, replace(step.before, view=one.view))
+        for one, term in zip(step.effects, event.get("effects", ()), strict=False)
+        if one.view
+    ]
+    selection = stamps.selection_of(event, step.before, step.after, *(one for _, one in brought))
+    for term, front in brought:
+        term["view"] = stamps.written(stamps.stamp_of(front, selection))
+    before = stamps.stamp_of(step.before, selection)
+    after = before if step.after is step.before else stamps.stamp_of(step.after, selection)
+    changed = {} if after == before else {"after": stamps.written(after, before)}
+    return {"before": stamps.written(before), **changed}
+
+
+def with_hashes(term: Any, position: PositionFun) -> Any:  # noqa: ANN401 # any value of JSON
+    """Return a JSON value with each record's key hash and size added.
+
+    A log needs these if the frontends use their own hash function.
+    """
+    if isinstance(term, list):
+        return [with_hashes(each, position) for each in term]
+    if not isinstance(term, dict):
+        return term
+    if "key" not in term:
+        return {key: with_hashes(each, position) for key, each in term.items()}
+    record = form_of(Record).decode(term, "record")
+    return term | {"hash": position(record.key, 1 << BITS), "size": encoded_size(record)}

@@ -1,0 +1,370 @@
+"""Sends each frontend call of the simulated cluster to its implementation, and judges it."""
+
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from malachi_model.checker.conform.mismatches import brief, clause_of_call, clause_of_state
+from malachi_model.checker.conform.oracles import BLANK
+from malachi_model.checker.conform.reported_state import state_of
+from malachi_model.checker.conform.serving import showing
+from malachi_model.checker.conform.steps import EPOCH
+from malachi_model.checker.conform.variants import Repairs, blamed
+from malachi_model.checker.conform.ways import Ahead, planned_after
+from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments, Kind
+from malachi_model.checker.model.calls.environment import (
+    Coming,
+    CommandAnswer,
+    CommandEffect,
+    Effect,
+    Exchange,
+    Installed,
+    ReadEffect,
+    ReplicateEffect,
+    Settled,
+    World,
+    world_of,
+)
+from malachi_model.checker.model.calls.events import Functions
+from malachi_model.checker.model.calls.rules import Rules, bring_own
+from malachi_model.checker.model.calls.wire_values import LoggedView, blanked
+from malachi_model.checker.model.cluster.cluster import TIMEOUT
+from malachi_model.checker.model.cluster.state import POLICIES
+from malachi_model.checker.model.promises.happenings import Applied, Copied, Happening, Replied
+from malachi_model.checker.observe.logs.logged_calls import (
+    Mismatch,
+    Observed,
+    judge_call,
+    reply_term,
+    with_guesses,
+)
+from malachi_model.checker.observe.simulation.implementations import Crashed, Made, Member
+from malachi_model.checker.observe.simulation.known_failures import CRASH, key_of
+from malachi_model.checker.observe.simulation.run_types import (
+    Called,
+    Departure,
+    Exchanged,
+    Harm,
+    Run,
+    Snapshot,
+)
+from malachi_model.checker.support.differences import differences
+from malachi_model.reference import commanding, vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import CommandReply, Sealed
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Count, Dispatch, Offset, RangeId
+
+STATES = 256
+"""The most candidate states that are tracked for a frontend that does not report its state."""
+OF_OPTIONS = frozenset({"open", "set_brokers", "set_broker_attributes"})
+"""The calls that change a frontend's options. Implementations do not report their options."""
+
+
+class AbortedError(Exception):
+    """Raised to abandon the current action, because a call crashed or is not implemented."""
+
+
+class Host(Protocol):
+    """The interface that a simulated frontend needs from the simulation."""
+
+    run: Run
+    rules: Rules
+    time: int
+    world: World
+    indexes: dict[Any, int]
+    happenings: list[Happening]
+
+    def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
+        """Send a command to the control plane."""
+
+    def write_down(self, *, is_in_call: bool) -> list[Happening]:
+        """Add the buffered changes of control plane and stores to the run, and return them."""
+
+
+@dataclass(slots=True)
+class Node:
+    """One frontend of the simulated cluster: its implementation, and what is known of its state."""
+
+    name: str
+    member: Member
+    incarnation: int = 0
+    planned: frozenset[RangeId] = frozenset()
+    shown: Frontend | None = None
+    """The frontend's state, if the implementation reports all of it."""
+    allowed: list[Frontend] = field(default_factory=list)
+    """The reference states that this frontend may be in after its calls; empty after a mismatch."""
+    given: Frontend | None = None
+    """The `Frontend` value that the simulated cluster holds for this frontend."""
+
+    def call(
+        self,
+        host: Host,
+        op: str,
+        front: Frontend,
+        args: Arguments,
+        functions: Functions,
+        read: Snapshot | None = None,
+    ) -> Answered:
+        """Make a call on this frontend, and judge it.
+
+        If an argument is a view, `read` is the snapshot of the control plane from which it was
+        read.
+        """
+        member, run, log = self.member, host.run, None
+        if op not in member.ops:
+            said = f"{member.name} does not have {op}: actions that need it were left out"
+            run.unjudged.add(said)
+            raise AbortedError
+        if "view" in args and member.takes_logs:
+            args, log = with_log(args, read, host.world)
+        if front is not self.given and self.shown is self.given is not None:
+            self.shown, self.allowed = front, [front] * bool(self.allowed)  # a caller changed it
+        if host.happenings:
+            host.write_down(is_in_call=False)
+        is_followed = front is self.shown and (not self.allowed or self.allowed[0] is front)
+        if is_followed and op not in member.own and op != "open":
+            return self._call_reference(host, op, args, functions, read)
+        at = len(run.steps)
+        effects = Surroundings(host, front.view, functions, is_remote=not member.is_local)
+        before = run.blank if op == "open" else self.shown
+        made = member.call(self.name, op, run.blank if op == "open" else front, args, effects, log)
+        is_crashed = isinstance(made.reply, Crashed)
+        self.shown = before if is_crashed else made.front
+        called = Called(
+            *(host.time, self.name, self.incarnation, op, args, effects.made),
+            *(made.reply, before, self.shown, read),
+        )
+        run.steps.insert(at, called)
+        run.calls += 1
+        allowed = self.allowed
+        if found := self._judge(run, called, made, effects.authorities):
+            key = (op, CRASH) if is_crashed else key_of(op, found, run.schedule.shape.known)
+            if key in run.schedule.shape.known:
+                run.known.add(key)
+                self._go_on(run, op, allowed, made)
+            else:
+                run.departure = Departure(at, self.name, op, found)
+        elif member.own and allowed and self.allowed:
+            self.planned = planned_after(op, args, allowed[0], self.allowed[0], self.planned)
+        if is_crashed:
+            raise self._crash(run, op, made.reply)
+        self.given = self._standing_in(host, op, front, args, made)
+        return self.given, made.reply
+
+    def _call_reference(
+        self, host: Host, op: str, args: Arguments, functions: Functions, read: Snapshot | None
+    ) -> Answered:
+        """Make a call that runs the reference's own code, and so needs no judging."""
+        run, before = host.run, self.shown
+        assert before is not None, "the reference shows its state"
+        effects = Surroundings(host, before.view, functions) if CALLS[op].effects else NO_EFFECTS
+        at = len(run.steps)
+        reply, after, _ = self.member.call(self.name, op, before, args, effects, None)
+        assert after is not None, "the reference shows its state"
+        name, made = self.name, effects.made
+        called = Called(
+            host.time, name, self.incarnation, op, args, made, reply, before, after, read
+        )
+        run.steps.insert(at, called)
+        run.calls += 1
+        if type(reply) is Crashed:  # on a state that a defective call has left
+            raise self._crash(run, op, reply)
+        if after is not before:
+            if self.member.own:
+                self.planned = planned_after(op, args, before, after, self.planned)
+            self.shown = self.given = after
+            self.allowed = [after] if self.allowed else []
+        return after, reply
+
+    def _go_on(self, run: Run, op: str, before: list[Frontend], made: Made) -> None:
+        """Resume judging a frontend after a known failure, from the state that it reports."""
+        if CALLS[op].is_query or isinstance(made.reply, Crashed):
+            self.allowed = before
+        elif made.front is not None and self.member.is_local:
+            self.allowed = [made.front]
+        elif made.front is not None and before:
+            shown = showing(before[0], state_of(made.front))
+            self.allowed = with_guesses(shown, {*shown.offsets} - {*before[0].offsets})
+            self.allowed = [replace(e, guessed=e.guessed | shown.guessed) for e in self.allowed]
+        else:
+            run.unjudged.add(
+                f"{self.name} does not show its state, so a known failure ends its run"
+            )
+
+    def _crash(self, run: Run, op: str, crashed: Crashed) -> AbortedError:
+        """Record a frontend's crash as harm, and return the exception that abandons the action."""
+        said = f"{op} crashes {self.name}: {crashed.text}"
+        run.harm.append(Harm("crash", clause_of_call(op), said))
+        return AbortedError()
+
+    def _standing_in(
+        self, host: Host, op: str, front: Frontend, args: Arguments, made: Made
+    ) -> Frontend:
+        """Build the `Frontend` value that the simulation uses for this frontend after a call.
+
+        It has the implementation's view and options.
+        """
+        if CALLS[op].is_query:
+            return front
+        if made.front is not None and self.member.is_local:
+            return made.front
+        options = front.options
+        if op in OF_OPTIONS:
+            options = CALLS[op].run(front, args, Functions({}))[0].options
+        if made.front is not None:
+            return replace(made.front, options=options)
+        if len({each.view for each in self.allowed}) == 1:
+            return self.allowed[0]
+        asked = Surroundings(host, front.view, Functions({}))
+        listed = self.member.call(self.name, "metadata", front, {}, asked, None).reply
+        if isinstance(listed, Crashed):
+            return front
+        return Frontend(options, replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: listed})))
+
+    def _judge(
+        self, run: Run, called: Called, made: Made, authorities: list[View]
+    ) -> Mismatch | None:
+        op, comparison, mode = called.op, self.member.comparison, run.begun.mode
+        fronts, self.allowed = [run.blank] if op == "open" else self.allowed, []
+        if not fronts or run.departure:
+            return None
+        if op not in self.member.own and made.front and fronts[0] is called.before:
+            self.allowed = [made.front]  # the reference itself has made the call
+            return None
+        state = made.state or (made.front and comparison.shown(made.front))
+
+        def check(front: Frontend) -> Mismatch | None:
+            for path, allowed, shown in differences(comparison.shown(front), state, "state"):
+                clause = clause_of_state(op, path, mode)
+                return Mismatch(path, brief(allowed), brief(shown), clause)
+            return None
+
+        effects = [(each.effect, each.answer) for each in called.effects]
+        reply = written_reply(called)
+        seen = Observed(op, called.args, effects, reply, mode, POLICIES, self.planned)
+        seen.authorities = authorities
+
+        def judged(repairs: Repairs) -> list[Frontend] | Mismatch:
+            seen.repairs = repairs
+            return judge_call(fronts, seen, check if state else None, is_whole=bool(made.front))
+
+        outcome = judged(self.member.repairs)
+        if isinstance(outcome, Mismatch):
+            repair = blamed(self.member.repairs, op, lambda fewer: isinstance(judged(fewer), list))
+            return outcome if repair is None else outcome._replace(clause=repair.clause)
+        if len(outcome) > STATES:
+            run.unjudged.add(f"{self.name} may be in too many states: let it show its own (L3)")
+        else:
+            is_shown = made.front is not None and made.front in outcome
+            self.allowed = [made.front] if made.front and is_shown else outcome
+        return None
+
+
+def with_log(args: Arguments, read: Snapshot | None, now: World) -> tuple[Arguments, LoggedView]:
+    """Return a call's arguments, and the list of commands that builds its view argument.
+
+    This is for adapters that accept a view only as such a log of commands. No log builds a view
+    that a caller has mixed from two reads (REP-2), so the current control plane replaces such a
+    view.
+    """
+    world = now if read is None else read.world
+    view, log = blanked(world.authority, world.logged, args.get("unreachable", ()))
+    return {**args, "view": view} if read is None else args, log
+
+
+def written_reply(called: Called) -> Any:  # noqa: ANN401 # a term
+    """Encode a call's reply, or its crash, as JSON for an event log."""
+    reply = called.reply
+    return {"raise": reply.text} if isinstance(reply, Crashed) else reply_term(called.op, reply)
+
+
+class NoEffects(Ahead):
+    """The environment for a call of the reference that sends no command, append or read."""
+
+    made: tuple[Exchanged, ...] = ()
+
+
+NO_EFFECTS = NoEffects(world_of("raft"))
+
+
+class Surroundings(Ahead):
+    """Executes one call's commands, appends and reads on the simulated cluster, without delay."""
+
+    def __init__(
+        self, host: Host, view: View, functions: Functions, *, is_remote: bool = False
+    ) -> None:
+        super().__init__(host.world, (), EPOCH)
+        self._host, self._view, self._functions = host, view, functions
+        self._is_remote = is_remote
+        self.made: list[Exchanged] = []
+        self.authorities = [host.world.authority]
+        """The control plane before the call, and after each of its commands."""
+
+    def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
+        """Execute a command, an append or a read on the cluster, and return its answer.
+
+        An append or a read times out if the current action supplies no function for it.
+        """
+        host, made = self._host, Exchanged(effect, TIMEOUT, False)
+        if isinstance(effect, CommandEffect):
+            # An adapter does not send its view along.
+            view, reply = host.tell(self._view if view is BLANK.view else view, effect.command)
+            self._view, happened = view, host.write_down(is_in_call=True)
+            (replied,) = (each for each in happened if isinstance(each, Replied))
+            is_done = any(isinstance(each, Applied) for each in happened)
+            topic = vnodes.topic_of(effect.command) if replied.is_answered else None
+            vnode = None if topic is None else vnodes.route(host.world.authority, topic)
+            answer = CommandAnswer(reply, self._coming(replied))
+            self.authorities.append(host.world.authority)
+            is_brought = replied.is_answered and host.rules.bring is not bring_own
+            came = replied.came if is_brought else None
+            made = Exchanged(effect, answer, is_done, host.indexes.get(vnode), view=came)
+        elif isinstance(effect, ReplicateEffect) and self._functions.has(kind):
+            got = self._functions.replicate(dispatch_of(effect))
+            stored = [each for each in host.write_down(is_in_call=True) if isinstance(each, Copied)]
+            is_done = bool(stored) and not isinstance(stored[0].reply, Sealed)
+            made = Exchanged(
+                effect, got, is_done, None, stored[0].reached if stored else frozenset()
+            )
+        elif isinstance(effect, ReadEffect) and self._functions.has(kind):
+            got = self._functions.read(effect.primary, effect.segment, effect.offset, effect.max)
+            made = Exchanged(effect, got)
+        self.made.append(made)
+        self.world = host.world
+        self.exchanges.append(Exchange(effect, made.answer, self.world))
+        return Settled(self.world, made.answer, view)
+
+    def _coming(self, replied: Replied) -> Coming:
+        """Return what a command's reply does to the caller's view: keep, apply or replace.
+
+        These are the choices of the conformance protocol; `apply` means that the caller applies its
+        own command.
+        """
+        if not replied.is_answered:
+            return "keep"
+        if self._is_remote and self.world.mode == "raft":
+            return "apply"  # with REP-1 it fetches the topic itself
+        is_own = self._host.rules.bring is bring_own or (
+            self.world.mode == "raft"
+            and replied.came == commanding.raft_view(replied.held, replied.command, EPOCH)
+        )
+        return "apply" if is_own else Installed(replied.came)
+
+
+def dispatch_of(batch: ReplicateEffect) -> Dispatch:
+    """Wrap a batch in a `Dispatch`. Its planned offsets are dummies, as stores ignore them."""
+    count, base = len(batch.records), batch.base_offset
+    return Dispatch(
+        range_id=batch.segment.range_id,
+        primary=batch.primary,
+        segment_id=batch.segment,
+        replica_set=batch.replica_set,
+        base_offset=base,
+        records=batch.records,
+        first=base,
+        last=Offset(base + count - 1),
+        count=Count(count),
+    )

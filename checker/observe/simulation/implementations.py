@@ -1,0 +1,245 @@
+"""The implementations that can run a cluster's frontends: in this process, or via an adapter."""
+
+from collections.abc import Collection, Mapping
+from functools import cache
+from typing import Any, NamedTuple, Protocol
+
+from malachi_model.checker.conform import messages
+from malachi_model.checker.conform.channel import ChannelError, InProcess
+from malachi_model.checker.conform.faulty import FaultyBroker
+from malachi_model.checker.conform.messages import Capabilities, Limits, Message
+from malachi_model.checker.conform.oracles import BLANK
+from malachi_model.checker.conform.reported_state import PARTS, State
+from malachi_model.checker.conform.serving import reference_adapter
+from malachi_model.checker.conform.session import BROKERS as BROKER_LIST
+from malachi_model.checker.conform.session import KEY, POSITION, SEGMENT, SIZE
+from malachi_model.checker.conform.state_comparison import StateComparison
+from malachi_model.checker.conform.suite_run import Bench
+from malachi_model.checker.conform.turns import same_id
+from malachi_model.checker.conform.variants import OF_FRONTENDS, Repairs, with_repairs
+from malachi_model.checker.model.calls.calls import Arguments
+from malachi_model.checker.model.calls.environment import (
+    ANSWERS,
+    CommandAnswer,
+    Environment,
+    Installed,
+    PolicyEffect,
+)
+from malachi_model.checker.model.calls.operations import OPERATIONS, operations_of
+from malachi_model.checker.model.calls.repairs import OF_PLANE, repaired
+from malachi_model.checker.model.calls.rules import RAFT
+from malachi_model.checker.model.calls.terms import MalformedError, Term, field
+from malachi_model.checker.model.calls.wire_values import LoggedView
+from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, Position, SegmentId
+
+BROKERS = tuple(Broker(f"b{number}") for number in range(1, 5))
+
+
+class Crashed(NamedTuple):
+    """The reply that represents a call which raised an exception."""
+
+    text: str
+
+
+class Made(NamedTuple):
+    """The result of a call on an implementation: the reply, and the state that it reports."""
+
+    reply: Any
+    front: Frontend | None
+    """The frontend after the call, if the implementation shows all of its state."""
+    state: State | None = None
+    """The parts of the frontend's state that an adapter reports."""
+
+
+class Member(Protocol):
+    """An implementation of a frontend. One implementation may serve several frontends."""
+
+    name: str
+    ops: Collection[str]
+    """The calls that the implementation supports."""
+    own: Collection[str]
+    """The calls for which the implementation has its own code, instead of the reference's."""
+    comparison: StateComparison
+    blank: Frontend
+    """An empty frontend that hashes keys and places replicas as the implementation does."""
+    takes_logs: bool
+    is_local: bool
+    """Whether the implementation runs in this process, directly on the `Frontend` it is given."""
+    repairs: Repairs
+    """The repairs that this implementation is allowed or required to follow."""
+
+    def begin(self) -> None:
+        """Reset the implementation for a new run."""
+
+    def call(
+        self,
+        node: str,
+        op: str,
+        front: Frontend,
+        args: Arguments,
+        effects: Environment,
+        log: LoggedView | None,
+    ) -> Made:
+        """Make a call on one frontend of this implementation.
+
+        If an argument is a view, `log` may hold the commands that build that view.
+        """
+
+    def bench(self) -> Bench:
+        """Return a `Bench`, which plays conformance scenarios against this implementation."""
+
+
+class Local:
+    """An implementation in this process: the reference, or a copy of it with one defect."""
+
+    def __init__(self, faulty: FaultyBroker | None = None, repairs: Collection[str] = ()) -> None:
+        plain = operations_of(repaired(RAFT, repairs))
+        self._faulty, self._names = faulty, repairs
+        self._operations = plain if faulty is None else with_repairs(faulty.operations(), repairs)
+        self.repairs = Repairs(OF_PLANE.intersection(repairs), OF_FRONTENDS.intersection(repairs))
+        self.name = "reference" if faulty is None else faulty.name
+        self.ops: Collection[str] = OPERATIONS
+        self.own: Collection[str] = () if faulty is None else faulty.calls
+        self.comparison = StateComparison(Capabilities(clock="injected"))
+        self.blank = BLANK
+        self.takes_logs, self.is_local = False, True
+
+    def begin(self) -> None:
+        """Do nothing: there is no state to reset, because the simulated cluster holds it."""
+
+    def call(
+        self,
+        node: str,
+        op: str,
+        front: Frontend,
+        args: Arguments,
+        effects: Environment,
+        log: LoggedView | None,
+    ) -> Made:
+        """Run the call's function. If a defective broker raises, the reply is `Crashed`."""
+        del node, log
+        try:
+            front, reply = self._operations[op].run(front, args, effects)
+        except Exception as error:
+            if not self.own:
+                raise
+            reply = Crashed(f"{type(error).__name__}: {error}")
+        return Made(reply, front)
+
+    def bench(self) -> Bench:
+        """Return a `Bench`, which plays conformance scenarios against these functions."""
+        operations = OPERATIONS if self._faulty is None else self._faulty.operations()
+        adapter = reference_adapter(operations, repairs=self._names)
+        return Bench(lambda: InProcess(adapter), Limits())
+
+
+class Remote:
+    """An implementation that is reached through an adapter, as in the conformance tests.
+
+    Its methods raise ChannelError if the adapter breaks the protocol or goes away.
+    """
+
+    def __init__(self, bench: Bench, repairs: Collection[str] = ()) -> None:
+        welcome = bench.welcome()
+        found = bench.probe(welcome.level).repairs
+        self.repairs = Repairs(found, OF_FRONTENDS.intersection(repairs))
+        self._bench, self._number = bench, 0
+        self._can, self._is_shown = welcome.capabilities, welcome.level == "L3"
+        self.name = welcome.implementation
+        self.ops: Collection[str] = welcome.ops
+        self.own: Collection[str] = OPERATIONS
+        self.comparison = StateComparison(self._can)
+        self.takes_logs, self.is_local = self._can.view == "log", False
+        hashing: dict[str, Any] = {}
+        if self._can.position == "oracle":
+            hashing["position_fun"] = cache(self._position)
+        if self._can.placement == "oracle":
+            ranking = cache(self._ranking)
+            hashing["rank_fun"] = lambda segment_id, broker: -ranking(segment_id).index(broker)
+        self.blank = replace(BLANK, options=replace(BLANK.options, **hashing)) if hashing else BLANK
+
+    def begin(self) -> None:
+        """Reset the implementation for a new run."""
+        self._exchange(messages.reset(0), {"ready"})
+
+    def bench(self) -> Bench:
+        """Return the `Bench` that plays conformance scenarios against the adapter."""
+        return self._bench
+
+    def call(
+        self,
+        node: str,
+        op: str,
+        front: Frontend,
+        args: Arguments,
+        effects: Environment,
+        log: LoggedView | None,
+    ) -> Made:
+        """Send a call to the adapter, serve its requests, and read its reply and its state."""
+        del front
+        operation, show = OPERATIONS[op], self._is_shown and self._can.show
+        told = operation.encode(args if log is None else {**args, "view": log})
+        call = messages.call(0, node, op, told, effects.now or 0, show=show)
+        got = self._exchange(call, {"reply", "crash"}, effects)
+        if got["type"] == "crash":
+            said = f"{got.get('kind')}: {got.get('message')}"
+            return Made(Crashed(" ".join(said.split())[:200]), None)
+        try:
+            reply = operation.settle(operation.reply.decode(field(got, "value", op), "reply"))
+            if not self._is_shown:
+                return Made(reply, None)
+            if not show:
+                got = self._exchange(messages.snapshot(0, node), {"state"})
+            state = self.comparison.read(field(got, "state" if show else "value", op))
+        except MalformedError as error:
+            raise ChannelError("error/protocol", f"sent a wrong message: {error}") from None
+        if self._can.opaque - {"opened_at"}:
+            return Made(reply, None, state)
+        view = replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: state.view}))
+        parts = {name: getattr(state, name) for name in PARTS} | {"view": view}
+        return Made(reply, replace(self.blank, **parts), state)
+
+    def _exchange(
+        self, message: Message, due: Collection[str], effects: Environment | None = None
+    ) -> Message:
+        self._number += 1
+        answer = None if effects is None else lambda asked: self._answer(effects, asked)
+        try:
+            got = self._bench.channel().exchange(message | {"id": self._number}, answer)
+            same_id({"id": got.get("id")}, self._number)
+            kind = messages.type_of(got)
+        except MalformedError as error:
+            raise ChannelError("error/protocol", f"sent a wrong message: {error}") from None
+        if kind not in due:
+            raise ChannelError("error/protocol", f"said {kind[:60]} where {max(due)} is expected")
+        return got
+
+    def _answer(self, effects: Environment, message: Message) -> Message:
+        if messages.is_fetch(message):
+            return messages.fetched(message, effects.world, is_logged=self.takes_logs)
+        kind, effect = messages.read_effect(message)
+        if isinstance(effect, PolicyEffect):
+            got: object = effects.policy(effect.name)
+        else:
+            got = effects.settled(kind, effect, BLANK.view).answer
+        if self.takes_logs and isinstance(got, CommandAnswer) and isinstance(got.view, Installed):
+            got = CommandAnswer(got.reply, Installed(effects.world.logged))
+        return messages.answer(message["id"], ANSWERS[kind].encode(got))
+
+    def _oracle(self, name: str, args: Mapping[str, Term]) -> Term:
+        return self._exchange(messages.call(0, "", name, dict(args), 0), {"reply"}).get("value")
+
+    def _position(self, key: bytes | None, size: int) -> Position:
+        args = {"key": KEY.encode(key), "size": SIZE.encode(size)}
+        return POSITION.decode(self._oracle("position", args), "position")
+
+    def _ranking(self, segment_id: SegmentId) -> tuple[Broker, ...]:
+        args = {"segment": SEGMENT.encode(segment_id), "brokers": BROKER_LIST.encode(BROKERS)}
+        ranking = BROKER_LIST.decode(self._oracle("rank", args), "rank")
+        if sorted(ranking) != sorted(BROKERS):
+            raise ChannelError("error/protocol", "ranks other brokers than it was given")
+        return ranking

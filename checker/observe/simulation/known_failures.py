@@ -1,0 +1,47 @@
+"""Lets `cluster` use the known failures of `conform run`, matched by call and differing field."""
+
+import re
+from collections.abc import Iterable
+from datetime import date
+
+from malachi_model.checker.conform.known_failures import Known
+from malachi_model.checker.conform.mismatches import REPLY_PARTS
+from malachi_model.checker.observe.logs.logged_calls import UNSAID, Mismatch
+from malachi_model.spec.freedoms import READS
+
+CRASH = "crash"
+PLACE = re.compile(r"state\.\w+|reply(\.\w+)?|effect")
+PARTS = frozenset(f"reply.{name}" for parts in REPLY_PARTS.values() for name in parts)
+
+
+def place_in(path: str) -> str:
+    """Shorten the path of a differing field, so that it is the same in `conform run` and `cluster`.
+
+    Examples of results are `state.heads` and `reply.skips`.
+    """
+    found = PLACE.search(path)
+    if found is None or (found[0].startswith("reply") and found[0] not in PARTS):
+        return "reply"
+    return found[0]
+
+
+def key_of(op: str, found: Mismatch, known: frozenset[tuple[str, str]]) -> tuple[str, str]:
+    """Return the call and the field under which a mismatch is looked up in the known failures.
+
+    If a frontend does not ask a store for records that it must return, `conform run` reports the
+    reply that lacks them, and `cluster` reports the missing request. Both get the same key.
+    """
+    key = op, place_in(found.path)
+    if op in READS.calls and key[1] == "effect" and found.observed == UNSAID:
+        return next((each for each in ((op, "reply.records"), (op, "reply")) if each in known), key)
+    return key
+
+
+def departures_of(entries: Iterable[Known], today: date) -> frozenset[tuple[str, str]]:
+    """Return the call and the differing field of each known failure that has not expired."""
+    found = set()
+    for each in entries:
+        outcome, op, path, *_ = (*each.signature.split(), "", "")
+        if outcome.startswith("fail/") and today <= each.until:
+            found.add((op, CRASH if outcome == "fail/crash" else place_in(path or outcome)))
+    return frozenset(found)

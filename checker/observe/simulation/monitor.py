@@ -1,0 +1,63 @@
+"""Checks the invariants on the events of a simulated run, as `check` and `run` do."""
+
+from collections.abc import Collection, Iterator, Sequence
+from itertools import islice
+
+from malachi_model.checker.model.calls.events import Event
+from malachi_model.checker.model.cluster.events import ABORTED
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.invariants.bindings import all_invariants, bindings_of
+from malachi_model.checker.model.invariants.run_history import Moment
+from malachi_model.checker.model.invariants.run_judge import RunJudge, why_not_judged
+from malachi_model.checker.model.promises import harm
+from malachi_model.checker.observe.simulation.implementations import Member
+from malachi_model.checker.observe.simulation.run_types import Harm, Run
+from malachi_model.spec.premises import clause_cited, in_words, is_tempting
+
+NO_EVENT = frozenset({"wait", "store_probe", "failover_candidates"})
+"""The events that occur in some scopes of `check`, but never in the simulated cluster."""
+
+
+def why_not_in_cluster(name: str) -> str | None:
+    """Return why `cluster` does not check an invariant, or None if it does."""
+    invariant = all_invariants()[name]
+    if name in harm.INVARIANTS:
+        return None
+    if is_tempting(invariant):
+        return "it is known to be false, and judges only its finding"
+    if any(each.calls and each.calls <= NO_EVENT for each in bindings_of(invariant)):
+        return "it is about a step of the coordinator that changes nothing, and so leaves no event"
+    return why_not_judged(name)
+
+
+def judge_events(run: Run, members: Sequence[Member]) -> None:
+    """Check all invariants on a run that has no mismatch and no harm; record the first violation.
+
+    Isolated harm does not count here, because it causes no other violation.
+
+    Runs with repairs are skipped, because these invariants describe the documented rules. Such runs
+    are judged only by the guarantees to clients.
+    """
+    if not (run.departure or run.harm or run.schedule.shape.repairs):
+        references = [f"f{at}" for at, each in enumerate(members, 1) if not each.own]
+        run.harm += islice(violations_in(run, references), 1)
+
+
+def violations_in(run: Run, references: Collection[str]) -> Iterator[Harm]:
+    """Yield each invariant that a run breaks, in the order of its events.
+
+    Only the calls of the frontends in `references` are judged. Another implementation may keep
+    another state, and use the freedoms of the specification: `frontend_calls.py` judges its calls.
+    """
+    judge = RunJudge(run.begun.mode, run.begun.policies, judges_harm=False)
+    before = Moment(run.begun.authority)
+    for number, (event, after, also) in enumerate(run.events, 1):
+        is_opaque = isinstance(event, Event) and event.frontend not in references
+        if event.reply is not ABORTED:
+            for invariant, findings in judge.take(event, before, after, also, is_opaque=is_opaque):
+                name, who = invariant.__name__, event.frontend or "somebody"
+                known = f" This is {' and '.join(findings)}." if findings else ""
+                text = f"event {number}, {event.call} of {who}, breaks this: {in_words(invariant)}"
+                holes = tuple(each.name for each in CAUSES if each.variants.keys() & findings)
+                yield Harm(name, clause_cited(invariant), text + known, name, holes)
+            before = after

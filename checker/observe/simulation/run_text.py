@@ -1,0 +1,128 @@
+"""Describes a run as readable text, leaving out the calls that changed nothing."""
+
+from collections.abc import Iterator
+
+from malachi_model.checker.conform import phrases
+from malachi_model.checker.model.calls.recorded_calls import answer
+from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.cluster.cluster import values_of
+from malachi_model.checker.observe.logs.log_format import KIND_OF
+from malachi_model.checker.observe.logs.stamps import FIELDS, held_of
+from malachi_model.checker.observe.simulation.client_history import Clients
+from malachi_model.checker.observe.simulation.frontend_calls import written_reply
+from malachi_model.checker.observe.simulation.run_types import (
+    Called,
+    Entry,
+    Note,
+    Run,
+    Step,
+    Stored,
+)
+from malachi_model.checker.observe.simulation.seeded_run import CALM
+from malachi_model.checker.support.wording import in_brief
+from malachi_model.spec.commands import RegisterSegment
+from malachi_model.spec.replies import Refusal
+
+UNTOLD = frozenset({"now", "window", "retry_after", "byte_size", "sealed_at", "view", "min_seq"})
+"""The call arguments that are not shown when a run is printed."""
+
+
+def story_of(run: Run, *, is_whole: bool = True) -> Iterator[str]:
+    """Yield the lines that describe a run, or only its steps up to the mismatch.
+
+    After the faults end, only new segments, appends and each distinct read result are listed.
+    """
+    wrong = -1 if run.departure is None else run.departure.step
+    is_calm, pages, notes = False, set(), Clients(run).notes
+    for at, step in enumerate(run.steps if is_whole else run.steps[: wrong + 1]):
+        if not is_calm or at <= wrong:
+            yield from (f"{each.time:>5} ms  {each.text}" for each in notes.get(at, ()))
+        if at == wrong and isinstance(step, Called):
+            yield f"{step.time:>5} ms  {call_in_words(step)}  <- not allowed"
+            continue
+        said = in_words(step) if step.time else ""
+        if is_calm and at > wrong:
+            if not run.reported:
+                return
+            page = said.partition(" ")[2] if getattr(step, "op", "") == "read_consume" else None
+            said = said if is_write(step) or (page and page not in pages) else ""
+            pages.add(page)
+        is_calm |= said == CALM
+        if said:
+            yield f"{step.time:>5} ms  {said}"
+
+
+def is_write(step: Step) -> bool:
+    """Return whether a step registers a new segment or appends records to a store."""
+    if isinstance(step, Entry):
+        return isinstance(step.command, RegisterSegment)
+    return isinstance(step, Stored) and step.name == "append"
+
+
+def in_words(step: Step) -> str:
+    """Describe a step in one line, or return an empty string if it is not worth printing."""
+    if isinstance(step, Note):
+        return step.text
+    if isinstance(step, Entry):
+        return f"the control plane answers {value(step.command)}: {in_brief(answer(step.reply))}"
+    if isinstance(step, Stored):
+        return stored_in_words(step)
+    if not isinstance(step, Called):
+        return ""
+    if step.op == "put_cache" and step.read:
+        unread = "".join(f", without {each}" for each in step.args["unreachable"])
+        return f"{step.node} installs the view that it read at {step.read.time} ms{unread}"
+    kind = KIND_OF.get(step.op)
+    is_told = kind in {"read", "produce", "seal"} or step.op.startswith(("set_", "committed_"))
+    is_told |= step.after is None and kind == "recover"
+    is_told |= bool(step.effects or step.args.get("commands") or any(changes(step)))
+    return call_in_words(step) if is_told else ""
+
+
+def stored_in_words(step: Stored) -> str:
+    """Describe a store's append, fence, drop or copy in one line."""
+    name, broker, end = key_text(step.segment_id), step.broker, step.log and step.log.end
+    if step.name == "append":
+        if isinstance(step.reply, Refusal):
+            return f"{broker} refuses {values_of(step.records)}: {name} is fenced at {end}"
+        copied = f", and sends to {' '.join(sorted(step.reached))}" if step.reached else ""
+        return f"{broker} stores {values_of(step.records)} in {name} up to {end}{copied}"
+    if step.name == "fence":
+        return f"{broker} fences {name} at {end}"
+    if step.name == "drop":
+        return f"{broker} {'cuts' if step.log else 'removes'} its copy of {name}"
+    return "" if step.records else f"{broker} gets a copy of {name}"
+
+
+def call_in_words(step: Called) -> str:
+    """Describe a call, its reply and its changes to the frontend in one line."""
+    left_out = UNTOLD | {"range"} if "segment" in step.args else UNTOLD
+    args = ", ".join(
+        f"{name} {each}" if isinstance(each, int) else value(each)
+        for name, each in step.args.items()
+        if name not in left_out
+    )
+    said = phrases.reply_in_words(step.reply, values_of)
+    if said is None:
+        said = in_brief(written_reply(step), 120)
+    return "; ".join([f"{step.node} {step.op}({args})" + (said and f": {said}"), *changes(step)])
+
+
+def changes(step: Called) -> Iterator[str]:
+    """Yield a phrase for each range in which a call changed the frontend's state."""
+    if step.before is None or step.after is None or step.op == "open":
+        return
+    for one in sorted({*step.after.offsets, *step.after.sequences}):
+        parts = zip(FIELDS, held_of(step.before, one), held_of(step.after, one), strict=True)
+        said = [
+            f"{name} {value(new)}"
+            for name, old, new in parts
+            if name != "sequence" and value(old) != value(new)
+        ]
+        if said:
+            yield f"{key_text(one)} now has {', '.join(said)}"
+
+
+def value(one: object) -> str:
+    """Format a value briefly for the printed run."""
+    return phrases.value(one, values_of)

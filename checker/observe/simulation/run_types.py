@@ -1,0 +1,186 @@
+"""The data types that record a run: its steps, what clients saw, and what went wrong."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.calls.calls import Arguments
+from malachi_model.checker.model.calls.environment import Effect, World
+from malachi_model.checker.model.cluster.events import Happened
+from malachi_model.checker.model.promises.facts import Fact
+from malachi_model.checker.observe.logs.logged_calls import Mismatch
+from malachi_model.checker.observe.simulation.schedule import Schedule
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import CommandReply
+from malachi_model.spec.vocabulary import Broker, Dispatch, Record, SegmentId, VnodeId
+
+
+class Snapshot(NamedTuple):
+    """The state of the control plane at the moment when it was read."""
+
+    time: int
+    number: int
+    world: World
+    indexes: dict[VnodeId, int]
+
+
+class Exchanged(NamedTuple):
+    """A command, an append or a read that a call made, with its answer."""
+
+    effect: Effect
+    answer: Any
+    is_done: bool = True
+    """Whether the command, append or read took effect, regardless of its answer."""
+    entry: int | None = None
+    """If this is a command, its index in the control plane's replicated log."""
+    reached: frozenset[Broker] = frozenset()
+    """If this is an append, the followers that received the batch."""
+    view: View | None = None
+    """If this is a command, the view that came with its answer."""
+
+
+class Called(NamedTuple):
+    """One call of a frontend, as a step of a run.
+
+    The control plane entries and the appends that it caused are the next steps.
+    """
+
+    time: int
+    node: str
+    incarnation: int
+    op: str
+    args: Arguments
+    effects: Sequence[Exchanged]
+    reply: Any
+    before: Frontend | None
+    after: Frontend | None
+    read: Snapshot | None
+
+
+class Entry(NamedTuple):
+    """A command that the control plane applied, as an entry of its replicated log."""
+
+    time: int
+    vnode: VnodeId
+    number: int
+    command: Command
+    reply: CommandReply
+    caller: str
+    """The frontend whose call applied the command; empty if no call did."""
+
+
+class Stored(NamedTuple):
+    """Something that a store did: `append`, `fence`, `copy` or `drop`."""
+
+    time: int
+    broker: Broker
+    name: str
+    segment_id: SegmentId
+    log: Log | None
+    """The store's copy of the segment after the step."""
+    reply: Any = None
+    records: tuple[Record, ...] = ()
+    """The records that the store received, from a frontend or from the primary."""
+    dispatch: Dispatch | None = None
+    """The batch as `produce_plan` planned it, if this append came from such a plan."""
+    reached: frozenset[Broker] = frozenset()
+
+
+class Note(NamedTuple):
+    """A timed line of text in a run's description, such as a fault."""
+
+    time: int
+    text: str
+
+
+Step = Snapshot | Called | Entry | Stored | Note
+
+
+class Departure(NamedTuple):
+    """A mismatch: a call in which a frontend does what the specification does not allow."""
+
+    step: int
+    node: str
+    op: str
+    mismatch: Mismatch
+
+
+class Harm(NamedTuple):
+    """A violation of a guarantee to clients."""
+
+    kind: str
+    clause: str
+    text: str
+    invariant: str = ""
+    """The name of the broken invariant.
+
+    It is empty if the harm is a crash, or a request with a worse outcome than with the reference.
+    """
+    holes: tuple[str, ...] = ()
+    """The known holes of the protocol that the run had triggered, and that explain this harm."""
+
+
+class Seen(NamedTuple):
+    """The facts that clients observed during one action or message, such as acknowledgements."""
+
+    facts: Sequence[Fact]
+    time: int
+    action: int
+    """The seed of the scheduled action that caused these facts; 0 if there is none."""
+    steps: int
+    """The number of steps that the run had when these facts were reported."""
+    is_final: bool
+    """Whether these facts come from the end of the run, after all faults and writes."""
+
+
+class Served(NamedTuple):
+    """The outcome of a client request, and the time at which it ended."""
+
+    time: int
+    request: str
+    outcome: str
+    rank: tuple[float, ...]
+    """A sort key for the outcomes of one request: higher is better."""
+
+
+@dataclass(slots=True)
+class Run:
+    """The record of one played schedule: its steps, its first mismatch, and its harm."""
+
+    schedule: Schedule
+    begun: World
+    blank: Frontend
+    steps: list[Step] = field(default_factory=list)
+    """The calls, commands and store changes in order. Only `DetailedSimulation` records them."""
+    events: list[Happened] = field(default_factory=list)
+    """The run's events, in the form in which the invariants are checked on them."""
+    events_until_departure: int = 0
+    """The number of events up to and including the one with the mismatch."""
+    seen: list[Seen] = field(default_factory=list)
+    """What clients saw at each step; `Clients` builds a client history from it."""
+    acknowledged: list[tuple[SegmentId, int, tuple[Record, ...]]] = field(default_factory=list)
+    """The batches of `produce_plan` that were acknowledged to a frontend.
+
+    Each comes with its last offset.
+    """
+    departure: Departure | None = None
+    harm: list[Harm] = field(default_factory=list)
+    """The violations other than `isolated`, in order. The first may be the cause of the others."""
+    isolated: list[Harm] = field(default_factory=list)
+    """The violations that are explained by known holes which break no other invariant."""
+    known: set[tuple[str, str]] = field(default_factory=set)
+    """The known failures that this run showed, each as its call and the field that differs."""
+    unjudged: set[str] = field(default_factory=set)
+    """Messages about the parts of the run that could not be played or judged."""
+    calls: int = 0
+    judged: Counter[str] = field(default_factory=Counter)
+    """How many records were `acknowledged` and `delivered`, and how many `answers` were judged."""
+
+    @property
+    def reported(self) -> dict[str, Harm]:
+        """The violations to report, by kind: the isolated ones, and the first of the others."""
+        return {each.kind: each for each in (*self.isolated, *self.harm[:1])}

@@ -1,0 +1,175 @@
+"""Plays one simulated run: the scheduled actions, a period without faults, and a final check."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import product
+from typing import Any
+
+from malachi_model.checker.model.cluster import refreshing
+from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.state import BITS, record_named
+from malachi_model.checker.observe.histories import native
+from malachi_model.checker.observe.simulation.actions import ACTIONS, CONSUMERS, Actions, Lines
+from malachi_model.checker.observe.simulation.client_history import Clients
+from malachi_model.checker.observe.simulation.coverage import Coverage
+from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
+from malachi_model.checker.observe.simulation.frontend_calls import AbortedError
+from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
+from malachi_model.checker.observe.simulation.run_types import Run
+from malachi_model.checker.observe.simulation.schedule import Action, Dice, Schedule
+from malachi_model.checker.observe.simulation.simulator import RACKS, Simulation
+from malachi_model.reference import vnodes
+from malachi_model.spec.commands import CreateTopic, RegisterSegment
+from malachi_model.spec.vocabulary import Offset, RangeId, SegmentId
+from malachi_model.spec.vocabulary import Sequence as Number
+
+CALM = "the faults end"
+
+
+def play(
+    schedule: Schedule,
+    members: Sequence[Member],
+    coverage: Coverage | None = None,
+    *,
+    until_departure: bool = False,
+    needs_steps: bool = True,
+) -> Run:
+    """Play a schedule with these implementations as its frontends.
+
+    Without `needs_steps`, a run of the reference alone leaves `Run.steps` empty, which is faster.
+    """
+    is_detailed = needs_steps or any(each.own for each in members)
+    cluster = (DetailedSimulation if is_detailed else Simulation)(schedule, members, coverage)
+    _play(Actions(cluster), until_departure=until_departure)
+    cluster.close_down()
+    return cluster.run
+
+
+def _play(actions: Actions, *, until_departure: bool) -> None:
+    cluster, run = actions.cluster, actions.cluster.run
+    create_topics(cluster)
+    open_frontends(cluster)
+    for action in run.schedule.actions:
+        cluster.advance(action.at)
+        if until_departure and run.departure:
+            return
+        begin(actions, action)
+    cluster.advance()
+    if not (until_departure and run.departure):
+        come_to_rest(actions)
+        audit(actions)
+
+
+def create_topics(cluster: Simulation) -> None:
+    """Create each topic. If offsets are to start above 0, also create its first segment."""
+    setup = cluster.setup
+    for topic in setup.topics:
+        cluster.apply(CreateTopic(topic, BITS))
+        if setup.first_offset:
+            first = SegmentId(RangeId(topic, Number(0)), Number(0))
+            replicas, start = (
+                BROKERS[: setup.options.replication_factor],
+                Offset(setup.first_offset),
+            )
+            cluster.apply(RegisterSegment(first.range_id, first, replicas, start))
+
+
+def open_frontends(cluster: Simulation) -> None:
+    """Open each frontend on the current state of the control plane."""
+    cluster.facts.clear()
+    for name in cluster.setup.frontends:
+        cluster.turn_to(name)
+        with suppress(AbortedError):
+            refreshing.start(cluster)
+    cluster.judge("")
+
+
+def begin(actions: Actions, action: Action) -> None:
+    """Start one action of the schedule.
+
+    Each of its steps draws faults from its own random generator.
+    """
+    cluster = actions.cluster
+    dice = Dice(action.seed, action.faults, cluster.run.schedule.settings.fault_rate)
+    lines = ACTIONS[action.name](actions, cluster.setup.frontends[action.frontend], dice)
+    _go_on(cluster, lines, dice.fork(), action.seed)
+
+
+def _go_on(cluster: Simulation, lines: Lines, dice: Dice, action: int) -> None:
+    for line in lines:
+        if isinstance(line, int):
+            cluster.schedule(line, partial(_go_on, cluster, lines, dice, action), dice)
+            return
+        cluster.step(task_of(line, is_whole=False), dice.fork(), action)
+
+
+def history_of(run: Run) -> Iterator[dict[str, Any]]:
+    """Yield the lines of a run's client history."""
+    events = Clients(run).history
+    yield {"format": native.FORMAT}
+    yield from events
+    yield {"footer": {"events": len(events)}}
+
+
+def come_to_rest(actions: Actions) -> None:
+    """End the faults, and let timers and the coordinator finish their pending work."""
+    cluster = actions.cluster
+    cluster.note(CALM)
+    setup, first = cluster.setup, cluster.setup.frontends[0]
+    cluster.time += sum(600 for each in cluster.run.schedule.actions if each.name == "clock")
+    for name in setup.frontends if setup.options.spread_by else ():
+        cluster.do(f"{name} hears that the racks are {RACKS}")
+    for topic in setup.topics if setup.options.spread_by else ():
+        if actions.listed.topics[topic].policy is not None:
+            cluster.do(f"{first} binds {topic} to nothing")
+    cluster.do(f"{first} refreshes", *actions.restore(first))
+    cluster.do("things settle", f"{first} fails over", f"{first} looks for orphaned fences")
+    catch_up(actions)
+
+
+def catch_up(actions: Actions) -> None:
+    """Refresh all frontends once more if one's view differs from the control plane.
+
+    A refresh replays the frontend's journal, so a second refresh may be needed to match what was
+    read.
+    """
+    cluster = actions.cluster
+    fronts = cluster.parts[: len(cluster.setup.frontends)]
+    if any(vnodes.merged(each.view) != actions.listed for each in fronts):
+        cluster.do("things settle")
+
+
+def audit(actions: Actions) -> None:
+    """Run the final check: write to each range and read all records, through each frontend."""
+    cluster = actions.cluster
+    setup, blocks, first = cluster.setup, actions.listed.ranges, cluster.setup.frontends[0]
+    positions = {
+        key: setup.options.position_fun(record_named(f"a{key}").key, 1 << BITS)
+        for key in "9876543210_"
+    }
+    keys = {
+        each: key
+        for each in actions.active
+        for key, position in positions.items()
+        if blocks[each].key_start <= position < blocks[each].key_end
+    }
+    for name in setup.frontends:
+        if name != first:
+            cluster.do(f"{name} refreshes")
+        for topic in setup.topics:
+            records = actions.records(key for each, key in keys.items() if each.topic == topic)
+            cluster.do(f"{name} produces {records} to {topic} and waits")
+    cluster.do("things settle")
+    catch_up(actions)
+    cluster.is_final = True
+    cluster.count_copies()
+    promised = cluster.history.promised
+    for topic, name in product(setup.topics, setup.frontends):
+        cluster.do(f"a new consumer reads {topic} in pages of 16 through {name}")
+    if cluster.history.promised != promised:  # what one consumer has got, all are owed
+        cluster.do(f"{first} refreshes")
+    for topic, consumer in product(setup.topics, CONSUMERS):
+        cluster.do(f"{consumer} reads in pages of 16 in {topic} through {first}")
+    cluster.do(*(f"{first} sweeps in {topic}" for topic in setup.topics), "things settle")
+    cluster.do("time passes", f"{first} finds what is older than 0")

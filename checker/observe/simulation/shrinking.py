@@ -1,0 +1,77 @@
+"""Shrinks a failing schedule to few actions, few faults and simple settings."""
+
+from collections.abc import Callable, Iterator
+
+from malachi_model.checker.observe.simulation.schedule import Action, Schedule
+from malachi_model.spec.values import replace
+
+TRIALS = 400
+"""The most runs that may be played to shrink one failure."""
+
+
+class ScheduleShrinker:
+    """Searches for the smallest schedule that still fails, by calling `fails` on smaller ones.
+
+    A trial costs as much as its schedule is long, and succeeds more often in a simple cluster. So
+    the settings are simplified between the passes that remove actions, and the faults of single
+    actions are tried last.
+    """
+
+    def __init__(self, schedule: Schedule, fails: Callable[[Schedule], bool]) -> None:
+        self.smallest, self._fails = schedule, fails
+        self._tried = {schedule}
+
+    def shrink(self) -> None:
+        """Remove ever shorter blocks of actions, and then faults, until nothing more can go."""
+        size = len(self.smallest.actions)
+        while True:
+            before = self.smallest
+            while any(map(self._takes, simpler(self.smallest))):
+                pass
+            size = max(1, min(size // 2, len(self.smallest.actions) // 2))
+            self._remove_blocks(size)
+            if size == 1 and len(self.smallest.actions) == len(before.actions):
+                self._remove_faults()
+                if self.smallest is before:
+                    return
+
+    def _takes(self, schedule: Schedule) -> bool:
+        """Play a schedule that was not tried before; if it fails, keep it and return True."""
+        if schedule in self._tried or len(self._tried) > TRIALS:
+            return False
+        self._tried.add(schedule)
+        if self._fails(schedule):
+            self.smallest = schedule
+        return self.smallest is schedule
+
+    def _remove_blocks(self, size: int) -> None:
+        """Try the schedule without each block of `size` actions, from the last to the first."""
+        for end in range(len(self.smallest.actions), 0, -size):
+            actions = self.smallest.actions
+            if rest := actions[: max(0, end - size)] + actions[end:]:
+                self._takes(replace(self.smallest, actions=rest))
+
+    def _remove_faults(self) -> None:
+        for at in range(len(self.smallest.actions)):
+            while any(map(self._takes, calmer(self.smallest, at))):
+                pass
+
+
+def simpler(schedule: Schedule) -> Iterator[Schedule]:
+    """Yield the schedule without faults of messages, with one topic, one replica, and no racks."""
+    yield replace(schedule, actions=tuple(map(_without_faults, schedule.actions)))
+    yield replace(schedule, settings=schedule.settings._replace(topics=1))
+    yield replace(schedule, settings=schedule.settings._replace(replicas=1))
+    yield replace(schedule, settings=schedule.settings._replace(has_racks=False))
+
+
+def calmer(schedule: Schedule, at: int) -> Iterator[Schedule]:
+    """Yield variants of a schedule in which the action with the index `at` has fewer faults."""
+    actions, one = schedule.actions, schedule.actions[at]
+    fewer = (one._replace(faults=one.faults - {each}) for each in sorted(one.faults))
+    for each in (_without_faults(one), *fewer):
+        yield replace(schedule, actions=(*actions[:at], each, *actions[at + 1 :]))
+
+
+def _without_faults(action: Action) -> Action:
+    return action._replace(faults=frozenset())

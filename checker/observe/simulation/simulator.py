@@ -1,0 +1,351 @@
+"""Runs the cluster in simulated time, with random message delays and random faults."""
+
+import heapq
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from itertools import count
+from typing import NamedTuple
+
+from malachi_model.checker.conform.oracles import BLANK
+from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
+from malachi_model.checker.model.calls.environment import world_of
+from malachi_model.checker.model.calls.events import Functions, run
+from malachi_model.checker.model.calls.repairs import repaired
+from malachi_model.checker.model.calls.rules import RAFT, REFERENCE
+from malachi_model.checker.model.cluster import producing
+from malachi_model.checker.model.cluster.events import Traced
+from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.settings import UNRELIABLE
+from malachi_model.checker.model.cluster.state import (
+    OTHER,
+    POLICIES,
+    TOPIC,
+    Setup,
+    Task,
+    racks_named,
+)
+from malachi_model.checker.model.cluster.stepping import configuration_of, first_parts
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.promises.facts import Consuming, Fact, OnDisks, Retaining
+from malachi_model.checker.model.promises.happenings import Copied
+from malachi_model.checker.model.promises.harm import INVARIANTS, broken_by
+from malachi_model.checker.model.promises.notes import History  # noqa: TC001 - a plain import
+from malachi_model.checker.model.promises.observer import Observer, editable
+from malachi_model.checker.observe.simulation.coverage import Coverage
+from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
+from malachi_model.checker.observe.simulation.run_types import Harm, Run, Seen
+from malachi_model.checker.observe.simulation.schedule import Dice, Schedule
+from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.maps import Map
+from malachi_model.spec.premises import clause_cited
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import ByteSize, Millis, VnodeId
+
+WINDOW = Millis(60)
+"""How many milliseconds a frontend waits for a fence's answer before it sends the fence again."""
+RINGS = 6
+"""How many times a timer retries a produce that waits for a fence.
+
+After that, the produce is retried only when the cluster settles.
+"""
+FEW = 200
+"""The number of records above which the checks that scan all records run less often.
+
+See `is_turn_of`.
+"""
+RACKS = "a b c a"
+CHANCES: Mapping[str, tuple[str, float]] = {
+    **dict.fromkeys(("batches", "fences", "commands", "replies"), ("lose", 0.35)),
+    "followers": ("lose", 0.6),
+    "vnodes": ("lose", 0.6),
+    "recoveries": ("lose", 1),
+    "reads": ("lose", 0.2),
+    "late commands": ("delay", 0.2),
+    "duplicates": ("duplicate", 0.35),
+}
+"""For each kind of message fault: its name in `--faults`, and its relative probability."""
+KINDS: Mapping[str, str] = {
+    "no_acknowledged_record_is_lost": "lost",
+    "no_acknowledged_record_is_hidden": "lost",
+    "no_consumer_is_caught_up_while_records_are_stored": "lost",
+    "no_record_is_delivered_twice": "duplicated",
+    "the_records_of_a_key_are_delivered_in_order": "reordered",
+    "a_consumer_gets_only_what_was_produced_for_its_keys": "phantom",
+    "nothing_that_was_confirmed_is_forgotten": "position",
+    "a_consumer_is_never_stuck": "stuck",
+    "no_consumer_gets_more_than_it_asked_for": "oversized",
+    "no_request_fails_without_a_cause": "unwritable",
+    "no_record_outlives_its_retention": "unsettled",
+    "no_loss_is_told_that_did_not_happen": "false skip",
+    "every_loss_is_told": "no skip",
+    "no_batch_goes_back_to_a_sealed_segment": "futile retry",
+}
+"""Maps each guarantee to clients to the short name of its violation, such as `lost`."""
+KNOWN = Tolerance(tuple((each.name, each.breaks) for each in CAUSES))
+"""All known holes of the protocol."""
+HOLES = frozenset(each.name for each in CAUSES)
+SHOWN = frozenset({"stop", "isolate", "come_back", "restart", "jump", "hold_topic"})
+"""The actions that get their own line in the printed run. Others appear only as their calls."""
+
+
+class Due(NamedTuple):
+    """An entry of the simulation's queue: a task or a function that is due at a certain time."""
+
+    time: int
+    number: int
+    what: Task | Callable[[], object]
+    dice: Dice
+    action: int
+    """The seed of the scheduled action that this task belongs to; 0 if there is none."""
+
+
+def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
+    """Return the cluster setup for a schedule, with the hash and rank functions of `blank`."""
+    settings, shape = schedule.settings, schedule.shape
+    topics, position = (TOPIC, OTHER)[: settings.topics], BLANK.options.position_fun
+    ring = [(VnodeId(f"v{at}"), position(each.encode(), 1 << 32)) for at, each in enumerate(topics)]
+    is_sharded = len(topics) > 1 and blank.options.position_fun is position
+    options = replace(
+        blank.options,
+        brokers=BROKERS,
+        replication_factor=settings.replicas,
+        segment_max_bytes=ByteSize(settings.segment_bytes),
+        spread_by="rack" if settings.has_racks else None,
+        broker_attributes=racks_named(RACKS if settings.has_racks else ""),
+        min_domains=min(2, settings.replicas) if settings.has_racks else None,
+        placement_policy="hard",
+    )
+    return Setup(
+        frontends=tuple(f"f{number}" for number in range(1, shape.frontends + 1)),
+        options=options,
+        ring=tuple(ring) if is_sharded else ((vnodes.DEFAULT_VNODE, 0),),
+        unreliable=frozenset(UNRELIABLE) & CHANCES.keys(),
+        topics=topics,
+        window=WINDOW,
+        first_offset=shape.first_offset,
+        most_pages=100 + 8 * shape.actions,
+    )
+
+
+class Simulation(Traced):
+    """The simulated cluster during one run: its clock, its message queue and its faults.
+
+    Every frontend is the reference, with the schedule's repairs. `DetailedSimulation` runs others.
+    """
+
+    def __init__(
+        self, schedule: Schedule, members: Sequence[Member], coverage: Coverage | None = None
+    ) -> None:
+        blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
+        setup, mode = setup_of(schedule, blank), schedule.shape.mode
+        *parts, history = first_parts(setup)
+        rules = repaired(RAFT if mode == "raft" else REFERENCE, schedule.shape.repairs)
+        super().__init__(setup, rules, parts)
+        own, self._exposures = editable(history)
+        self.history: History = own
+        """What clients were told so far. The observer changes it in place."""
+        self._configuration = configuration_of(setup)
+        self.run = Run(schedule, world_of(mode, setup.ring, POLICIES), blank)
+        self.control = self.run.begun.authority
+        self.time = 0
+        self.is_final = False
+        """Whether the run is in its final phase, after all faults and writes."""
+        self._dice, self._coverage = Dice(0), coverage
+        self._queue: list[Due] = []
+        self._numbers, self._timers = count(), set[str]()
+        self._held: Map[bytes, int] = Map()
+        """For each record value, the number of stored copies that hold it."""
+        self._waited: Counter[str] = Counter()
+
+    def close_down(self) -> None:
+        """End the run, and break reference cycles so that its memory is freed at once."""
+        self.run.judged["acknowledged"] = len(self.history.acknowledged)
+        self.run.events = self.events
+        self.rules, self._queue = REFERENCE, []
+
+    # Time
+
+    def schedule(
+        self, delay: int, what: Task | Callable[[], object], dice: Dice, action: int = 0
+    ) -> None:
+        """Schedule a task or a function to run after `delay` milliseconds."""
+        heapq.heappush(self._queue, Due(self.time + delay, next(self._numbers), what, dice, action))
+
+    def advance(self, until: int | None = None) -> None:
+        """Run the queued tasks that are due up to the time `until`; all of them if it is None."""
+        while self._queue and (until is None or self._queue[0].time <= until):
+            self.time, _, what, dice, action = heapq.heappop(self._queue)
+            if isinstance(what, Task):
+                self.step(what, dice, action)
+            else:
+                what()
+        self.time = max(self.time, until or 0)
+
+    def do(self, *lines: str) -> None:
+        """Run script lines one after the other, without faults.
+
+        All messages of a line are delivered before the next line starts.
+        """
+        for line in lines:
+            self.step(task_of(line, is_whole=True), Dice(0))
+
+    def step(self, task: Task, dice: Dice, action: int = 0) -> None:
+        """Run one task, check what clients saw during it, and schedule its messages."""
+        self._dice, self.is_whole, self.has_failed, self.possible = dice, task.is_whole, False, []
+        if self.time != self.surroundings.now:
+            self.surround(now=Millis(self.time))
+        if task.name in SHOWN:
+            self.note(task.words)
+        pending = [task]
+        while pending:
+            self.following = []
+            self.perform(pending.pop())
+            pending += self.following[::-1] if task.is_whole else ()
+        self.end_step()
+        self.time = self.surroundings.now
+        for each in () if task.is_whole else self.following:
+            own = dice.fork()
+            self.schedule(self._delay(own), each, own, action)
+        for each in self.late:
+            self.schedule(1 + dice.below(200), each, Dice(0))
+        self.late = []
+        if self.callers.held:
+            self._set_timers()
+        self.judge(task.words, action, is_wrong=task.is_wrong)
+
+    def _delay(self, dice: Dice) -> int:
+        """Choose a random delay for a message.
+
+        Different delays make messages arrive out of order.
+        """
+        short, long = dice.below(6), dice.below(250)
+        if not dice.hits("delay", 2):
+            return 1 + short
+        self.disturb()
+        return 1 + long
+
+    def _set_timers(self, rung: int = 0) -> None:
+        """[ROL-42] Set timers that retry produces waiting for a fence, up to `RINGS` times."""
+        for name in sorted({each[0] for each in self.callers.held} - self._timers):
+            self._timers.add(name)
+            self.schedule(WINDOW, partial(self._ring, name, rung + 1), Dice(0))
+
+    def _ring(self, name: str, rung: int) -> None:
+        self.step(Task(producing.release.__name__, name, ()), Dice(0))
+        self._timers.remove(name)
+        if rung < RINGS:
+            self._set_timers(rung)
+
+    # Long runs
+
+    def is_turn_of(self, work: str) -> bool:
+        """Return whether a check that scans all records should run now.
+
+        With n times `FEW` records, it runs every n-th time. The final check of a run always
+        includes it, and so finds any lasting harm.
+        """
+        self._waited[work] += FEW
+        if self._waited[work] < len(self.history.written) and not self.is_final:
+            return False
+        self._waited[work] = 0
+        return True
+
+    def count_copies(self) -> None:
+        """Tell the checker of client guarantees how many copies each record has, if that is due."""
+        self._has_lost = False
+        if self.is_turn_of("copies"):
+            self.report(OnDisks(self._held))
+
+    def keep(self, change: Copied) -> None:
+        """Change or remove a broker's copy of a segment, and recount the copies of its records."""
+        old = self.copies(change.segment_id).get(change.broker)
+        before, after = (
+            {one.value for one in e.records} if e else set() for e in (old, change.log)
+        )
+        for value in before ^ after:
+            held = self._held.get(value, 0) + (1 if value in after else -1)
+            self._held = self._held.set(value, held)
+        super().keep(change)
+
+    def report(self, fact: Fact) -> None:
+        """Pass a fact, such as an acknowledgement, to the checker of client guarantees.
+
+        Facts about reads and retention are passed only if their costly check is due.
+        """
+        if type(fact) is Consuming:
+            pages = (page for each in fact.ranges for page in each.pages)
+            self.run.judged["delivered"] += sum(len(page.records) for page in pages)
+            if fact.consumer and not self.is_turn_of("reads"):
+                fact = replace(fact, is_judged=False)
+        elif type(fact) is Retaining and not self.is_turn_of("retention"):
+            return
+        self.facts.append(fact)
+
+    # Faults
+
+    def goes_wrong(self, kind: str, phrase: str) -> bool:
+        """Decide at random whether a fault happens; if so, add it to the run's description."""
+        if kind not in CHANCES or not self._dice.hits(*CHANCES[kind]):
+            return False
+        if phrase.endswith("garbled answer") and not self.run.schedule.shape.is_defensive:
+            return False
+        self.note(f"at {self.name}, {phrase}")
+        self.scripted.append(phrase)
+        self.say(phrase)
+        return super().goes_wrong(kind, phrase)
+
+    # Calls and steps
+
+    def make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
+        """Make a call on the current frontend, and measure what it reaches of the reference."""
+        if self._coverage is None:
+            return self.answer(call, front, args, functions)
+        self._coverage.calling()
+        try:
+            return self.answer(call, front, args, functions)
+        finally:
+            self._coverage.called(self.name, is_query=call.is_query)
+
+    def answer(
+        self, call: Call, front: Frontend, args: Arguments, functions: Functions
+    ) -> Answered:
+        """Return the current frontend after a call, and its reply."""
+        self.run.calls += 1
+        return run(self.plain, call, front, args, functions)
+
+    def note(self, text: str) -> None:
+        """Take a line for the run's description. Only `DetailedSimulation` keeps one."""
+
+    def end_step(self) -> None:
+        """Do nothing; this hook is called after the tasks of each step."""
+
+    def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
+        """Check what clients saw in a step against their guarantees, and record each violation."""
+        facts, self.facts = self.facts, []
+        if len(facts) <= 1:  # only who acts
+            return
+        self.run.seen.append(Seen(facts, self.time, action, len(self.run.steps), self.is_final))
+        observer = Observer(self._configuration, self.history, self._exposures, is_wrong=is_wrong)
+        triggered = self.history.holes
+        observer.take(facts)
+        if self.history.holes is not triggered:  # a hole need not be detected twice
+            self.setup = replace(self.setup, holes=HOLES - self.history.holes)
+        answers, phrases = observer.answers, observer.phrases
+        if not answers:
+            return
+        self.run.judged["answers"] += len(answers)
+        broken = broken_by(answers)
+        for name in filter(broken.__contains__, INVARIANTS if broken else ()):
+            self._add_harm(name, ": ".join(filter(None, (words, "; ".join(phrases)))))
+
+    def _add_harm(self, invariant: str, text: str) -> None:
+        """Record the first violation of a guarantee, with the known holes that explain it."""
+        opened = self.history.holes
+        found = self.run.isolated if KNOWN.is_isolated(invariant, opened) else self.run.harm
+        if all(each.invariant != invariant for each in found):
+            kind, clause = KINDS.get(invariant, "wrong answer"), clause_cited(INVARIANTS[invariant])
+            found.append(Harm(kind, clause, text, invariant, KNOWN.holes_of(invariant, opened)))
+            self.note(f"this breaks {invariant}")

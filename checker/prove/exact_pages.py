@@ -1,0 +1,561 @@
+"""Proof obligations for reading: every page of records is exact, for all offsets and sizes.
+
+A page is read from any cursor with any budget (the most records to return). An invariant about each
+record of a page is checked at one arbitrary position of the stream. It sees the page as if no other
+position existed. If the proof is limited to one segment, ranges have no ancestors. The obligations
+are:
+
+`read`: one read of a range of up to two segments.
+
+`read_consume`: a page of a range that has no ancestors and up to two segments.
+
+`read_consume comes short`: the same with one segment, where a read returns less than it could.
+
+`read_consume passes a loss`: a page whose ancestor has an expired segment and then a sealed one,
+empty or not.
+
+`stream_history`: a page of a range with one open segment, whose ancestor has one or none.
+
+`read_consume unrecovered`: a page of a range that waits for a recovery.
+
+`read_history`: the whole history of a range like that of `stream_history`, with up to 1500 records
+in each segment.
+
+`read_consume goes on`: one iteration of the loop that fills a page, from any partial page.
+
+The last one proves pages of any length, by induction. Each iteration (a "turn" in the code) reads
+one segment or leaves an ancestor, until the page is full or the range is read to its end. If the
+page invariants hold before the first iteration, and each iteration preserves them, they hold for
+every page. An iteration looks only at the range that the cursor is in, so two ranges are enough:
+any ancestor, and the consumer's range. The iteration is the reference's own code: `read_consume`
+resumes from the partial page, and is stopped before its next iteration.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, fields, replace
+from enum import Enum
+from typing import TYPE_CHECKING, cast
+
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
+from malachi_model.checker.prove.paths import Draw
+from malachi_model.checker.prove.proving import Claim, Obligation, Taken, claim, laws_in
+from malachi_model.checker.prove.readers import (
+    CHILD,
+    FAILING,
+    SHORT,
+    UNTROUBLED,
+    Asked,
+    Place,
+    Reader,
+    Source,
+    Trouble,
+    answered,
+    any_place,
+    at,
+    drawn_cursor,
+    drawn_loss,
+    drawn_reader,
+    drawn_source,
+    in_words,
+    reader_of,
+    records_at,
+    seen_by,
+)
+from malachi_model.checker.prove.stand_ins import Run
+from malachi_model.reference import reading as machine
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec.laws import reading
+from malachi_model.spec.laws.reading import cursor_of
+from malachi_model.spec.replies import Eof, Records, Refusal
+from malachi_model.spec.vocabulary import (
+    DONE,
+    START,
+    Count,
+    Cursor,
+    HistoryCursor,
+    HistoryPage,
+    Offset,
+    Origin,
+    Page,
+    Record,
+    Skip,
+)
+from malachi_model.spec.vocabulary import Source as SourceOf
+
+if TYPE_CHECKING:
+    from malachi_model.spec.truth import Passed
+
+MOST_OF_A_HISTORY = 1500
+"""The maximum number of records per segment in the proof of `read_history`."""
+PAGES = ("read", "read_consume", "stream_history")
+"""The names of the reading functions that the proof obligations of this module cover."""
+MOST_OF_A_PAGE = 2
+"""The maximum number of segments in the proofs about reading a range without ancestors."""
+
+
+def paging(rules: Rules, segments: int) -> Mapping[str, Obligation]:
+    """Return the proof obligations for reading, by name."""
+    most, is_child = min(segments, MOST_OF_A_PAGE), segments > 1
+    return {
+        "read": one_read(rules, most),
+        "read_consume": consuming(rules, most, FAILING),
+        "read_consume comes short": consuming(rules, 1, SHORT),
+        **(
+            {"read_consume passes a loss": consuming(rules, most, UNTROUBLED, is_child=True)}
+            if is_child
+            else {}
+        ),
+        "read_consume unrecovered": waiting(rules),
+        "stream_history": streaming(rules, is_child=is_child),
+        "read_history": gathering(is_child=is_child),
+    }
+
+
+def one_read(rules: Rules, segments: int) -> Obligation:
+    """Return the proof obligation for one call of `read`, with any offset and record limit."""
+
+    def stage(draw: Draw) -> Iterable[Taken]:
+        reader = drawn_reader(draw, segments, UNTROUBLED, is_child=False)
+        offset, budget = Offset(draw.integer("at")), Count(draw.integer("budget"))
+        reply = rules.read(reader.front, RANGE, offset, budget, reader.store.read)
+        before = reader.shown(asked=lambda: f"{budget} records from {offset}")
+        claims = [claim(reading.an_empty_budget_is_refused, budget, reply)]
+        if isinstance(reply, Records | Eof):
+            records = reply.records if isinstance(reply, Records) else ()
+            claims += [_of_a_read(draw, reader, offset, records), *reads_claims(reader)]
+        yield Taken("a read", before, before | answered(reply), tuple(claims))
+
+    return stage
+
+
+def _of_a_read(draw: Draw, reader: Reader, offset: Offset, records: tuple[Record, ...]) -> Claim:
+    behind = Offset((records[-1].offset or 0) + 1) if records else None
+    place = any_place(draw, reader.sources)
+    came = tuple(records_at(records, place))
+    each = reader.asked(START, Count(1), Page((), START)).passed(place)
+    return claim(reading.a_read_steps_over_no_stored_record, offset, behind, came, each)
+
+
+def consuming(
+    rules: Rules, segments: int, troubles: Sequence[Trouble], *, is_child: bool = False
+) -> Obligation:
+    """Return the proof obligation for `read_consume`, with any cursor and record limit.
+
+    With `is_child`, the range has an ancestor whose first segment has expired.
+    """
+
+    def stage(draw: Draw) -> Iterable[Taken]:
+        reader = (
+            reader_of(draw, (drawn_loss(draw), Source(CHILD, ())), troubles, only=0)
+            if is_child
+            else drawn_reader(draw, segments, troubles, is_child=False)
+        )
+        cursor = drawn_cursor(draw, len(reader.sources), may_start=segments == 1)
+        budget = Count(draw.integer("budget"))
+        front = reader.front
+        answer = rules.read_consume(front, reader.range_id, cursor, budget, reader.store.read)
+        before = reader.shown(asked=lambda: f"{budget} records from {at(cursor)}")
+        claims = [
+            claim(reading.an_empty_budget_is_refused, budget, answer),
+            claim(reading.a_failed_read_fails_the_page, reader.store.is_failed, answer),
+            *reads_claims(reader),
+        ]
+        if isinstance(answer, Page):
+            claims += _of_a_page(draw, reader, reader.asked(cursor, budget, answer))
+        yield Taken("a page", before, before | answered(answer), tuple(claims))
+
+    return stage
+
+
+def waiting(rules: Rules) -> Obligation:
+    """Return the proof obligation for reading a range whose end the frontend does not know."""
+
+    def stage(draw: Draw) -> Iterable[Taken]:
+        reader = drawn_reader(draw, 1, UNTROUBLED, is_child=False)
+        front = replace(reader.front, unrecovered=frozenset({reader.range_id}))
+        cursor, budget = drawn_cursor(draw, 1), Count(draw.integer("budget"))
+        answer = rules.read_consume(front, reader.range_id, cursor, budget, reader.store.read)
+        before = reader.shown(
+            asked=lambda: f"{budget} records from {at(cursor)}",
+            recovery=lambda: "is waited for",
+        )
+        claims = (
+            claim(reading.an_empty_budget_is_refused, budget, answer),
+            claim(
+                reading.a_range_whose_end_is_unknown_serves_no_page,
+                seen_by(front, reader.range_id),
+                answer,
+            ),
+        )
+        yield Taken("a page", before, before | answered(answer), claims)
+
+    return stage
+
+
+def _of_a_page(draw: Draw, reader: Reader, asked: Asked) -> Iterator[Claim]:
+    yield from whole_claims(asked)
+    yield claim(reading.a_page_stands_in_order, asked.stretches())
+    if reader.is_level:
+        seen = seen_by(reader.front, reader.range_id)
+        yield claim(reading.a_page_with_room_has_read_to_the_known_end, asked.whole(), seen)
+    yield from place_claims(asked, any_place(draw, reader.sources))
+
+
+def whole_claims(asked: Asked) -> Iterator[Claim]:
+    """Yield the invariants to prove about a page of records that concern no single record."""
+    whole = asked.whole()
+    yield claim(reading.a_skip_is_behind_the_cursor, whole)
+    yield claim(reading.a_skip_of_unknown_length_ends_its_source, whole)
+    yield claim(reading.a_page_keeps_within_its_budget, whole)
+    yield claim(reading.a_page_never_goes_back, whole)
+    yield claim(reading.a_consumer_never_leaves_the_range_itself, whole)
+
+
+def place_claims(asked: Asked, place: Place) -> Iterator[Claim]:
+    """Yield the invariants to prove about what a page of records holds at one offset, `place`."""
+    passage = asked.near(place)
+    for law in (
+        reading.a_page_delivers_what_is_stored_between_its_cursors,
+        reading.a_page_lists_what_it_passed_and_is_no_longer_stored,
+        reading.a_skip_covers_nothing_that_is_stored,
+    ):
+        yield claim(law, passage)
+    counts = reading.a_skip_counts_each_offset_that_is_gone_once
+    yield claim(counts, passage, place.source, place.offset, asked.is_gone(place))
+
+
+def reads_claims(reader: Reader) -> Iterator[Claim]:
+    """Yield the claim that a reading frontend sent its reads only to the primaries of segments."""
+    listing = tuple(sorted(metadata_of(reader.front.view, TOPIC).segments.items()))
+    yield claim(reading.a_page_asks_primaries_alone, tuple(reader.store.asked), listing)
+
+
+def streaming(rules: Rules, *, is_child: bool) -> Obligation:
+    """Return the proof obligation for `stream_history`, with any cursor and record limit."""
+
+    def stage(draw: Draw) -> Iterable[Taken]:
+        reader = drawn_reader(draw, 1, UNTROUBLED, is_child=is_child)
+        cursor: HistoryCursor = DONE
+        if not draw.pick("is done", (False, True)):
+            cursor = drawn_cursor(draw, len(reader.sources))
+        budget = Count(draw.integer("budget"))
+        answer = rules.stream_history(
+            reader.front, reader.range_id, cursor, budget, reader.store.read
+        )
+        before = reader.shown(asked=lambda: f"{budget} records from {cursor}")
+        claims: list[Claim] = []
+        if isinstance(answer, HistoryPage):
+            claims = [
+                claim(reading.a_page_of_a_history_is_further_on, cursor, answer),
+                _of_a_history(draw, reader, cursor, answer),
+                *reads_claims(reader),
+            ]
+        yield Taken("a page of a history", before, before | answered(answer), tuple(claims))
+
+    return stage
+
+
+def gathering(*, is_child: bool) -> Obligation:
+    """Return the proof obligation for `read_history`, which reads a range and its ancestors."""
+
+    def stage(draw: Draw) -> Iterable[Taken]:
+        reader = drawn_reader(draw, 1, UNTROUBLED, is_child=is_child)
+        for source in reader.sources:
+            draw.assume(lambda source=source: source.end <= MOST_OF_A_HISTORY)  # type: ignore[misc] # mypy takes the default for no source
+        answer = machine.read_history(reader.front, reader.range_id, reader.store.read)
+        before = reader.shown()
+        claims: list[Claim] = []
+        if isinstance(answer, Records):
+            page = HistoryPage(answer.records, DONE)
+            claims = [_of_a_history(draw, reader, START, page), *reads_claims(reader)]
+        yield Taken("a history", before, before | answered(answer), tuple(claims))
+
+    return stage
+
+
+def _of_a_history(draw: Draw, reader: Reader, cursor: HistoryCursor, page: HistoryPage) -> Claim:
+    place = any_place(draw, reader.sources)
+    came = HistoryPage(tuple(records_at(page.records, place)), page.cursor)
+    begun, ended = at(cursor, reader.sources), at(page.cursor, reader.sources)
+    stretch: tuple[Passed, ...] = ()
+    if place.is_a_record and begun <= (place.source, place.offset) < ended:
+        each = reader.asked(START, Count(1), Page((), START)).passed(place)
+        stretch = (replace(each, is_stored=each.is_stored and each.is_known),)
+    return claim(reading.a_history_holds_what_is_listed, (came,), stretch)
+
+
+NOT_OF_ONE_CALL = frozenset(
+    {
+        "a_consumer_stands_within_the_log",
+        "a_group_resumes_where_it_committed",
+        "a_page_leaves_the_frontend_as_it_was",
+        "a_page_lists_every_loss_that_it_passed",
+        "a_read_answers_the_next_listed_record",
+        "paging_a_history_ends",
+    }
+)
+"""The invariants about reading that are not proved: they need whole runs, or real records."""
+LAWS = tuple(law for law in laws_in(reading) if law.__name__ not in NOT_OF_ONE_CALL)
+"""The invariants about reading that this module's obligations prove."""
+LAW_NAMES = frozenset(law.__name__ for law in LAWS)
+
+
+MOST = 1
+"""The most segments per range in the proof of one iteration of `read_consume`.
+
+With two, there are ten times as many execution paths.
+"""
+BEFORE = b"before"
+"""A dummy value for the records that a partly filled page already holds.
+
+Only the one record that the proof examines has its real value.
+"""
+ENDS_OF_A_TURN = ("_delivered", "_next_source")
+"""The functions that `read_consume` calls at the end of each loop iteration but the last.
+
+The proof patches them to stop the loop after one iteration.
+"""
+
+
+class Look(Enum):
+    """What the proof checks of a page of records: all of it, its last skip, or one offset.
+
+    A skip is a gap in the offsets that the page reports.
+    """
+
+    WHOLE = "as a whole"
+    SKIPS = "at the last skip so far"
+    PLACE = "at one place of the source where it stands"
+
+
+TROUBLES: Mapping[Look, tuple[Trouble, ...]] = {
+    Look.WHOLE: (("limits", 1), ("fails", 1)),
+    Look.SKIPS: (None,),
+    Look.PLACE: (("limits", 1),),
+}
+"""The store faults to inject into one iteration of `read_consume`, for each kind of check.
+
+A read that fails is tried only for the check of the whole page, since a failed page has no records.
+"""
+
+
+class TurnedError(Exception):
+    """Raised to stop `read_consume` after one loop iteration, with its page still incomplete."""
+
+    def __init__(self, page: Page) -> None:
+        super().__init__(f"the page stands at {page.cursor}")
+        self.page = page
+
+
+@dataclass(frozen=True, slots=True)
+class SoFar:
+    """A partly filled page of records, with the cursor and the record limit of its request."""
+
+    cursor: Cursor
+    budget: Count
+    page: Page
+    has_begun: bool
+
+    def in_words(self) -> str:
+        """Describe the partial page for display."""
+        return in_words(self.page) if self.has_begun else "nothing"
+
+
+def turning(segments: int, *, is_child: bool) -> Obligation:
+    """Return the obligation that one iteration of `read_consume`'s loop keeps the page correct.
+
+    The iteration reads in the consumer's range, or in an ancestor of that range.
+    """
+
+    def stage(draw: Draw) -> Iterable[Taken]:
+        stands_in = draw.pick("the page stands in", (1, 0) if is_child else (0,))
+        look = draw.pick("it is looked at", tuple(Look))
+        sources = _drawn_sources(draw, segments, stands_in, is_child=is_child)
+        reader = reader_of(draw, sources, TROUBLES[look], stands_in)
+        place = any_place(draw, sources, within=stands_in) if look is Look.PLACE else None
+        sofar = _drawn_page(draw, reader, stands_in, place, look)
+        answer, is_over = _turned(reader, sofar)
+        before = reader.shown(
+            asked=lambda: f"{sofar.budget} records from {at(sofar.cursor)}",
+            page=sofar.in_words,
+        )
+        claims = tuple(_claims(reader, sofar, place, answer, is_over=is_over))
+        yield Taken("a turn of a page", before, before | answered(answer), claims)
+
+    return stage
+
+
+def _turned(reader: Reader, sofar: SoFar) -> tuple[Page | Refusal, bool]:
+    """Run one iteration of `read_consume`'s loop.
+
+    Return the page or the error, and whether that is the call's final result.
+    """
+    try:
+        with one_turn(sofar.page if sofar.has_begun else None):
+            answer = machine.read_consume(
+                reader.front, reader.range_id, sofar.cursor, sofar.budget, reader.store.read
+            )
+    except TurnedError as turned:
+        return turned.page, False
+    return answer, True
+
+
+@contextmanager
+def one_turn(page: Page | None) -> Iterator[None]:
+    """Within the block, make `read_consume` resume from `page` and run one loop iteration."""
+    names = vars(machine)
+    own: dict[str, Callable[..., object]] = {
+        name: names[name] for name in ("_consume", *ENDS_OF_A_TURN)
+    }
+
+    def going_on(
+        front: object, sources: object, block: object, walk: _Walk, *others: object
+    ) -> object:
+        if page is not None:
+            held = {each.name: getattr(page, each.name) for each in fields(page)}
+            walk = replace(walk, **held)
+        return own["_consume"](front, sources, block, walk, *others)
+
+    names["_consume"] = going_on
+    names |= {name: _leaving(own[name]) for name in ENDS_OF_A_TURN}
+    try:
+        yield
+    finally:
+        names |= own
+
+
+@dataclass(frozen=True)
+class _Walk:
+    """The fields of `_Walk` in `reference.reading`, which are the same as those of a page."""
+
+    cursor: Cursor
+    records: tuple[Record, ...]
+    skips: tuple[Skip, ...]
+
+
+def _leaving(function: Callable[..., object]) -> Callable[..., None]:
+    def leave(*given: object) -> None:
+        walk = cast("_Walk", function(*given))
+        raise TurnedError(Page(walk.records, walk.cursor, walk.skips))
+
+    return leave
+
+
+def _claims(
+    reader: Reader, sofar: SoFar, place: Place | None, answer: Page | Refusal, *, is_over: bool
+) -> Iterator[Claim]:
+    if place is None:
+        yield claim(reading.an_empty_budget_is_refused, sofar.budget, answer)
+        yield claim(reading.a_failed_read_fails_the_page, reader.store.is_failed, answer)
+        yield from reads_claims(reader)
+    if not isinstance(answer, Page):
+        return
+    asked = reader.asked(sofar.cursor, sofar.budget, answer)
+    if place is not None:
+        yield claim(reading.a_page_stands_in_order, asked.stretches())
+        yield from place_claims(asked, place)
+        return
+    stood, added = cursor_of(sofar.page.cursor), answer.skips[len(sofar.page.skips) :]
+    yield from whole_claims(asked)
+    yield claim(reading.a_skip_covers_nothing_that_is_stored, asked.whole())
+    yield claim(
+        reading.a_turn_adds_only_of_its_source, asked.whole(), stood, asked.stretches(), added
+    )
+    yield claim(reading.a_turn_stays_in_its_source_or_begins_the_next, stood, answer)
+    if is_over and reader.is_level:
+        seen = seen_by(reader.front, reader.range_id)
+        yield claim(reading.a_page_with_room_has_read_to_the_known_end, asked.whole(), seen)
+
+
+def _drawn_sources(
+    draw: Draw, segments: int, stands_in: int, *, is_child: bool
+) -> tuple[Source, ...]:
+    """Return the symbolic ranges that a page is read from.
+
+    The range that the page's cursor is in has segments. With `is_child` there is a second range,
+    its ancestor or its child, which has none.
+    """
+    if not is_child:
+        return (drawn_source(draw, RANGE, segments, is_ancestor=False),)
+    if stands_in:
+        return Source(RANGE, ()), drawn_source(draw, CHILD, segments, is_ancestor=False)
+    return drawn_source(draw, RANGE, segments, is_ancestor=True), Source(CHILD, ())
+
+
+def _drawn_page(
+    draw: Draw, reader: Reader, stands_in: int, place: Place | None, look: Look
+) -> SoFar:
+    """Return an arbitrary, partly filled page of records that satisfies the invariants.
+
+    It may also be the empty page before the first loop iteration.
+    """
+    start = Offset(draw.integer("at", 0))
+    if not draw.pick("the page has begun", (False, True)):
+        cursor = Cursor(stands_in, start)
+        return SoFar(cursor, Count(draw.integer("budget")), Page((), cursor), has_begun=False)
+    cursor = Cursor(draw.pick("the cursor is in", range(stands_in + 1)), start)
+    further = draw.integer("further", 0)
+    stands = Cursor(stands_in, Offset(start + further if cursor.source == stands_in else further))
+    others = Run(None, BEFORE, count=Count(draw.integer("held", 0)))
+    records: tuple[Record, ...] = ()
+    skips: tuple[Skip, ...] = ()
+    if look is Look.SKIPS:
+        skips = (_any_skip(draw, reader, stands),)
+    elif place is not None:
+        passed = reader.asked(cursor, Count(0), Page((), stands))
+        records, skips = _at_a_place(draw, passed, place, stands)
+    budget = Count(others.count + len(records) + draw.integer("room", 0))
+    return SoFar(cursor, budget, Page((others, *records), stands, skips), has_begun=True)
+
+
+def _any_skip(draw: Draw, reader: Reader, stands: Cursor) -> Skip:
+    """Return an arbitrary last skip (a reported gap in the offsets) of a partly filled page.
+
+    The next skip must come after it.
+    """
+    kinds = ("here", "before", "endless") if stands.source else ("here",)
+    kind = draw.pick("its last skip is", kinds)
+    if kind == "endless":
+        return _skip(reader.sources, 0, Offset(draw.integer("skip.from", 0)), None)
+    count = Count(draw.integer("skip.offsets", 1))
+    if kind == "before":
+        return _skip(reader.sources, 0, Offset(draw.integer("skip.from", 0)), count)
+    begins = Offset(stands.offset - count - draw.integer("skip.gap", 0))
+    return _skip(reader.sources, stands.source, begins, count)
+
+
+def _at_a_place(
+    draw: Draw, passed: Asked, place: Place, stands: Cursor
+) -> tuple[tuple[Record, ...], tuple[Skip, ...]]:
+    """Return what a partly filled page holds for one offset, as records and skips.
+
+    That is the record stored there, or a skip (a reported gap) that covers the offset. It is
+    nothing if the page has not passed the offset.
+    """
+    if not passed.is_between(place):
+        return (), ()
+    held = place.held
+    is_stored = held is not None and held.is_listed
+    records: tuple[Record, ...] = ()
+    if held is not None and place.is_in_slice and (is_stored or draw.pick("it came", (0, 1))):
+        records = (held.record(place.offset, is_in_slice=True),)
+    if is_stored:
+        return records, ()
+    is_endless = place.source < stands.source and draw.pick("its skip is endless", (False, True))
+    if not is_endless and not passed.is_gone(place):
+        return records, ()
+    begins = Offset(place.offset - draw.integer("skip.before", 0))
+    if is_endless:
+        return records, (_skip(passed.sources, place.source, begins, None),)
+    count = Count(place.offset + 1 - begins + draw.integer("skip.behind", 0))
+    if place.source == stands.source:
+        draw.assume(lambda: begins + count <= stands.offset)
+    return records, (_skip(passed.sources, place.source, begins, count),)
+
+
+def _skip(sources: tuple[Source, ...], source: int, begins: Offset, count: Count | None) -> Skip:
+    names = [each.range_id for each in sources]
+    kind = SourceOf.SELF if names[source] == names[-1] else SourceOf.ANCESTOR
+    return Skip(names[-1], names[source], begins, count, Origin.CURSOR, kind)

@@ -1,0 +1,352 @@
+"""Proves obligations in several processes, and caches the results.
+
+Each process takes the next obligation as soon as it is free: it reads names, one per line, and
+writes results as JSON. If a process ends before it answers, the obligation's result is `unknown`,
+and a new process replaces it.
+
+The process that decides an obligation also caches the result. The cache key is a hash of the code
+that this process has loaded: see `search.verdict_cache`.
+"""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections import deque
+from collections.abc import Callable, Hashable, Iterable, Mapping
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from queue import SimpleQueue
+from threading import Thread
+from typing import Any
+
+import malachi_model
+from malachi_model.checker.model.calls.rules import REFERENCE, Rules
+from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.mechanisms.formatting import of_one_range
+from malachi_model.checker.model.mechanisms.variables import Copies
+from malachi_model.checker.prove.durability.proof import prove_step, rules_with
+from malachi_model.checker.prove.obligations import obligations
+from malachi_model.checker.prove.paths import Given, drawing
+from malachi_model.checker.prove.proving import (
+    Judged,
+    Obligation,
+    Outcomes,
+    Refuted,
+    again,
+    excluding,
+    work,
+)
+from malachi_model.checker.prove.readers import InWords
+from malachi_model.checker.prove.refuting import rules_of
+from malachi_model.checker.prove.solving import Scripts
+from malachi_model.checker.prove.stand_ins import Run, measuring
+from malachi_model.checker.search.fingerprints import UnknownValueError
+from malachi_model.checker.search.model import Parts
+from malachi_model.checker.search.verdict_cache import Verdicts
+from malachi_model.checker.support.differences import differences
+from malachi_model.checker.support.differences import shown as words
+from malachi_model.spec.vocabulary import Record
+
+_CACHE_IGNORES = ("Path",)  # the folder for scripts, which are only written
+
+Plain = dict[str, object]
+"""A dict that can be written as JSON."""
+
+
+@dataclass(frozen=True, slots=True)
+class Asked:
+    """The settings of a proof: its invariants, its segment bound and its time limit."""
+
+    segments: int = 3
+    timeout: float = 300.0
+    """The limit in seconds, both on CPU time per obligation and on each solver query."""
+    laws: frozenset[str] | None = None
+    """The names of the invariants to prove; None for all."""
+    without: frozenset[str] = frozenset()
+    """The invariants to leave out: the proof neither assumes nor proves them."""
+    scripts: str | None = None
+    """The folder to which solver queries are written; None to write none."""
+    repairs: tuple[str, ...] | None = None
+    """For the durability proof (mode `raft`), the repairs that are on; None for other proofs."""
+
+    def rules(self, defect: str | None) -> Rules:
+        """Return the rules to prove, with a seeded defect or none."""
+        if self.repairs is None:
+            return rules_of(defect)
+        return rules_with(self.repairs, {} if defect is None else FAULTS[defect].changes)
+
+    def is_about(self, law: str) -> bool:
+        """Return whether the named invariant is to be proved."""
+        return law not in self.without and (self.laws is None or law in self.laws)
+
+    def as_plain(self) -> Plain:
+        """Return the settings as a dict that can be written as JSON."""
+        laws = None if self.laws is None else sorted(self.laws)
+        return {**asdict(self), "laws": laws, "without": sorted(self.without)}
+
+
+def asked_in(given: Mapping[str, Any]) -> Asked:
+    """Restore proof settings from the dict that `Asked.as_plain` returns."""
+    laws = None if given["laws"] is None else frozenset(given["laws"])
+    repairs = None if given["repairs"] is None else tuple(given["repairs"])
+    sets: dict[str, Any] = {"laws": laws, "without": frozenset(given["without"])}
+    return Asked(**{**given, **sets, "repairs": repairs})
+
+
+def run(name: str, asked: Asked, rules: Rules = REFERENCE) -> Plain:
+    """Try to prove one obligation, and return its result as a dict."""
+    hear = None if asked.scripts is None else Scripts(Path(asked.scripts), name).hear
+    if asked.repairs is not None:
+        return prove_step(name, rules, asked.segments, asked.timeout, hear)
+    stage = obligations(rules, asked.segments, asked.without)[name]
+    return as_plain(stage, work(name, stage, asked.is_about, asked.timeout, hear))
+
+
+def as_plain(stage: Obligation, worked: Outcomes) -> Plain:
+    """Convert the result of an obligation to a dict that can be written as JSON."""
+    return {
+        "step": worked.name,
+        "shapes": worked.shapes,
+        "paths": worked.paths,
+        "seconds": round(worked.seconds, 3),
+        "drawing": round(worked.drawing, 3),
+        "unknown": worked.unknown,
+        "laws": [_law(stage, worked, judged) for judged in worked.laws.values()],
+    }
+
+
+def _law(stage: Obligation, worked: Outcomes, judged: Judged) -> Plain:
+    unknown = judged.unknown or worked.unknown
+    verdict = judged.verdict
+    if verdict == "proved" and unknown is not None:
+        verdict = "unknown"
+    return {
+        "law": judged.law,
+        "clause": judged.clause,
+        "verdict": verdict,
+        "paths": judged.paths,
+        "seconds": round(judged.seconds, 3),
+        "unknown": unknown if verdict == "unknown" else None,
+        "refuted": None if judged.refuted is None else told(stage, judged.refuted, judged.law),
+    }
+
+
+def told(stage: Obligation, refuted: Refuted, law: str) -> Plain:
+    """Describe the counterexample to a proof step: its label, start state and changes."""
+    taken = again(stage, refuted, law)
+    with measuring(), drawing(Given(refuted.values, refuted.picks)):
+        before, after = shown(taken.before), shown(taken.after)
+        excluded_by = excluding(taken.before)
+    changes = [
+        f"{each.path.strip('[]')}: {words(each.before)} -> {words(each.after)}"
+        for each in differences(before, after)
+    ]
+    return {
+        "label": taken.label,
+        "before": in_lines(before),
+        "changes": changes,
+        "after": in_lines(after),
+        "excluded_by": list(excluded_by),
+        "picks": dict(refuted.picks),
+        "values": dict(refuted.values),
+    }
+
+
+def shown(parts: Parts) -> dict[str, object]:
+    """Return a short form of each variable of a state, for display."""
+    told: dict[str, object] = {
+        name: value.words() for name, value in parts.items() if isinstance(value, InWords)
+    }
+    known = {name: _counted(value) for name, value in parts.items() if name != "faults"}
+    return told or dict(of_one_range(known))
+
+
+def in_lines(state: Mapping[str, object]) -> list[str]:
+    """Return one line of text for each variable of a state."""
+    return [f"{name}: {words(said)}" for name, said in state.items()]
+
+
+def _counted(value: Hashable) -> Hashable:
+    """Return a segment's copies with their symbolic records replaced by short descriptions."""
+    if not isinstance(value, Copies):
+        return value
+    logs = (value.primary, value.majority)
+    return Copies(*(replace(log, records=_in_words(log.records)) for log in logs))
+
+
+def _in_words(records: tuple[Record, ...]) -> tuple[Record, ...]:
+    count = sum(each.count for each in records if isinstance(each, Run))
+    said = f"{count} record{'' if count == 1 else 's'}".encode()
+    return (Record(key=None, value=said),) if count else ()
+
+
+PAUSE = 0.1
+"""The interval in seconds at which a process is polled for its exit."""
+ROOT = str(Path(malachi_model.__file__).parent.parent)
+"""The folder from which this process imported `malachi_model`."""
+Done = Callable[[Plain], None]
+"""A callback that receives each result as it arrives."""
+
+
+def run_all(names: Iterable[str], asked: Asked, defect: str | None, jobs: int, done: Done) -> None:
+    """Prove the named obligations in `jobs` processes, and pass each result to `done`."""
+    waiting = deque(names)
+    results: SimpleQueue[Plain] = SimpleQueue()
+    left = len(waiting)
+    workers = [Worker(waiting, asked, defect, results) for _ in range(min(jobs, left))]
+    try:
+        for worker in workers:
+            worker.start()
+        while left:
+            done(results.get())
+            left -= 1
+    finally:
+        waiting.clear()
+        for worker in workers:
+            while worker.is_alive():
+                worker.end()
+                worker.join(PAUSE)
+
+
+class Worker(Thread):
+    """A thread that feeds obligations to one prover process."""
+
+    def __init__(
+        self,
+        waiting: deque[str],
+        asked: Asked,
+        defect: str | None,
+        results: "SimpleQueue[Plain]",
+    ) -> None:
+        super().__init__(daemon=True)
+        self.waiting = waiting
+        self.asked = asked
+        self.defect = defect
+        self.results = results
+        self.process: subprocess.Popen[str] | None = None
+
+    def run(self) -> None:
+        """Take names from the queue until it is empty, and have the process prove each."""
+        while self.waiting:
+            try:
+                name = self.waiting.popleft()
+            except IndexError:
+                break
+            self.results.put(self.answer(name))
+        self.end()
+        self._close()
+
+    def end(self) -> None:
+        """Kill the prover process. The worker's own thread closes its pipes afterwards."""
+        process = self.process
+        if process is not None:
+            process.kill()
+
+    def _close(self) -> None:
+        process, self.process = self.process, None
+        if process is not None:
+            process.kill()
+            process.communicate()
+
+    def answer(self, name: str) -> Plain:
+        """Send one obligation's name to the process, and wait for its result."""
+        try:
+            process = self.own_process()
+        except OSError as error:
+            return ended(name, f"no process could be started for it: {error}")
+        try:
+            assert process.stdin is not None, "the process is started with a pipe to it"
+            assert process.stdout is not None, "and with one from it"
+            process.stdin.write(name + "\n")
+            process.stdin.flush()
+            line = process.stdout.readline()
+            answer: Plain = json.loads(line)
+        except (OSError, ValueError):
+            # It was killed, or it ran out of memory.
+            self._close()
+            return ended(name)
+        return answer
+
+    def own_process(self) -> "subprocess.Popen[str]":
+        """Return this worker's process, and start it if necessary."""
+        if self.process is None:
+            self.process = subprocess.Popen(  # noqa: S603 - this very program
+                self.command(),
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                text=True,
+                env=os.environ | {"PYTHONPATH": path()},
+                # A terminal's Ctrl-C is for us alone: it reaches no process of another group.
+                process_group=0,
+            )
+        return self.process
+
+    def command(self) -> list[str]:
+        """Return the command that starts a prover process; its last argument holds the settings."""
+        given = json.dumps({"asked": self.asked.as_plain(), "defect": self.defect})
+        # Not what stands in the current folder: -P keeps it off the path.
+        return [sys.executable, "-P", "-c", f"from {__name__} import main; main()", given]
+
+
+def path() -> str:
+    """Return a prover process's PYTHONPATH: this package's root, then the inherited path."""
+    return os.pathsep.join(filter(None, (ROOT, os.environ.get("PYTHONPATH"))))
+
+
+def ended(name: str, why: str = "the process that worked on it ended") -> Plain:
+    """Return the `unknown` result for an obligation whose process ended before answering."""
+    nothing: Plain = {"step": name, "shapes": 0, "paths": 0, "seconds": 0.0, "drawing": 0.0}
+    return {**nothing, "unknown": why, "laws": []}
+
+
+def main() -> None:
+    """Prove each obligation named on standard input, and write its result as JSON.
+
+    If a result was not cached, its `UNCACHED` field says why.
+    """
+    # An interrupt is for whoever started this, also where somebody sends it to this process.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    given = json.loads(sys.argv[1])
+    asked = asked_in(given["asked"])
+    proofs = Proofs(asked, asked.rules(given["defect"]))
+    for name in map(str.strip, sys.stdin):
+        result, reason = proofs.work_on(name)
+        sys.stdout.write(json.dumps(result | ({UNCACHED: reason} if reason else {})) + "\n")
+        sys.stdout.flush()
+
+
+UNCACHED = "uncached"
+
+
+class Proofs:
+    """The cache of obligation results for given proof settings and rules."""
+
+    def __init__(self, asked: Asked, rules: Rules) -> None:
+        self._asked, self._rules = asked, rules
+        self._verdicts: Verdicts | None = None
+        self._reason: str | None = None
+        try:
+            about = asked.segments, asked.laws, asked.without, asked.repairs
+            self._verdicts = Verdicts((run, rules, *about))
+        except UnknownValueError as error:
+            self._reason = str(error)
+
+    def kept(self, name: str) -> Plain | None:
+        """Return the stored result of an obligation, or None."""
+        return None if self._verdicts is None else self._verdicts.read(self._verdicts.key(name))
+
+    def work_on(self, name: str) -> tuple[Plain, str | None]:
+        """Try to prove an obligation, and cache the result if every invariant was decided.
+
+        Returns the result, and the reason why the cache could not be used or None.
+        """
+        if self._verdicts is None:
+            return run(name, self._asked, self._rules), self._reason
+        self._verdicts.forget()
+        result = run(name, self._asked, self._rules)
+        laws: Any = result["laws"]
+        if result["unknown"] is not None or any(law["verdict"] == "unknown" for law in laws):
+            return result, self._verdicts.doubt()
+        return result, self._verdicts.write(self._verdicts.key(name), result)

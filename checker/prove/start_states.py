@@ -1,0 +1,628 @@
+"""Generates the symbolic start state of a proof step: any state that satisfies the invariants.
+
+The code calls this "drawing" a state. The state's structure is chosen among finitely many cases,
+and its integers are unknowns. If an invariant says that two integers are equal, one unknown serves
+for both. For example, a segment starts at the sealed end of the one before. So no state that
+satisfies the invariants is left out.
+
+The control plane's list of segments is generated first, and every other state variable is made to
+fit it. Only the variables that the step needs are generated.
+"""
+
+from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Sequence as ManyOf
+from dataclasses import dataclass, replace
+from typing import cast
+
+from malachi_model.checker.model.mechanisms.producing import Producing
+from malachi_model.checker.model.mechanisms.stepping import owner_of, with_owner
+from malachi_model.checker.model.mechanisms.variables import (
+    BROKERS,
+    RANGE,
+    TOPIC,
+    Answered,
+    Closed,
+    Copies,
+    Fence,
+    Reading,
+    Sent,
+    listing_of,
+    segment_of,
+    stored_in,
+)
+from malachi_model.checker.model.scopes.building import first_view
+from malachi_model.checker.prove.paths import Draw, current
+from malachi_model.checker.prove.stand_ins import LazyRanges, Run, late, one_of, owed, run_of
+from malachi_model.checker.search.model import Step
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.frontend import open as open_frontend
+from malachi_model.reference.placing import place as place_on
+from malachi_model.reference.producing import RECORD_OVERHEAD
+from malachi_model.reference.store import NO_QUORUM, Latch, Log
+from malachi_model.reference.vnodes import DEFAULT_VNODE, View, metadata_of
+from malachi_model.spec.laws import ranges, rolling, supporting
+from malachi_model.spec.premises import Judgement
+from malachi_model.spec.replies import Appended, ReplicateReply, Sealed
+from malachi_model.spec.truth import Acknowledged, Listing
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    Count,
+    Dispatch,
+    Fencing,
+    Head,
+    Millis,
+    Offset,
+    Record,
+    Roll,
+    Segment,
+    SegmentId,
+    Sequence,
+    State,
+)
+
+FIRST_VIEW = first_view()
+"""The view before any segment is registered."""
+Entries = tuple[Segment, ...]
+"""The segments that a view lists, in the order of their ids, starting at 0."""
+TAKEN_OUT: tuple[Judgement, ...] = (
+    ranges.the_segments_of_a_range_tile_its_offsets,
+    rolling.a_sealed_length_is_what_closing_answered,
+    supporting.a_copy_begins_where_its_segment_is_listed,
+    supporting.a_frontend_names_segments_where_they_begin,
+    supporting.a_frontend_skips_no_sequence,
+    supporting.a_latch_names_the_end_of_its_log,
+    supporting.a_message_names_its_segment_where_it_begins,
+    supporting.a_view_lists_what_the_control_plane_does,
+    supporting.an_answered_batch_lies_in_every_copy_that_counts,
+    supporting.an_answered_fence_tells_the_latch_of_its_primary,
+    supporting.no_segment_ends_before_it_begins,
+    supporting.nobody_counts_before_the_first_segment,
+)
+"""The invariants that the proof can be told not to assume, to see what depends on them.
+
+Some step of the proof depends on each.
+"""
+
+
+def placed(seq: int) -> tuple[Broker, ...]:
+    """Return the replicas that a segment is opened with."""
+    return cast("tuple[Broker, ...]", place_on(segment_of(seq), BROKERS, len(BROKERS)))
+
+
+def sealed_sets(seq: int) -> tuple[tuple[Broker, ...], ...]:
+    """Return the two possible replica lists of a sealed segment: after a roll, after a failover."""
+    holder = min(placed(seq)[1:])
+    return placed(seq), (holder, *(each for each in placed(seq) if each != holder))
+
+
+def any_run(draw: Draw, name: str, at_least: int = 1) -> Run:
+    """Return a symbolic `Run`: one value for `at_least` or more records, of any byte size."""
+    count = draw.integer(f"{name}.count", at_least)
+    # A record takes its overhead and what stands in it.
+    size = RECORD_OVERHEAD * count + draw.integer(f"{name}.content", 0)
+    return run_of(count, size, RECORD_OVERHEAD)
+
+
+@dataclass(frozen=True, slots=True)
+class StateDrawer:
+    """Generates the symbolic values of a proof step's start state.
+
+    Frontends, copies and messages are made consistent with the state's control plane.
+    """
+
+    draw: Draw
+    segments: int
+    """The maximum number of listed segments."""
+    without: frozenset[str] = frozenset()
+    """The names of the invariants that the state need not satisfy: see `TAKEN_OUT`."""
+
+    def keeps(self, law: Judgement) -> bool:
+        """Return whether the generated state must satisfy this invariant."""
+        return law.__name__ not in self.without
+
+    def offset(self, name: str, known: Offset, law: Judgement) -> Offset:
+        """Return the offset `known` if the proof assumes the invariant `law`, else any offset."""
+        return known if self.keeps(law) else Offset(current().integer(name))
+
+    def control(self) -> View:
+        """Return an arbitrary control plane, in which all segments but the last are sealed."""
+        shapes = [(0, False)]
+        shapes += [(n, is_open) for n in range(1, self.segments + 1) for is_open in (True, False)]
+        count, is_open = self.draw.pick("listing", shapes)
+        entries: list[Segment] = []
+        start = Offset(0)
+        for seq in range(count):
+            entry = self._segment(seq, start, is_open=is_open and seq == count - 1)
+            entries.append(entry)
+            if entry.length is not None:
+                edge = Offset(start + entry.length)
+                law = ranges.the_segments_of_a_range_tile_its_offsets
+                start = self.offset(f"s{seq + 1}.start", edge, law)
+        return listing(entries)
+
+    def _segment(self, seq: int, start: Offset, *, is_open: bool) -> Segment:
+        name, opened = f"s{seq}", Segment(RANGE, placed(seq), start, opened_at=Millis(0))
+        if is_open:
+            return opened
+        least = 0 if self.keeps(supporting.no_segment_ends_before_it_begins) else None
+        return replace(
+            opened,
+            replica_set=one_of(f"{name} has failed over", sealed_sets(seq)),
+            state=State.SEALED,
+            length=Count(self.draw.integer(f"{name}.length", least)),
+            byte_size=ByteSize(self.draw.integer(f"{name}.bytes")),
+            sealed_at=Millis(0),
+        )
+
+    def seen(self, name: str, entries: Entries) -> View:
+        """Return an arbitrary earlier view of the control plane: a prefix of its segments.
+
+        The last of these may still be open.
+        """
+        view = FIRST_VIEW
+
+        def make(draw: Draw) -> Metadata:
+            shapes = [(0, False)]
+            for count, entry in enumerate(entries, start=1):
+                was_open = (True, False) if entry.state is State.SEALED else (True,)
+                shapes += [(count, is_open) for is_open in was_open]
+            count, is_open = draw.pick(f"{name} lists", shapes)
+            held = [self._as_seen(name, seq, entry) for seq, entry in enumerate(entries[:count])]
+            if is_open and held[-1].state is State.SEALED:
+                last = held[-1]
+                held[-1] = Segment(
+                    RANGE, placed(count - 1), last.start_offset, opened_at=last.opened_at
+                )
+            return metadata_of(listing(held), TOPIC)
+
+        return replace(view, vnodes=late(f"{name}.view", DEFAULT_VNODE, make))
+
+    def _as_seen(self, name: str, seq: int, entry: Segment) -> Segment:
+        """Return a segment of the control plane as a frontend's view lists it.
+
+        Its length is arbitrary if the proof does not assume that views agree with the control
+        plane.
+        """
+        if entry.length is None or self.keeps(supporting.a_view_lists_what_the_control_plane_does):
+            return entry
+        return replace(entry, length=Count(current().integer(f"{name} lists s{seq}.length", 0)))
+
+    def front(self, name: str, entries: Entries, *, floors: bool) -> Frontend:
+        """Return a symbolic frontend that knows only segments that the control plane lists.
+
+        It has the correct start offset for each.
+        """
+        view = self.seen(name, entries)
+        front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
+        limit = ByteSize(self.draw.integer("segment_max_bytes", 1))
+        waits, guesses = LazyRanges(), LazyRanges()
+        waits.name, guesses.name = f"{name} waits", f"{name} guesses"
+        memory = _Remembered(self, name, entries, floors=floors)
+        return replace(
+            front,
+            options=replace(front.options, segment_max_bytes=limit),
+            offsets=late(f"{name}.offsets", RANGE, memory.counter),
+            sequences=late(f"{name}.sequences", RANGE, memory.sequence),
+            heads=late(f"{name}.heads", RANGE, memory.head),
+            rolling=late(f"{name}.rolling", RANGE, memory.owed),
+            fencing=late(f"{name}.fencing", RANGE, memory.awaited),
+            unrecovered=waits,
+            guessed=guesses,
+        )
+
+    def copies(
+        self, name: str, start: Offset, forms: ManyOf[tuple[bool, bool] | None]
+    ) -> Copies | None:
+        """Return symbolic replicas of a segment, each fenced or not; None if never written."""
+        form = self.draw.pick(f"{name} is", forms)
+        if form is None:
+            return None
+        primary, majority = form
+        law = supporting.a_copy_begins_where_its_segment_is_listed
+        begin = self.offset(f"{name} begins", start, law)
+        return Copies(
+            self._log(f"{name}.primary", begin, is_closed=primary),
+            self._log(f"{name}.majority", begin, is_closed=majority),
+        )
+
+    def _log(self, name: str, start: Offset, *, is_closed: bool) -> Log:
+        run = self.run(name, 0)
+        log = Log(start, (run,))
+        if not is_closed:
+            return log
+        size = ByteSize(self.draw.integer(f"{name}.closed.bytes"))
+        law = supporting.a_latch_names_the_end_of_its_log
+        end = self.offset(f"{name}.closed", Offset(start + run.count), law)
+        return replace(log, latch=Latch(end, size))
+
+    def run(self, name: str, at_least: int = 1) -> Run:
+        """Return a symbolic `Run`: one value for `at_least` or more records, of any byte size."""
+        return any_run(self.draw, name, at_least)
+
+    def dispatch(self, name: str, segment_id: SegmentId, entries: Entries) -> Dispatch:
+        """Return a symbolic batch for a listed segment, planned at any offset."""
+        batch = self.run(name)
+        first = Offset(self.draw.integer(f"{name}.first", 0))
+        return Dispatch(
+            range_id=RANGE,
+            primary=placed(segment_id.seq)[0],
+            segment_id=segment_id,
+            replica_set=placed(segment_id.seq),
+            base_offset=self._named(f"{name}.base", segment_id, entries),
+            records=(batch,),
+            first=first,
+            last=Offset(first + batch.count - 1),
+            count=batch.count,
+        )
+
+    def sent(self, name: str, segment_id: SegmentId, entries: Entries) -> Sent:
+        """Return a symbolic batch in flight; it represents both a first attempt and a retry."""
+        dispatch = self.dispatch(name, segment_id, entries)
+        return Sent(dispatch, is_again=False)
+
+    def answered(self, name: str, segment_id: SegmentId, entries: Entries) -> Answered:
+        """Return a symbolic batch with any reply from its store."""
+        kind = self.draw.pick(f"{name} is", ("appended", "sealed", "short"))
+        dispatch = self.dispatch(name, segment_id, entries)
+        reply: ReplicateReply = NO_QUORUM
+        if kind == "appended":
+            last = dispatch.base_offset + dispatch.count - 1
+            reply = Appended(Offset(last + self.draw.integer(f"{name}.beyond", 0)))
+        elif kind == "sealed":
+            end = dispatch.base_offset + self.draw.integer(f"{name}.refused.length", 0)
+            reply = Sealed(Offset(end))
+        return Answered(dispatch, reply, is_again=False)
+
+    def acknowledged(self, name: str, segment_id: SegmentId, start: Offset) -> Acknowledged:
+        """Return a symbolic acknowledged batch at any offset of its segment."""
+        first = Offset(start + self.draw.integer(f"{name}.place", 0))
+        batch = self.run(name)
+        return Acknowledged(segment_id, first, Offset(first + batch.count - 1), (batch,))
+
+    def fence(
+        self, name: str, segment_id: SegmentId, entries: Entries, closed: Closed | None
+    ) -> Fence:
+        """Return a symbolic fence of a listed segment, with the reply `closed` if it has one."""
+        start = self._named(f"{name}.fence.start", segment_id, entries)
+        return Fence(Roll(RANGE, segment_id, placed(segment_id.seq)[0], start), closed)
+
+    def closed(self, name: str, latch: Latch) -> Closed:
+        """Return the reply to a fence: the end and size at which the primary was fenced."""
+        law = supporting.an_answered_fence_tells_the_latch_of_its_primary
+        return Closed(self.offset(f"{name}.answered", latch.end, law), latch.byte_size)
+
+    def _named(self, name: str, segment_id: SegmentId, entries: Entries) -> Offset:
+        """Return the start offset that a message gives for its segment."""
+        law = supporting.a_message_names_its_segment_where_it_begins
+        return self.offset(name, entries[segment_id.seq].start_offset, law)
+
+
+@dataclass(frozen=True, slots=True)
+class _Remembered:
+    """Generates the symbolic value of each field of one frontend, when the field is first read."""
+
+    cast: StateDrawer
+    name: str
+    entries: Entries
+    floors: bool
+    """Whether the frontend's next segment number is a concrete integer, and not symbolic.
+
+    It must be concrete in a step that may use it in a segment id.
+    """
+
+    def counter(self, draw: Draw) -> Offset | None:
+        """Return an arbitrary value of the frontend's offset counter, or None if it has none.
+
+        While the range has no segment, the counter is 0.
+        """
+        if not draw.pick(f"{self.name} has a counter", (False, True)):
+            return None
+        if not self.entries and self.cast.keeps(supporting.nobody_counts_before_the_first_segment):
+            return Offset(0)
+        return Offset(draw.integer(f"{self.name}.counter", 0))
+
+    def sequence(self, draw: Draw) -> Sequence | None:
+        """Return the frontend's next segment number, at most one past the last segment, or None."""
+        is_kept = self.cast.keeps(supporting.a_frontend_skips_no_sequence)
+        if self.floors:
+            most = len(self.entries) + (0 if is_kept else 1)
+            floor = draw.pick(f"{self.name}.sequence", (None, *range(most + 1)))
+            return None if floor is None else Sequence(floor)
+        floor = draw.integer(f"{self.name}.sequence", 0)
+        if is_kept:
+            draw.assume(lambda: floor <= len(self.entries))
+        return Sequence(floor)
+
+    def _start(self, what: str, seq: int) -> Offset:
+        """Return the start offset that the frontend holds for a segment."""
+        known = self.entries[seq].start_offset
+        law = supporting.a_frontend_names_segments_where_they_begin
+        return self.cast.offset(f"{self.name}.{what}.start", known, law)
+
+    def _one_of(self, draw: Draw, verb: str) -> SegmentId | None:
+        seq = draw.pick(f"{self.name} {verb}", (None, *range(len(self.entries))))
+        return None if seq is None else segment_of(seq)
+
+    def head(self, draw: Draw) -> Head | None:
+        """Return the segment that the frontend caches as active: any listed one, or None."""
+        found = self._one_of(draw, "caches")
+        if found is None:
+            return None
+        tally = ByteSize(draw.integer(f"{self.name}.head.bytes", 0))
+        return Head(found, self._start("head", found.seq), tally, placed(found.seq))
+
+    def owed(self, draw: Draw) -> Roll | None:
+        """Return the roll that the frontend still has to do, for any listed segment; or None."""
+        found = self._one_of(draw, "owes")
+        if found is None:
+            return None
+        roll = Roll(RANGE, found, placed(found.seq)[0], self._start("owed", found.seq))
+        return owed(roll, f"{self.name}.owed.sent_at", self.sent_at)
+
+    def sent_at(self, draw: Draw) -> Millis | None:
+        """Return an arbitrary time at which a pending roll's fence was sent; None if unsent."""
+        if not draw.pick(f"{self.name} has sent its fence", (False, True)):
+            return None
+        return Millis(draw.integer(f"{self.name}.owed.sent_at"))
+
+    def awaited(self, draw: Draw) -> Fencing | None:
+        """Return the fence whose answer the frontend waits for, or None.
+
+        It may be for any listed segment, and sent at any time.
+        """
+        found = self._one_of(draw, "awaits")
+        if found is None:
+            return None
+        return Fencing(found, Millis(draw.integer(f"{self.name}.awaited.sent_at")))
+
+
+def listing(entries: ManyOf[Segment]) -> View:
+    """Return a view that lists these segments of the range."""
+    view = FIRST_VIEW
+    metadata = metadata_of(view, TOPIC)
+    found = {segment_of(seq): entry for seq, entry in enumerate(entries)}
+    listed = replace(metadata, segments=metadata.segments.update(found))
+    return replace(view, vnodes=view.vnodes.set(DEFAULT_VNODE, listed))
+
+
+def entries_of(view: View) -> Entries:
+    """Return the segments that a view lists, in order."""
+    return tuple(segment for _, segment in listing_of(view))
+
+
+DrawnParts = dict[str, Hashable]
+
+OPEN = (False, False)
+FORMS = (None, OPEN, (True, False), (False, True), (True, True))
+"""The cases to explore for a segment's replicas.
+
+None means that nothing was written. A pair says whether the primary is fenced, and whether the
+other replicas are.
+"""
+CLOSED_AT_THE_PRIMARY = ((True, False), (True, True))
+
+
+def place_of(step: Step) -> int | None:
+    """Return the sequence number of the segment that a step concerns, or None."""
+    for part in (*step.reads, *step.writes):
+        if part.startswith("s") and part[1:].isdigit():
+            return int(part[1:])
+        if "/s" in part:
+            return int(part.partition("/s")[2])
+    return None
+
+
+class NotTakenError(Exception):
+    """Raised if the step is not enabled in the symbolic start state that was generated."""
+
+
+class StepState:
+    """Builds the symbolic start state of one proof step, one state variable at a time."""
+
+    def __init__(self, drawer: StateDrawer, step: Step) -> None:
+        self.draw = drawer.draw
+        self.step = step
+        self.cast = drawer
+        self.view = self.cast.control()
+        self.entries: Entries = entries_of(self.view)
+        self.listing: Listing = listing_of(self.view)
+        self.parts: DrawnParts = {"control": self.view}
+        if "faults" in step.reads:
+            self.parts["faults"] = 1
+
+    @property
+    def name(self) -> str:
+        """The name of the frontend that takes the step."""
+        return "f1"
+
+    def front(self, *, floors: bool = False) -> None:
+        """Add a symbolic frontend to the start state."""
+        self.parts[self.name] = self.cast.front(self.name, self.entries, floors=floors)
+
+    def place(self) -> int:
+        """Return the sequence number of the segment that the step concerns.
+
+        Raises NotTakenError if the control plane does not list that segment.
+        """
+        place = place_of(self.step)
+        if place is None or place >= len(self.entries):
+            raise NotTakenError
+        return place
+
+    def some_segment(self) -> SegmentId:
+        """Pick any listed segment. Raises NotTakenError if there is none."""
+        if not self.entries:
+            raise NotTakenError
+        return segment_of(self.draw.pick("the batch is for", range(len(self.entries))))
+
+    def fence(self, place: int, closed: Closed | None = None) -> None:
+        """Add a fence of a segment to the state, with the reply `closed` if it has one."""
+        self.parts[f"f1/s{place}"] = self.cast.fence("f1", segment_of(place), self.entries, closed)
+
+    def copies(self, place: int, forms: object = FORMS) -> Copies | None:
+        """Add symbolic replicas of the segment numbered `place` to the state, and return them."""
+        known = cast("tuple[tuple[bool, bool] | None, ...]", forms)
+        entry, name = self.entries[place], f"s{place}"
+        law = rolling.a_sealed_length_is_what_closing_answered
+        is_kept = self.cast.keeps(law)
+        if is_kept and entry.state is State.SEALED:
+            known = tuple(form for form in known if form not in {None, OPEN})
+        copies = self.cast.copies(name, entry.start_offset, known)
+        stored = None if copies is None else stored_in(copies)
+        if is_kept:
+            self.draw.assume(lambda: law(self.listing, segment_of(place), stored))
+        self.parts[name] = copies
+        return copies
+
+    def beside(self, place: int, copies: Copies | None) -> None:
+        """Add to the state another frontend's batch or fence for the same segment, or nothing.
+
+        The proof then checks that the step leaves that message valid.
+        """
+        kinds = ["none"]
+        if copies is not None:
+            kinds.append("batch")
+        if copies is not None and copies.primary.fenced:
+            kinds += ["fence", "refusal"]
+        kind = self.draw.pick("beside", kinds)
+        if kind == "batch" and copies is not None:
+            start = self.entries[place].start_offset
+            batch = self.cast.acknowledged("f2.1", segment_of(place), start)
+            stored = stored_in(copies)
+            law = supporting.an_answered_batch_lies_in_every_copy_that_counts
+            if self.cast.keeps(law):
+                self.draw.assume(lambda: law(batch, stored))
+            self.parts["f2.1"] = batch
+        if kind == "refusal" and copies is not None and copies.primary.latch is not None:
+            dispatch = self.cast.dispatch("f2.1", segment_of(place), self.entries)
+            refusal = Sealed(copies.primary.latch.end)
+            self.parts["f2.1"] = Answered(dispatch, refusal, is_again=False)
+        if kind == "fence" and copies is not None and copies.primary.latch is not None:
+            closed = self.cast.closed("f2", copies.primary.latch)
+            self.parts[f"f2/s{place}"] = self.cast.fence(
+                "f2", segment_of(place), self.entries, closed
+            )
+
+
+def _planning(state: StepState) -> None:
+    """Build the symbolic state before a new batch is planned.
+
+    This also covers the retry of a batch that waited for a seal. The same function plans a retry,
+    and it starts from a subset of these states.
+    """
+    state.front(floors=True)
+    state.parts["f1.1"] = None
+
+
+def _hearing(state: StepState) -> None:
+    state.parts["f1.1"] = state.cast.answered("f1.1", state.some_segment(), state.entries)
+    state.front()
+
+
+def _losing(state: StepState) -> None:
+    state.parts["f1.1"] = state.cast.sent("f1.1", state.some_segment(), state.entries)
+    state.front()
+
+
+def _appending(state: StepState) -> None:
+    place = state.place()
+    state.parts["f1.1"] = state.cast.sent("f1.1", segment_of(place), state.entries)
+    state.beside(place, state.copies(place))
+
+
+def _closing(state: StepState) -> None:
+    state.fence(state.place())
+    state.beside(state.place(), state.copies(state.place()))
+
+
+def _sending(state: StepState) -> None:
+    state.front()
+    state.parts[f"f1/s{state.place()}"] = None
+
+
+def _delaying(state: StepState) -> None:
+    state.front()
+    state.fence(state.place())
+
+
+def _recording(state: StepState) -> None:
+    copies = state.copies(state.place(), CLOSED_AT_THE_PRIMARY)
+    assert copies is not None, "who has answered a fence is there"
+    assert copies.primary.latch is not None, "and is closed"
+    state.fence(state.place(), state.cast.closed("f1", copies.primary.latch))
+    state.front()
+
+
+def _sweeping(state: StepState) -> None:
+    state.front()
+
+
+def _failing_over(state: StepState) -> None:
+    """Build the symbolic state before a failover, which seals a segment at its followers' end.
+
+    The offsets that a batch was given must be below that end.
+    """
+    state.beside(state.place(), state.copies(state.place()))
+
+
+def _reading(state: StepState) -> None:
+    state.parts["f1.read"] = Reading(1)
+
+
+def _installing(state: StepState) -> None:
+    state.front()
+    state.parts["f1.read"] = Reading(0, state.cast.seen("f1.read", state.entries))
+
+
+def _recovering(state: StepState) -> None:
+    state.front()
+    state.parts["f1.read"] = Reading(0, is_recovering=True)
+    front = cast("Frontend", state.parts["f1"])
+    last = len(entries_of(front.view)) - 1 if state.entries else -1
+    if last < 0:
+        raise NotTakenError
+    for part in state.step.reads:
+        if part.startswith("s") and part[1:].isdigit():
+            state.parts[part] = None
+    state.copies(last, (None, OPEN, (True, False)))
+
+
+STATES_BEFORE: Mapping[str, Callable[[StepState], None]] = {
+    "plan": _planning,
+    "open": _planning,
+    "open unheard": _planning,
+    "hear": _hearing,
+    "lose": _losing,
+    "append": _appending,
+    "append short": _appending,
+    "fence": _sending,
+    "close": _closing,
+    "record": _recording,
+    "record unheard": _recording,
+    "settle": _recording,
+    "fail fence": _delaying,
+    "wait": _sending,
+    "delay": _delaying,
+    "sweep": _sweeping,
+    "fail over": _failing_over,
+    "read": _reading,
+    "install": _installing,
+    "recover": _recovering,
+    "recover mute": _recovering,
+}
+"""For each rule of the model, the function that builds the symbolic state before its step."""
+IDLE: Mapping[str, str] = {
+    "hold": "a batch that is held fails: no law of numbers looks at either",
+    "lose fence": "a message is gone, and what is true of any one is true of those that are left",
+}
+"""The rules that cannot break any invariant about integers, each with the reason."""
+
+
+def with_any_batch(step: Step, records: tuple[object, ...]) -> Step:
+    """Return a copy of a step that plans a batch, with `records` as the batch's content."""
+    batch = owner_of(step.rule)
+    assert isinstance(batch, Producing), "a step that plans is a method of what plans"
+    other = replace(batch, records=cast("tuple[Record, ...]", records))
+    return replace(step, rule=with_owner(step.rule, other))

@@ -1,0 +1,201 @@
+"""Finds the code, the invariants and the tests that cite each clause."""
+
+import ast
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+from malachi_model.checker.support.exits import CommandError
+
+ROOT = Path(__file__).resolve().parents[2]
+"""The folder that holds `spec`, `reference` and `checker`: a checkout or the installed package."""
+ID = re.compile(r"\b(?:RNG|PLC|PRD|ROL|RFR|HEA|RDG|REP)-\d+\b")
+KEEPS = re.compile(r"# Keeps ([^:\n]*)")
+CITED = re.compile(r"\[([A-Z]{3}-\d+(?:, [A-Z]{3}-\d+)*)\]")
+FOLDERS = ("spec", "reference", "checker", "tests")
+APART = frozenset(
+    (
+        # What is wrong on purpose, or is no part of the protocol.
+        "assumptions.py",
+        # What judges, and what chooses the worlds that are judged.
+        *("goals.py", "judging.py", "moving.py", "progress.py", "scopes.py"),
+    )
+)
+"""Modules of `checker/model/scopes` that never count as implementing a clause, even if they cite one."""
+OVERLAY = "An overlay: "
+"""The docstring prefix that marks a function as a change of the protocol that fixes a finding."""
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """The source location of a function, a class or a module."""
+
+    file: str
+    line: int
+    function: str
+    said: str
+    """The first paragraph of the docstring of the function, class or module."""
+
+    def text(self) -> str:
+        """Return the location as `file:line: function`."""
+        return f"{self.file}:{self.line}: {self.function}"
+
+
+Cited = Mapping[str, tuple[Place, ...]]
+"""Maps each clause id to the source locations that cite it, ordered by module."""
+
+
+class NoCheckoutError(CommandError):
+    """Raised when the tests are needed but this is an installed package, not a checkout."""
+
+
+def is_checkout(root: Path = ROOT) -> bool:
+    """Return whether `root` is a source checkout, which also contains the tests."""
+    return (root / "tests" / "test_architecture.py").is_file()
+
+
+def needs_checkout(what: str, root: Path = ROOT) -> None:
+    """Raise NoCheckoutError, naming `what`, unless `root` is a source checkout."""
+    if not is_checkout(root):
+        raise NoCheckoutError(f"{what} needs a checkout: there are no tests in {root}")
+
+
+@cache
+def keeping(clause: str) -> tuple[Place, ...]:
+    """Return the functions that implement a clause.
+
+    These are the functions of the reference or, if there are none, those of `checker/model/scopes`.
+    """
+    cited = gathered(ROOT, _mentioning(clause, "reference", "checker/model/scopes")).get(clause, ())
+    places = [place for place in cited if place.line > 1 and is_keeper(place)]
+    own = tuple(place for place in places if place.file.startswith("reference/"))
+    return own or tuple(places)
+
+
+def laws_written() -> tuple[str, ...]:
+    """Return the names of all invariants in `spec.laws`."""
+    return tuple(_laws())
+
+
+@cache
+def place_of_law(name: str) -> Place | None:
+    """Return the source location of an invariant, or None if it is not in `spec.laws`."""
+    cited = gathered(ROOT, _mentioning(f"def {name}(", "spec/laws")).values()
+    return next((place for places in cited for place in places if place.function == name), None)
+
+
+def _mentioning(words: str, *folders: str) -> list[Path]:
+    """Return the modules whose source contains `words`, so that only these need parsing."""
+    return [page for folder in folders for page, text in _texts(folder) if words in text]
+
+
+@cache
+def _texts(folder: str) -> list[tuple[Path, str]]:
+    return [(page, page.read_text("utf-8")) for page in pages_of(ROOT, folder)]
+
+
+@cache
+def _laws() -> Mapping[str, Place]:
+    places = {place for found in by_laws().values() for place in found if place.line > 1}
+    return {each.function: each for each in sorted(places, key=lambda one: (one.file, one.line))}
+
+
+@cache
+def by_code(root: Path = ROOT) -> Cited:
+    """Map each clause to the functions that implement it, the reference's first.
+
+    The functions of `checker/model/scopes` follow.
+    """
+    pages = (*pages_of(root, "reference"), *pages_of(root, "checker/model/scopes"))
+    return only(is_keeper, gathered(root, pages))
+
+
+def by_laws(root: Path = ROOT) -> Cited:
+    """Map each clause to the invariants that check it."""
+    return gathered(root, pages_of(root, "spec/laws"))
+
+
+def by_tests(root: Path = ROOT) -> Cited:
+    """Map each clause to the tests that cite it."""
+    pages = pages_of(root, "tests")
+    return only(lambda place: place.function.startswith("test_"), gathered(root, pages))
+
+
+def is_keeper(place: Place) -> bool:
+    """Return whether a function counts as implementing the clauses that it cites.
+
+    Code that only checks, or that differs from the protocol on purpose, does not count.
+    """
+    folder, _, page = place.file.rpartition("/")
+    is_right = not folder.endswith("/faults") and not place.said.startswith(OVERLAY)
+    return is_right and page not in APART
+
+
+def only(wanted: Callable[[Place], bool], cited: Cited) -> Cited:
+    """Filter the citations by a predicate, and drop the clause ids that have none left."""
+    kept = {each: tuple(filter(wanted, places)) for each, places in cited.items()}
+    return {each: places for each, places in kept.items() if places}
+
+
+def pages_of(root: Path, folder: str) -> tuple[Path, ...]:
+    """Return the Python files under a folder, sorted by path."""
+    return tuple(sorted((root / folder).rglob("*.py")))
+
+
+def shown(page: Path, root: Path) -> str:
+    """Return the path of a module relative to `root`, for display."""
+    return page.relative_to(root).as_posix()
+
+
+def gathered(root: Path, pages: Iterable[Path]) -> Cited:
+    """Map each clause id to the source locations in the given modules that cite it."""
+    found: defaultdict[str, list[Place]] = defaultdict(list)
+    for page in pages:
+        for place, ids in citations(page, shown(page, root)):
+            for each in ids:
+                found[each].append(place)
+    return {each: tuple(places) for each, places in found.items()}
+
+
+@cache
+def citations(page: Path, file: str) -> tuple[tuple[Place, tuple[str, ...]], ...]:
+    """Return each function, class and module of a file that cites clauses, with the ids."""
+    return tuple((place, ids) for place, ids in _citing(page.read_text("utf-8"), file) if ids)
+
+
+def _citing(source: str, file: str) -> Iterator[tuple[Place, tuple[str, ...]]]:
+    if not ID.search(source):
+        return
+    lines, tree = source.splitlines(), ast.parse(source)
+    doc = ast.get_docstring(tree) or ""
+    yield Place(file, 1, Path(file).stem, first_words(doc)), _ids(doc)
+    for node in ast.walk(tree):
+        if isinstance(node, ast.FunctionDef | ast.ClassDef):
+            doc = ast.get_docstring(node) or ""
+            body = "\n".join(lines[node.lineno - 1 : node.end_lineno])
+            kept = "" if isinstance(node, ast.ClassDef) else " ".join(KEEPS.findall(body))
+            yield Place(file, node.lineno, node.name, first_words(doc)), _ids(f"{doc} {kept}")
+
+
+def _ids(text: str) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(ID.findall(text)))
+
+
+def first_words(doc: str) -> str:
+    """Return the first paragraph of a docstring, without the clause ids that it cites."""
+    said = " ".join(doc.split("\n\n", maxsplit=1)[0].split())
+    return CITED.sub("", said, count=1).strip()
+
+
+def cited_anywhere(root: Path = ROOT) -> Mapping[str, str]:
+    """Map every clause id that is cited in the project to one file that cites it."""
+    found: dict[str, str] = {}
+    for folder in FOLDERS:
+        for page in sorted((root / folder).rglob("*")):
+            if page.suffix in {".py", ".json", ".md", ".toml", ".html"}:
+                for each in ID.findall(page.read_text("utf-8")):
+                    found.setdefault(each, shown(page, root))
+    return found

@@ -1,0 +1,131 @@
+"""Outputs a counterexample as text, as JSON, or as files.
+
+There are three files: a case that replays it, its states, and the calls that a tested frontend
+would get.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.differences import changes
+from malachi_model.checker.support.output import complain, write_file
+from malachi_model.spec.clauses import clauses
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.cases.case_types import World
+    from malachi_model.checker.model.cases.exporting import Exported
+
+
+def story(trace: Trace, command: str | None = None) -> str:
+    """Format a trace as text that ends with the invariant, its clause and a rerun command."""
+    return "\n".join(_lines(trace, command))
+
+
+def _lines(trace: Trace, command: str | None) -> Iterator[str]:
+    states = [trace.initial, *(move.parts for move in trace.moves)]
+    width = len(str(len(trace.moves)))
+    for number, (move, (before, after)) in enumerate(
+        zip(trace.moves, pairwise(states), strict=True), 1
+    ):
+        if trace.loop == number - 1:
+            yield "And for ever:"
+        yield f"{number:>{width}}. {move.label}"
+        for line in changes(before, after) or ("nothing changes",):
+            yield f"{'':>{width}}    {line}"
+    if trace.remark:
+        yield trace.remark
+    where = "This breaks" if trace.moves else "The initial state breaks"
+    yield f"{where} {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"
+    if command is not None:
+        yield f"See it again: {command}"
+
+
+def shown_by(scope: Scope, trace: Trace) -> Trace:
+    """Return a trace with each state converted to the scope's display form."""
+    moves = tuple(replace(move, parts=scope.show(move.parts)) for move in trace.moves)
+    return replace(trace, initial=scope.show(trace.initial), moves=moves)
+
+
+def told(scope: Scope, trace: Trace, command: str) -> str:
+    """Format a counterexample as text, with the clause of its invariant and a rerun command."""
+    clause = next((each for each in clauses() if each.id == trace.law.clause), None)
+    said = "" if clause is None else f"\n{clause.id}: {clause.sentence}"
+    return f"{story(shown_by(scope, trace))}{said}\nSee it again: {command}"
+
+
+def trace_json(trace: Trace) -> dict[str, object]:
+    """Return a counterexample as JSON: its steps, their changes and the broken invariant."""
+    before = trace.initial
+    steps: list[dict[str, object]] = []
+    for move in trace.moves:
+        changed = list(changes(before, move.parts))
+        steps.append({"step": move.step, "label": move.label, "changes": changed})
+        before = move.parts
+    law = trace.law
+    broken = {"name": law.name, "clause": law.clause, "sentence": law.sentence}
+    content: dict[str, object] = {"steps": steps, "law": broken}
+    if trace.loop is not None:
+        content["loop"] = trace.loop
+    if trace.remark:
+        content["remark"] = trace.remark
+    return content
+
+
+UNSAFE = re.compile(r"[^A-Za-z0-9.+-]+")
+
+
+@dataclass(frozen=True, slots=True)
+class Kept:
+    """A counterexample to be saved, with the model and the scope in which it was found."""
+
+    name: str
+    """The counterexample's name. Its first word is used to name the files."""
+    about: str
+    world: "World"
+    model: Model
+    scope: Scope
+    trace: Trace
+
+
+def keep(folder: Path, kept: Kept) -> None:
+    """Write a counterexample to a folder in each file format that applies to it."""
+    from malachi_model.checker.model.cases.case_files import written  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.cases.scope_cases import case_of  # noqa: PLC0415 - slow to import
+
+    stem = stem_of(kept.name.split(" ", 1)[0])
+    case = case_of(kept.trace, kept.world, kept.scope.show, kept.name, kept.about)
+    write_file(folder / f"{stem}.toml", written(case), parents=True)
+    exported = export_trace(kept.model, kept.trace, kept.name, kept.about)
+    keep_exported(folder, stem, exported, has_defect=kept.world.defect is not None)
+
+
+def keep_exported(folder: Path, stem: str, exported: "Exported", *, has_defect: bool) -> None:
+    """Write two files for a counterexample: its states, and the frontend calls that it makes.
+
+    Warn if replaying the calls leads to other states than the trace has. The calls are made without
+    any seeded defect, so they show the replies of a correct broker.
+    """
+    write_file(folder / f"{stem}.itf.json", exported.states, parents=True)
+    if exported.case is not None:
+        write_file(folder / f"{stem}.calls.toml", exported.case, parents=True)
+    if exported.calls is None:
+        complain(f"{stem} is not written as calls: {exported.why_not}")
+        return
+    write_file(folder / f"{stem}.jsonl", exported.calls, parents=True)
+    if exported.departs_at is not None and not has_defect:
+        complain(
+            f"{stem}.jsonl: from step {exported.departs_at} on, no calls reach the same states"
+        )
+
+
+def stem_of(name: str) -> str:
+    """Convert a name to a file name, without extension, that is valid on any file system."""
+    return UNSAFE.sub("-", name).strip("-.") or "case"

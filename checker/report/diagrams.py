@@ -1,0 +1,402 @@
+"""Draws the graphs of the documentation, such as package imports and segment life cycles.
+
+Each is written as DOT and as SVG.
+"""
+
+import ast
+import re
+import sys
+from collections import deque
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from hashlib import sha256
+from html import escape
+from pathlib import Path
+from subprocess import run
+
+import networkx as nx
+import pydot
+
+from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.mechanisms.variables import Copies
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.report.citations import ROOT, pages_of
+from malachi_model.checker.search.graph import as_dot, reachable
+from malachi_model.checker.search.model import Model, Parts
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.reference import controlplane
+from malachi_model.reference.controlplane import Metadata, ranges_of, segments_of
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.commands import CreateTopic, MergeRanges, SplitRange
+from malachi_model.spec.vocabulary import Range, RangeId, SegmentId, Sequence, TopicName
+
+FIRST = SegmentId(RangeId(TopicName("t"), Sequence(0)), Sequence(0))
+"""The id of a topic's first segment, whose life cycle the generated pictures show."""
+UNLISTED = "not listed"
+MOST = 2_000
+"""The most states explored per model for a picture.
+
+They are enough to see the first segment sealed and the next one opened.
+"""
+CALLS: Mapping[str, str] = {
+    "append": "append",
+    "append short": "append at a minority",
+    "close": "fence",
+    "delay": "retry_after passes",
+    "delist": "delete_segment",
+    "fail fence": "forget_fence",
+    "fail over": "failover: seal_segment",
+    "fence": "fences_to_send",
+    "hear": "forget_sealed",
+    "hold": "forget_sealed",
+    "install": "refresh",
+    "lose fence": "a fence is lost",
+    "open": "produce_plan",
+    "open unheard": "produce_plan, no answer",
+    "plan": "produce_plan",
+    "record": "record_fence",
+    "record unheard": "record_fence, no answer",
+    "remove copy": "the last copy is deleted",
+    "settle": "record_fence",
+}
+"""Maps each rule of the model to its arrow label, usually the call that the rule makes."""
+
+Projection = Callable[[Parts], str]
+"""A function that reduces a state to a short label, which names a node of the graph."""
+
+
+@dataclass(frozen=True, slots=True)
+class Life:
+    """A life-cycle graph: its nodes are short labels of states, and its edges are calls."""
+
+    start: str
+    arrows: Mapping[tuple[str, str], tuple[str, ...]]
+
+
+def life(models: Iterator[Model], projection: Projection, most: int = MOST) -> Life:
+    """Return a life-cycle graph of the first `most` states of each model, found breadth first.
+
+    `projection` reduces each state to a label, and states with the same label share a node.
+    """
+    arrows: dict[tuple[str, str], set[str]] = {}
+    start = ""
+    for model in models:
+        start = projection(dict(model.initial))
+        for rule, before, after in walked(model, most):
+            ends = projection(before), projection(after)
+            if ends[0] != ends[1]:
+                last = f"{start}\nagain" if ends[1] == start else ends[1]
+                arrows.setdefault((ends[0], last), set()).add(CALLS[rule])
+    return Life(start, {ends: tuple(sorted(said)) for ends, said in arrows.items()})
+
+
+def walked(model: Model, most: int) -> Iterator[tuple[str, Parts, Parts]]:
+    """Yield the transitions of a model's first states, as (rule name, before, after)."""
+    initial = dict(model.initial)
+    seen: set[Hashable] = {key(initial)}
+    waiting = deque([initial])
+    while waiting:
+        parts = waiting.popleft()
+        for rule, after in outcomes(model, parts):
+            yield rule, parts, after
+            if len(seen) < most and key(after) not in seen:
+                seen.add(key(after))
+                waiting.append(after)
+
+
+def outcomes(model: Model, parts: Parts) -> list[tuple[str, dict[str, Hashable]]]:
+    """Return every successor of a state, each with the name of the rule that leads to it."""
+    found = []
+    for step in model.steps:
+        for outcome in step.rule(*(parts[name] for name in step.reads)):
+            after = {**parts, **dict(zip(step.writes, outcome.values, strict=True))}
+            found.append((step.rule_name, after))
+    return found
+
+
+def key(parts: Parts) -> Hashable:
+    """Return a hashable key that identifies a state."""
+    return tuple(parts[name] for name in sorted(parts))
+
+
+def listed(view: View) -> str:
+    """Return a label that says how a view lists the topic's first segment."""
+    for segment_id, segment in segments_of(metadata_of(view, FIRST.range_id.topic), FIRST.range_id):
+        if segment_id == FIRST:
+            return segment.state.name.lower()
+    return UNLISTED
+
+
+def plane_of(parts: Parts) -> str:
+    """Return a label that says how the control plane lists the topic's first segment."""
+    return next(listed(value) for value in parts.values() if isinstance(value, View))
+
+
+def logs_of(parts: Parts) -> list[Log]:
+    """Return the stored copies of the first segment.
+
+    If the model distinguishes the primary from the followers, return only the primary's.
+    """
+    held = [parts[name] for name in sorted(parts) if name == "s0" or name.endswith(".s0")]
+    logs = [each.primary if isinstance(each, Copies) else each for each in held]
+    return [each for each in logs if isinstance(each, Log)]
+
+
+def of_segment(parts: Parts) -> str:
+    """Label a state by how the first segment is listed, and by whether its log is fenced."""
+    state, logs = plane_of(parts), logs_of(parts)
+    if not logs:
+        return f"{state}\nno log"
+    if state == UNLISTED:
+        return f"{state}\na log is left"
+    return f"{state}\nlog {'fenced' if any(log.fenced for log in logs) else 'open'}"
+
+
+def front_of(parts: Parts) -> Frontend:
+    """Return the frontend that refreshes its view, or the first frontend if none does."""
+    readers = [name.removesuffix(".read") for name in sorted(parts) if name.endswith(".read")]
+    names = [*readers, *sorted(parts)]
+    return next(v for name in names if isinstance(v := parts.get(name), Frontend))
+
+
+def of_roll(parts: Parts) -> str:
+    """Label a state by the progress of the first segment's roll.
+
+    The label says whether the roll is pending, whether its fence is awaited, and how the control
+    plane lists the segment.
+    """
+    front = front_of(parts)
+    roll, fencing = front.rolling.get(FIRST.range_id), front.fencing.get(FIRST.range_id)
+    owes = "owed" if roll is not None and roll.segment_id == FIRST else "not owed"
+    awaits = "awaited" if fencing is not None and fencing.segment_id == FIRST else "not awaited"
+    return f"roll {owes}\nfence {awaits}\nsegment {plane_of(parts)}"
+
+
+def of_view(parts: Parts) -> str:
+    """Label a state by how a frontend's view and the control plane list the first segment."""
+    front = front_of(parts)
+    head = front.heads.get(FIRST.range_id)
+    cached = "cached as head" if head is not None and head.id == FIRST else "not cached"
+    return f"view: {listed(front.view)}\n{cached}\ncontrol plane: {plane_of(parts)}"
+
+
+FONT = "Courier"
+"""The font used for layout. It is wide, so that the text also fits in the reader's font."""
+LAYERS = ("spec", "reference", "checker")
+STATES = 9
+"""How many states of the FenceCore model are drawn. A larger graph is unreadable."""
+BITS = 32
+"""The size in bits of the keyspace in the picture of splits and merges."""
+LIVES: tuple[tuple[str, str, Projection, tuple[str, ...]], ...] = (
+    ("segment", "The life of a segment", of_segment, ("roll", "retention")),
+    ("roll", "The life of a roll and its fence", of_roll, ("roll", "faults")),
+    ("view", "A frontend's view and the control plane", of_view, ("roll",)),
+)
+"""The life-cycle pictures, each as (name, title, function that labels a state, scope names)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Drawing:
+    """A graph in DOT, with its name, title and description."""
+
+    name: str
+    title: str
+    description: str
+    """The alternative text for readers who cannot see the picture."""
+    dot: str
+
+    @property
+    def mark(self) -> str:
+        """A hash of the drawing's content, stored in its SVG to detect an outdated file."""
+        text = f"{self.title}\n{self.description}\n{self.dot}"
+        return sha256(text.encode()).hexdigest()[:16]
+
+
+def drawings() -> Iterator[Drawing]:
+    """Yield every generated graph."""
+    yield packages()
+    yield lineage()
+    yield states()
+    for name, title, projection, scopes in LIVES:
+        found = life((world(each) for each in scopes), projection)
+        yield of_life(f"life-of-{name}", title, found)
+
+
+def world(name: str) -> Model:
+    """Build the model of the named scope."""
+    scope = scope_named(name)
+    assert scope is not None, f"pictures are taken in the world called {name}"
+    return scope.build()
+
+
+def graph(name: str) -> pydot.Dot:
+    """Return an empty graph with the style that all drawings share."""
+    made = pydot.Dot(name, graph_type="digraph", rankdir="TB", bgcolor="transparent")
+    made.set_node_defaults(shape="box", fontname=FONT)
+    made.set_edge_defaults(fontname=FONT, fontsize="11")
+    return made
+
+
+def quoted(text: str) -> str:
+    """Quote a string for DOT, preserving its line breaks."""
+    return '"' + text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'
+
+
+def drawn(name: str, title: str, arrows: dict[tuple[str, str], str], start: str = "") -> Drawing:
+    """Return a drawing of labelled arrows, with a description that lists each arrow."""
+    made = graph(quoted(name))
+    for node in dict.fromkeys(end for ends in sorted(arrows) for end in ends):
+        made.add_node(pydot.Node(quoted(node), peripheries="2" if node == start else "1"))
+    for (source, target), label in sorted(arrows.items()):
+        made.add_edge(pydot.Edge(quoted(source), quoted(target), label=quoted(label)))
+    said = [f"{a} to {b}" + (f" by {t}" if t else "") for (a, b), t in sorted(arrows.items())]
+    text = "; ".join(said).replace("\n", ", ") + "."
+    return Drawing(name, title, text, made.to_string())
+
+
+def of_life(name: str, title: str, life: Life) -> Drawing:
+    """Return the drawing of a life-cycle graph."""
+    arrows = {ends: "\n".join(rules) for ends, rules in life.arrows.items()}
+    return drawn(name, title, arrows, life.start)
+
+
+def packages(root: Path = ROOT) -> Drawing:
+    """Return the drawing of imports between packages, without transitive imports.
+
+    The arrows point down. The modules directly in `checker/` do not count as a package.
+    """
+    found: nx.DiGraph[str] = nx.DiGraph()
+    for floor in LAYERS:
+        for page in pages_of(root, floor):
+            here = package(root, page.relative_to(root).with_suffix("").parts[:-1])
+            for there in imported(root, page):
+                if there != here and "checker" not in {here, there}:
+                    found.add_edge(here, there)
+    arrows = dict.fromkeys(sorted(reduced(found)), "")
+    return drawn("packages", "Which package imports which", arrows)
+
+
+def reduced(found: "nx.DiGraph[str]") -> Iterator[tuple[str, str]]:
+    """Yield the edges of a graph's transitive reduction, and all edges within cycles."""
+    circles = nx.condensation(found)
+    of, kept = circles.graph["mapping"], nx.transitive_reduction(circles)
+    for source, target in found.edges:
+        if of[source] == of[target] or kept.has_edge(of[source], of[target]):
+            yield source, target
+
+
+def imported(root: Path, page: Path) -> Iterator[str]:
+    """Yield each package of the project that a module imports."""
+    for node in ast.walk(ast.parse(page.read_text("utf-8"))):
+        if isinstance(node, ast.ImportFrom) and node.module:
+            words = tuple(node.module.removeprefix("malachi_model.").split("."))
+            if words[0] in LAYERS:
+                yield package(root, words)
+
+
+def package(root: Path, words: tuple[str, ...]) -> str:
+    """Return the dotted name of a module's package, cut to at most two components."""
+    first = words[:2]
+    return ".".join(first if root.joinpath(*first).is_dir() else first[:1])
+
+
+def lineage() -> Drawing:
+    """Return the drawing of a topic's ranges as the control plane splits and merges them."""
+    topic = TopicName("t")
+    metadata, arrows = Metadata(), {}
+    first = RangeId(topic, Sequence(0))
+    halves = RangeId(topic, Sequence(1)), RangeId(topic, Sequence(2))
+    for command in (CreateTopic(topic, BITS), SplitRange(first), MergeRanges(*halves)):
+        metadata, _ = controlplane.apply(metadata, command)
+    known = dict(ranges_of(metadata, topic))
+    for range_id, each in known.items():
+        for parent in direct(each, known):
+            rule = "split_range" if parent == first else "merge_ranges"
+            arrows[described(parent, known), described(range_id, known)] = rule
+    return drawn("lineage", "Ranges over a split and a merge", arrows, described(first, known))
+
+
+def direct(each: Range, known: dict[RangeId, Range]) -> list[RangeId]:
+    """Return the direct parents of a range: those that are not ancestors of another parent."""
+    older = {one for parent in each.parents for one in known[parent].parents}
+    return [parent for parent in each.parents if parent not in older]
+
+
+def described(range_id: RangeId, known: dict[RangeId, Range]) -> str:
+    """Return the node label of a range: its name, its key interval and its state."""
+    each = known[range_id]
+    keys = f"keys {each.key_start:#x} to {each.key_end:#x}"
+    return f"{range_id.topic}.{range_id.seq}\n{keys}\n{each.state.name.lower()}"
+
+
+def states() -> Drawing:
+    """Return the drawing of the first states of the smallest FenceCore model."""
+    found = reachable(fencecore(1, 1, 1), max_states=STATES)
+    few = replace(found, name="states of fencecore-1-1-1")
+    text = f"{len(few.nodes)} states and {len(few.edges)} steps, from the initial one on."
+    style = f'node [shape=box, fontname="{FONT}"]; edge [fontname="{FONT}", fontsize=11];'
+    style += " rankdir=LR; bgcolor=transparent;"
+    dot = as_dot(few).replace("node [shape=box];", style)
+    return Drawing("states", "The first states of FenceCore", text, dot)
+
+
+WHEEL = "graphviz-pure"
+PROGRAMS = (str(Path(sys.executable).parent / WHEEL), WHEEL, "dot")
+"""The graph layout programs to try, in order.
+
+First comes the program of the package `graphviz-pure`, beside this Python and then on PATH. Last
+comes Graphviz's `dot`.
+"""
+STYLE = """<style>
+svg { color: #1a1a1a; }
+@media (prefers-color-scheme: dark) { svg { color: #eee; background: #161616; } }
+@media print { svg { color: #000; background: #fff; } }
+text { fill: currentColor; font-family: sans-serif; }
+</style>"""
+
+
+class NoRendererError(CommandError):
+    """Raised when no graph layout program is available; the message says what is missing."""
+
+
+def rendered(drawing: Drawing, programs: tuple[str, ...] = PROGRAMS) -> str:
+    """Render a drawing as SVG that includes its title and description."""
+    for program in programs:
+        try:
+            found = run(  # noqa: S603 - a program of the list above
+                [program, "-Tsvg"], input=drawing.dot, capture_output=True, text=True, check=False
+            )
+        except FileNotFoundError:
+            continue
+        assert found.returncode == 0, f"{drawing.name} is DOT: {found.stderr}"
+        return dressed(found.stdout, drawing)
+    raise NoRendererError(
+        "pictures cannot be laid out: neither graphviz-pure nor dot is found; install the wheel "
+        "graphviz-pure, or Graphviz"
+    )
+
+
+def dressed(svg: str, drawing: Drawing) -> str:
+    """Make an SVG use the page's colours and width, and add its alternative text.
+
+    The SVG also gets the hash of the drawing, because layout programs produce different output for
+    the same graph.
+    """
+    svg = svg[svg.index("<svg") :]
+    svg = re.sub(r'(stroke|fill)="black"', r'\1="currentColor"', svg)
+    svg = re.sub(
+        r'<svg width="(\d+)pt" height="\d+pt"',
+        r'<svg width="100%" style="max-width:\1pt;min-width:min(\1pt,34rem)"',
+        svg,
+    )
+    svg = re.sub(r' font-family="[^"]*"', "", svg)
+    # Pictures stand together on a page: what has a name in one of them has it in no other.
+    svg = re.sub(r"<title>[^<]*</title>|</?a\b[^>]*>", "", svg)
+    svg = re.sub(r' id="[^"]*"', "", svg)
+    words = (
+        f"<title>{escape(drawing.title)}</title><desc>{escape(drawing.description)}</desc>{STYLE}"
+    )
+    end = svg.index(">") + 1
+    return svg[: end - 1] + f' role="img" data-drawn="{drawing.mark}">' + words + svg[end:]

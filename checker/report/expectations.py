@@ -1,0 +1,291 @@
+"""Searches defects, findings and assumptions, and compares each result with the recorded one."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol, TypeVar
+
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.defects.seeding import Defect
+from malachi_model.checker.model.findings.assumptions import Assumption
+from malachi_model.checker.model.findings.findings import FINDINGS, Finding
+from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.report.counterexamples import Kept, keep, shown_by, told, trace_json
+from malachi_model.checker.report.explanations import facts_of, grounds_of
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Report, Trace
+from malachi_model.checker.support.exits import Exit, unknown_name
+from malachi_model.checker.support.output import complain, say, watched
+from malachi_model.checker.support.processes import REQUEST, cores
+
+
+class Titled(Protocol):
+    """Any object that has a name and a title."""
+
+    @property
+    def name(self) -> str:
+        """The short id, such as `D09` or `F5`."""
+
+    @property
+    def title(self) -> str:
+        """The descriptive title."""
+
+
+Named = TypeVar("Named", bound=Titled)
+FEW_STEPS = 5
+"""A counterexample of at most this many steps is usually found within a few hundred states."""
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """A defect, finding or assumption to search, with the result that is recorded for it."""
+
+    kind: str
+    """`defect`, `finding` or `assumption`."""
+    name: str
+    title: str
+    words: str
+    """A description in one or a few sentences."""
+    law: str | None
+    """The invariant that must break; None if all invariants hold even without the assumption."""
+    steps: int | None
+    """The length of the shortest counterexample."""
+    scope: str
+    build: Callable[[], Model]
+    more: tuple[str, ...] = ()
+    """Further lines of description."""
+    states: int | None = None
+    """The number of reachable states, if no invariant breaks."""
+    options: str = ""
+    """The command-line options that are needed to reproduce this result."""
+
+    @property
+    def job(self) -> Job:
+        """The `Job` that searches the model of this defect, finding or assumption."""
+        return Job(self.build, f"in {self.scope}", 0 < (self.steps or 0) <= FEW_STEPS)
+
+
+def record_of(each: Defect | Finding | Assumption) -> Record:
+    """Return the `Record` of a defect, a finding or an assumption."""
+    match each:
+        case Defect():
+            words, kind, law = f"The change: {each.change}", "defect", each.caught_by
+            return Record(
+                kind, each.name, each.title, words, law, each.steps, each.scope, each.build
+            )
+        case Finding():
+            words, more = f"What happens: {each.meaning}", (*facts_of(each), *grounds_of(each))
+            lines = tuple(f"  {what}: {said}" for what, said in more)
+            record = (each.law, each.steps, each.scope, each.build, lines)
+            return Record("finding", each.name, each.title, words, *record)
+        case Assumption():
+            words = (
+                f"Assumed: {each.sentence} ({each.clause})\nWithout it: {each.without}\n"
+                f"A user sees: {each.clients_see}"
+            )
+            pinned = (each.law, each.steps, each.scope, each.build)
+            return Record("assumption", each.name, each.title, words, *pinned, states=each.states)
+
+
+@dataclass(frozen=True, slots=True)
+class Caught:
+    """The result of searching one defect, finding or assumption."""
+
+    record: Record
+    trace: Trace | None
+    states: int
+
+    @property
+    def caught_by(self) -> str | None:
+        """The invariant that broke."""
+        return None if self.trace is None else self.trace.law.name
+
+    @property
+    def steps(self) -> int | None:
+        """The length of the shortest counterexample, or None if there is none."""
+        return None if self.trace is None else len(self.trace.moves)
+
+    @property
+    def result(self) -> str:
+        """A line that names the broken invariant and the number of steps, or says none broke."""
+        if self.trace is not None:
+            return f"{self.steps:>2} steps  {self.caught_by}"
+        return "NOT CAUGHT" if self.record.law else f"no invariant falls in {self.states:,} states"
+
+    @property
+    def problem(self) -> str | None:
+        """How the result differs from the recorded one, or None if they agree."""
+        record = self.record
+        if record.law is None:
+            is_kept = self.trace is None and self.states == record.states
+            said = f"{record.name} is pinned to no invariant falling in {record.states:,} states"
+            return None if is_kept else said
+        if self.trace is None:
+            return f"{record.name} is not caught: no invariant of {record.scope} breaks"
+        if (self.caught_by, self.steps) == (record.law, record.steps):
+            return None
+        return (
+            f"{record.name} is pinned to {record.law} after {record.steps} steps,"
+            f" and was caught by {self.caught_by} after {self.steps}"
+        )
+
+    def as_json(self, *, has_trace: bool = True) -> dict[str, object]:
+        """Return the JSON fields of this result that are the same in every kind of report."""
+        record, trace = self.record, self.trace if has_trace else None
+        return {
+            "name": record.name,
+            "title": record.title,
+            "scope": record.scope,
+            "steps": self.steps,
+            "problem": self.problem,
+            "trace": None if trace is None else trace_json(shown_by(scope_of(record), trace)),
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class Searched:
+    """The results of several searches, and the names of those that an interrupt prevented."""
+
+    caught: tuple[Caught, ...]
+    unsearched: tuple[str, ...]
+
+    @property
+    def missed(self) -> list[str]:
+        """The names of the defects, findings or assumptions that gave no counterexample."""
+        return [each.record.name for each in self.caught if each.trace is None]
+
+    @property
+    def exit(self) -> Exit:
+        """The exit code for these results."""
+        if any(each.problem for each in self.caught):
+            return Exit.BROKEN
+        return Exit.UNFINISHED if self.unsearched else Exit.OK
+
+    def rows(self, *, has_traces: bool = True) -> list[dict[str, object]]:
+        """Return the rows of a JSON report on defects or findings."""
+        return [
+            {"words": each.record.words, "caught_by": each.caught_by}
+            | each.as_json(has_trace=has_traces)
+            for each in self.caught
+        ]
+
+
+def search_recorded(records: Sequence[Record]) -> Searched:
+    """Search the given defects, findings or assumptions on all cores.
+
+    If interrupted, return the results so far.
+    """
+    jobs = [record.job for record in records]
+    is_quick = len(jobs) == 1 and jobs[0].is_small  # quicker than a look at the cache
+    with REQUEST, Searches(is_cached=not is_quick) as searches:
+        ends = dict(watched(searches.all(jobs, cores()), [each.kind for each in records]))
+    return _searched(dict(enumerate(records)), ends)
+
+
+def _searched(records: Mapping[int, Record], ends: Mapping[int, Report]) -> Searched:
+    """Combine defects, findings or assumptions with their search reports into a `Searched`."""
+    caught = (
+        Caught(each, ends[at].trace, ends[at].states) for at, each in records.items() if at in ends
+    )
+    left = tuple(each.name for at, each in records.items() if at not in ends)
+    if left:
+        complain(f"interrupted: {', '.join(left)} not searched")
+    return Searched(tuple(caught), left)
+
+
+def scope_of(record: Record | Assumption) -> Scope:
+    """Return the scope in which a defect, finding or assumption is searched."""
+    scope = scope_named(record.scope)
+    if scope is None:
+        raise LookupError(f"{record.name} is searched in {record.scope}, which is not a scope")
+    return scope
+
+
+def named(
+    kind: str, names: Sequence[str], known: Sequence[Named], find: Callable[[str], Named | None]
+) -> tuple[Named, ...]:
+    """Return the items that `names` select by name or title, without duplicates.
+
+    If `names` is empty, return all known items.
+    """
+    chosen: dict[str, Named] = {}
+    for name in names:
+        found = find(name)
+        if found is None:
+            words = [word for each in known for word in (each.name, each.title)]
+            raise unknown_name(kind, name.upper(), words, f"malachi-model {kind}s")
+        chosen[found.name] = found
+    return tuple(chosen.values()) if names else tuple(known)
+
+
+def write_text(caught: Sequence[Caught], *, is_told: bool) -> None:
+    """Print a row for each result; with `is_told`, also its description and counterexample."""
+    width = max((len(each.record.title) for each in caught), default=0)
+    for each in caught:
+        record = each.record
+        say(f"{record.name:<3} {record.title:<{width}}  {each.result}")
+        if is_told:
+            say(record.words)
+        if is_told and each.trace is not None:
+            say(
+                told(
+                    scope_of(record),
+                    each.trace,
+                    f"malachi-model {record.kind}s {record.name}{record.options}",
+                )
+            )
+        for line in record.more if is_told else ():
+            say(line)
+        if each.problem is not None:
+            say(f"  {each.problem}")
+
+
+def keep_all(caught: Sequence[Caught], folder: Path | None) -> None:
+    """Write the counterexamples that were found to a folder, if one is given."""
+    from malachi_model.checker.model.cases.case_types import World  # noqa: PLC0415 - slow to import
+
+    for each in caught:
+        if folder is not None and each.trace is not None:
+            record = each.record
+            world = World(record.scope, **{record.kind: record.name})
+            name = f"{record.name} {record.title}"
+            keep(
+                folder,
+                Kept(name, record.words, world, record.build(), scope_of(record), each.trace),
+            )
+
+
+@dataclass(frozen=True, slots=True)
+class Expected:
+    """The search results of all defects and findings, which a full `check` includes."""
+
+    defects: Searched
+    findings: Searched
+
+    @property
+    def exits(self) -> tuple[Exit, Exit]:
+        """The exit codes for the defects and for the findings."""
+        return self.defects.exit, self.findings.exit
+
+    def as_json(self) -> dict[str, object]:
+        """Return the fields that defects and findings add to the JSON report of a check."""
+        return {
+            kind: searched.rows(has_traces=False)
+            for kind, searched in (("defects", self.defects), ("findings", self.findings))
+        }
+
+
+def expected_records() -> list[Record]:
+    """Return the records of all findings and defects; the slower findings come first."""
+    return [*map(record_of, FINDINGS), *map(record_of, DEFECTS)]
+
+
+def expected_of(records: Sequence[Record], ends: Mapping[int, Report]) -> Expected:
+    """Split the search reports, keyed by record index, into those of defects and findings."""
+    defects, findings = (
+        _searched({at: each for at, each in enumerate(records) if each.kind == kind}, ends)
+        for kind in ("defect", "finding")
+    )
+    return Expected(defects, findings)

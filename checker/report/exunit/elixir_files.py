@@ -1,0 +1,88 @@
+"""Generates the files of `findings --exunit`: a test file for each hole, and `holes_helper.exs`."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from importlib.resources import files
+from textwrap import indent, wrap
+
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.findings.holes import Cause, repair_in_words
+from malachi_model.checker.model.findings.today import HOLES, STATUSES, VERSION, Status
+from malachi_model.checker.report.exunit.elixir_steps import lines_of, term
+from malachi_model.checker.report.exunit.todays_runs import Run
+
+HELPER = "holes_helper.exs"
+WIDTH = 98
+"""The maximum line length of the generated Elixir, which is that of `mix format`."""
+SEEN_AS = {each.name: each.seen_as for each in FINDINGS}
+IMITATED = {
+    "recover-with-refresh": "BrokerServer",
+    "fence-primary": "the heal coordinator",
+    "keep-latch": "the stores",
+}
+"""Maps each fix that `holes_helper.exs` can switch on to the Malachi code that needs it.
+
+These fixes belong in code that the helper only imitates, such as `BrokerServer`.
+"""
+
+
+def exunit_files(runs: Mapping[str, Run]) -> dict[str, str]:
+    """Return the text of each generated ExUnit file, by file name.
+
+    `runs` holds the shortest run of each finding for which `today.toml` names a test (its
+    `promise`).
+    """
+    found = {
+        f"{hole.name.replace('-', '_')}_test.exs": _file(hole, tested)
+        for hole in HOLES
+        if (tested := [(STATUSES[each], runs[each]) for each in hole.variants if each in runs])
+    }
+    return found | {HELPER: files(__package__).joinpath(HELPER).read_text("utf-8")}
+
+
+def _file(hole: Cause, tested: Sequence[tuple[Status, Run]]) -> str:
+    module = hole.name.title().replace("-", "")
+    origin = (
+        f"Written by `malachi-model findings --exunit`. Each test fails on Malachi {VERSION}, and"
+        " passes once the hole is closed."
+    )
+    lines = [
+        *_comment(0, f"{hole.title}.", origin),
+        f'Code.require_file("{HELPER}", __DIR__)',
+        "",
+        f"defmodule Malachi.Holes.{module}Test do",
+        "  use ExUnit.Case, async: true",
+        "",
+        "  import Malachi.Holes",
+        *(line for status, run in tested for line in ("", *_test(hole, status, run))),
+        "end",
+    ]
+    return "\n".join(lines) + "\n"
+
+
+def _test(hole: Cause, status: Status, run: Run) -> Iterator[str]:
+    said = [
+        f"A user sees: {SEEN_AS[status.finding]}.",
+        f"In Malachi: {status.note}. More: `malachi-model findings {status.finding}`.",
+        *(f"Repair {repair_in_words(each)}" for each in status.repairs),
+    ]
+    if status.switch:
+        fix = "That fix" if status.switch in status.repairs else "Another fix"
+        said.append(
+            f"{fix} lies in {IMITATED[status.switch]}, which {HELPER} imitates, so this test"
+            f' cannot see it. Once it is made, turn on the switch "{status.switch}" there.'
+        )
+    yield from _comment(2, *said)
+    yield f"  @tag finding: {term(status.finding)}"
+    yield f"  test {term(status.promise)} do"
+    lines = list(lines_of(run, hole.name))
+    for line, before in zip(lines, ["", *lines], strict=False):
+        if line or before:
+            yield indent(line, "    ")
+    yield "  end"
+
+
+def _comment(depth: int, *paragraphs: str) -> Iterator[str]:
+    mark = f"{' ' * depth}# "
+    for at, each in enumerate(paragraphs):
+        yield from [mark.rstrip()] if at else ()
+        yield from (mark + line for line in wrap(each, WIDTH - len(mark), break_on_hyphens=False))

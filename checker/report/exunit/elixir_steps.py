@@ -1,0 +1,257 @@
+"""Translates a run of the cluster to Elixir: calls of `holes_helper.exs` and one assertion."""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+
+from malachi_model.checker.model.cluster.state import TOPIC, Task, range_named
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.report.exunit.todays_runs import Moment, Run
+from malachi_model.spec.answers import Consumed, Lookup
+from malachi_model.spec.vocabulary import RangeId, SegmentId
+from malachi_model.spec.vocabulary import Sequence as Seq
+
+FAILURES = ("no_request_fails_without_a_cause", "no_batch_goes_back_to_a_sealed_segment")
+"""The invariants for which a generated test asserts that a produce request succeeds."""
+PLAIN = {
+    "restart": "restart",
+    "seal_orphans": "seal_fenced_heads",
+    "probes_are_answered": "recover",
+}
+"""Maps a script's simple actions to the functions of `holes_helper.exs` that perform them.
+
+Each of these actions is a single call, whose argument is the acting node.
+"""
+FAULTY = frozenset({"produce", "refresh", "sweep_and_fence", "fail_over"})
+"""The script actions whose function in `holes_helper.exs` has an option to inject a fault."""
+SILENT = frozenset({"look_up", "fence_arrives"})
+"""The script actions that get no line in a generated test.
+
+An earlier action's line, or the final assertion, already covers them.
+"""
+
+
+class UnsayableError(Exception):
+    """Raised if `holes_helper.exs` has no function that performs a step of a run."""
+
+    def __init__(self, task: Task) -> None:
+        super().__init__(f"holes_helper.exs has no call for {task.words or task.name!r} here")
+
+
+def node(name: str) -> str:
+    """Return the Elixir atom of a frontend's or broker's node: `:node1` for `f1` or `b1`."""
+    return f":node{name[1:]}"
+
+
+def term(value: object) -> str:
+    """Return a string, an integer or None as an Elixir term."""
+    return "nil" if value is None else json.dumps(value).replace("#{", r"\#{")
+
+
+def call(function: str, *arguments: str) -> str:
+    """Return the Elixir source of a call into `holes_helper.exs`, leaving out empty arguments."""
+    return f"{function}({', '.join(('cluster', *filter(None, arguments)))})"
+
+
+def listed(names: Sequence[str]) -> str:
+    """Return the Elixir list of the nodes of some frontends or brokers: `[:node1, :node2]`."""
+    return f"[{', '.join(map(node, names))}]"
+
+
+def lines_of(run: Run, hole: str) -> Iterator[str]:
+    """Yield the Elixir body of a test, which starts a cluster and replays a run.
+
+    The test ends by asserting the promise to clients that the run breaks.
+    """
+    yield f"cluster = start_cluster({', '.join(_settings(run))})"
+    yield ""
+    openings = [
+        (at, each.name)
+        for at, moment in enumerate(run.moments)
+        for each in moment.facts
+        if isinstance(each, facts.HoleOpened)
+    ]
+    first = min((at for at, _ in openings), default=0)
+    marked = min((at for at, name in openings if name == hole), default=first)
+    for at, moment in enumerate(run.moments[:-1]):
+        lines = list(_calls(run, at))
+        if any(isinstance(each, facts.Acknowledged) for each in moment.facts):
+            # Once a hole is open, a fix may refuse the first try of a produce that succeeds today.
+            function = "produce" if at < first else "produce_with_retry"
+            lines = [f":ok = {function}{each.removeprefix('produce')}" for each in lines]
+        yield from ("", "# The hole opens here.", *lines) if at == marked and lines else lines
+    yield from _promise(run, list(_calls(run, len(run.moments) - 1)))
+
+
+def _settings(run: Run) -> Iterator[str]:
+    script = run.script
+    yield f"nodes: {max(script.frontends, script.brokers)}"
+    if script.brokers > 1:
+        yield f"stores: {script.brokers}"
+    if script.replicas > 1:
+        yield f"replicas: {script.replicas}"
+    aimed = [one for each in run.moments for one in each.facts if isinstance(one, facts.Aimed)]
+    if script.brokers > 1:
+        rank, root = script.setup.options.rank_fun, RangeId(TOPIC, Seq(0))
+        count = 1 + max((each.segment_id.seq for each in aimed), default=0)
+        segments = [SegmentId(root, Seq(seq)) for seq in range(count)]
+        leaders = [max(script.broker_names, key=lambda it: rank(each, it)) for each in segments]
+        yield f"leaders: {listed(leaders)}"
+
+
+def _calls(run: Run, at: int) -> Iterator[str]:
+    """Yield the Elixir lines for the step of a run with the index `at`.
+
+    A control plane command that is late or unanswered is written as a timeout.
+    """
+    task = run.moments[at].task
+    fault = re.fullmatch(r"(\w+) (is late|gets no answer)", task.fault)
+    if fault is None:
+        if task.fault and task.name not in FAULTY:
+            raise UnsayableError(task)
+        yield from _act(run, at, task)
+        return
+    (line,) = _act(run, at, task._replace(fault=""))
+    yield from ("", "late =", f"  {call('time_out', f':{fault[1]}', 'fn ->')[:-1]}")
+    yield from (f"    {line}", "  end)", "")
+    if fault[2] == "gets no answer":
+        yield call("land", "late")
+
+
+def _act(run: Run, at: int, task: Task) -> Iterator[str]:  # noqa: C901, PLR0912 - one case for each task
+    later = [each.task for each in run.moments[at + 1 :]]
+    own = node(task.front)
+    match task.name, *task.given:
+        case (name, *_) if name in PLAIN:
+            yield call(PLAIN[name], own)
+        case "produce", str(record), None if task.is_whole and " " not in record:
+            key = "" if record[-1] == "0" else f"key: {record[-1]}"
+            yield call("produce", own, term(record[:-1]), key, _reached(run, task))
+        case "consume", "the consumer", None, None, None:
+            yield call("consume", own)
+        case ("refresh",) if task.is_whole and task.fault in {"", "v3 does not answer"}:
+            yield call("catch_up", own, "silent: [:new_vnode]" if task.fault else "")
+        case ("refresh" | "recover",) if not task.is_whole and _is_still(task, later):
+            pass  # the line is that of its answer
+        case "install", _, _:
+            yield call("refresh", own)
+        case ("settle",):
+            yield call("settle")
+        case ("sweep_and_fence",):
+            yield from _roll(run, task, later)
+        case "fence_is_answered", *_:
+            if at == 0 or run.moments[at - 1].task.name != "fence_arrives":
+                yield call("finish_roll", own, "answers")
+        case "reshape", str(parent), None:
+            yield call("split", own, f"range: {range_named(parent).seq}")
+        case "expire", "expires", None, "0":
+            yield call("expire", own)
+        case "fail_over", suspected if task.is_whole:
+            primary = f"from: {node(suspected or 'b1')}"
+            yield call("fail_over", own, primary, _reached(run, task))
+        case "command_lands", _:
+            yield call("land", "late")
+        case (name, *_) if name in SILENT:
+            pass
+        case _:
+            yield from _operation(task)
+
+
+def _operation(task: Task) -> Iterator[str]:
+    """Yield the Elixir lines for an operator's action, or for an event such as a stopped store."""
+    own = node(task.front)
+    match task.name, *task.given:
+        case "create", "t", bits:
+            yield call("create_topic", own, f"bits: {bits}" if bits else "")
+        case "end_topic", "deletes", "t":
+            yield call("delete_topic", own)
+        case "create_again", "t":
+            yield from (call("delete_topic", own), call("create_topic", own))
+        case "bind", "t", str(policy):
+            yield call("bind_policy", own, term(policy))
+        case "commit", str(said), "g" if at := re.fullmatch(r"r0 at (\d+)\.(\d+)", said):
+            yield call("commit", own, f"{{{at[1]}, {at[2]}}}")
+        case "hear_of_brokers", str(brokers):
+            yield call("set_brokers", own, listed(brokers.split()))
+        case "move_topic", "t", "begins to move" | "moves" as stage, None:
+            yield from [call("move_topic_to_new_vnode")] if stage == "moves" else ()
+        case "stop" | "come_back" as name, str(broker):
+            yield call("stop_store" if name == "stop" else "start_store", node(broker))
+        case _:
+            raise UnsayableError(task)
+
+
+def _is_still(task: Task, later: Sequence[Task]) -> bool:
+    """Return whether a node's request is answered in the very next step.
+
+    Consumers' reads in `later` are ignored. It is also true if the request is the last step.
+    """
+    others = (each for each in later if each.name != "consume")
+    answer = next(others, None)
+    return answer is None or (answer.front == task.front and not answer.words)
+
+
+def _roll(run: Run, task: Task, later: Sequence[Task]) -> Iterator[str]:
+    """Yield the Elixir line for a roll of a segment.
+
+    It is one call of `roll`, unless the fence's answer arrives after other steps, or twice; then
+    the line only starts the roll.
+    """
+    given = node(task.front), "unseen: true" if run.script.vnodes > 1 else ""
+    following = [each.name for each in later[:2]]
+    if task.fault == "the fence is answered twice":
+        yield f"answers = {call('start_roll', *given)}"
+        yield call("finish_roll", given[0], "answers")
+    elif task.fault or not (task.is_whole or following[:1] == ["fence_arrives"]):
+        raise UnsayableError(task)
+    elif task.is_whole or following[1:] == ["fence_is_answered"]:
+        yield call("roll", *given)
+    else:
+        yield f"answers = {call('start_roll', *given)}"
+
+
+def _reached(run: Run, task: Task) -> str:
+    """Return the Elixir option `reaches:`, which lists the followers that a batch or fence reaches.
+
+    Return an empty string if it reaches all of them.
+    """
+    if not task.fault:
+        return ""
+    if task.fault == "it misses every follower":
+        return "reaches: []"
+    missed = re.fullmatch(r"(?:it misses|the fence does not reach) (b\d)", task.fault)
+    if missed is None:
+        raise UnsayableError(task)
+    return f"reaches: {listed([it for it in run.script.broker_names[1:] if it != missed[1]])}"
+
+
+def _promise(run: Run, lines: Sequence[str]) -> Iterator[str]:
+    """Yield the Elixir lines for a run's last step, with the assertion that fails there."""
+    last = run.moments[-1]
+    if last.task.name == "produce" and any(each in run.broken for each in FAILURES):
+        yield from ("", f"assert {lines[-1]} == :ok")
+    elif last.task.name == "look_up":
+        yield from ("", f"assert {_lookup(last)}")
+    elif consumed := [each for each in last.answers if isinstance(each, Consumed)]:
+        is_false = "no_loss_is_told_that_did_not_happen" in run.broken and not consumed[0].expired
+        yield from (*lines, "", f"assert {call('skips' if is_false else 'undelivered')} == []")
+    else:
+        raise UnsayableError(last.task)
+
+
+def _lookup(moment: Moment) -> str:
+    """Return an Elixir comparison for the first topic setting that a node reports wrongly."""
+    (shown,) = (each for each in moment.facts if isinstance(each, facts.Shown))
+    lookups = (each for each in moment.answers if isinstance(each, Lookup))
+    setting, allowed = next(
+        (setting, lookup.allowed)
+        for ((_, setting), _), lookup in zip(shown.values, lookups, strict=False)
+        if lookup.answer not in lookup.allowed
+    )
+    own = node(moment.task.front)
+    if setting not in {"keys", "policy"}:  # a fix may refuse a commit that succeeds today
+        return f"{call('committed', own)} == {call('last_confirmed')}"
+    values = [0 if each is None and setting == "keys" else each for each in allowed]
+    terms = [*dict.fromkeys(map(term, values))]
+    expected = f"in [{', '.join(terms)}]" if terms[1:] else f"== {terms[0]}"
+    return f"{call('keys_served' if setting == 'keys' else 'policy', own)} {expected}"

@@ -1,0 +1,75 @@
+"""Finds the shortest run of a finding when the frontend is called as today's Malachi calls it."""
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from malachi_model.checker.model.cluster.judging import JudgedRule
+from malachi_model.checker.model.cluster.model import scripted
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.cluster.state import Task
+from malachi_model.checker.model.cluster.stepping import configuration_of
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.promises.facts import Fact
+from malachi_model.checker.model.promises.notes import History
+from malachi_model.checker.model.promises.observer import observe
+from malachi_model.checker.model.scopes.naming import rules_of, world_named
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
+from malachi_model.spec.answers import Answer
+
+WATCHFUL = Tolerance(tuple((each.name, ()) for each in CAUSES))
+"""A `Tolerance` that records which known holes a run triggers, but still reports violations."""
+
+
+class Moment(NamedTuple):
+    """One step of a run that is to become an ExUnit test: its action, and what was observed."""
+
+    task: Task
+    facts: tuple[Fact, ...]
+    answers: tuple[Answer, ...]
+    """The answers that clients received in this step."""
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """The shortest run of a script that breaks a promise to users (an invariant of harm)."""
+
+    script: Script
+    moments: tuple[Moment, ...]
+    broken: Collection[str]
+    """The names of the invariants that the run's last step breaks."""
+
+
+def shortest_run(scope: str) -> Run | None:
+    """Return the shortest run of a scope's fixed script that harms a client, or None."""
+    world = world_named(scope)
+    assert world is not None, f"{scope} names a world"
+    assert world.script is not None, f"{scope} is a script"
+    model = scripted(scope, world.script, world.faults, rules_of(scope), WATCHFUL)
+    report = search(model)
+    if report.stopped_by is not None:
+        raise KeyboardInterrupt
+    if report.trace is None:
+        return None
+    broken = tuple(each.name for each in report.laws if each.verdict == "broken")
+    return Run(world.script, tuple(_moments(model, report.trace)), broken)
+
+
+def _moments(model: Model, trace: Trace) -> Iterator[Moment]:
+    rules, parts = {step.name: step.rule for step in model.steps}, trace.initial
+    for move in trace.moves:
+        rule = rules[move.step]
+        assert isinstance(rule, JudgedRule), "it is a step of the cluster"
+        ways = rule.ways_from([parts[name] for name in rule.space.names])
+        *_, option, done = next(each.move for each in ways if each.outcome.label == move.label)
+        assert option is not None, "a written script has no audit step"
+        assert done is not None, "a written script has no audit step"
+        task, before = option.work.task, parts["history"]
+        assert isinstance(before, History), "that part is the observer's notes"
+        configuration = configuration_of(rule.space.stepper.setup)
+        answers = observe(configuration, before, done.facts, is_wrong=task.is_wrong).answers
+        yield Moment(task, done.facts, answers)
+        parts = move.parts

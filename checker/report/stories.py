@@ -1,0 +1,452 @@
+"""Presents the shortest counterexample of an invariant as text, Markdown, tables and a diagram."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from itertools import pairwise
+from textwrap import wrap
+from typing import TYPE_CHECKING, NamedTuple
+
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.scopes.naming import is_scripted
+from malachi_model.checker.report.counterexamples import shown_by, trace_json
+from malachi_model.checker.report.expectations import Record, record_of, scope_of
+from malachi_model.checker.report.explanations import Explanation, of_defect, of_finding, titled
+from malachi_model.checker.report.modes import mode_in_words
+from malachi_model.checker.report.sequence_diagrams import scene_of, sequence_diagram, sequence_svg
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Parts
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.differences import differences, shown
+from malachi_model.checker.support.processes import side_by_side
+
+UNBROKEN = "No named defect or finding breaks it: the tests of the invariants do (tests/spec/test_invariants_can_fail.py)."
+
+FOREVER = "And for ever:"
+
+DIAGRAM = "The same run as a sequence diagram, for Mermaid:"
+
+NAMES = (
+    "(f1 is a frontend, b1 a storage broker, and r0.s1 segment 1 of range 0."
+    " `produces a0` sends the record a, with the key 0.)"
+)
+"""The legend for the run of a script."""
+
+POSITIONS = (
+    "(t is a topic with 4 keys, and g a consumer group. `commits r0 at 0.1` saves the group's"
+    " position in range 0. `is asked` shows what a frontend answers about both.)"
+)
+SETTLING = "(When `things settle`, time passes, and each frontend sends its fences and refreshes.)"
+
+WIDTH = 110
+"""The line width for the facts of an explanation, in characters."""
+
+
+class Row(NamedTuple):
+    """A field of the state that a step changed, with its old and new value."""
+
+    place: str
+    before: str
+    after: str
+
+
+@dataclass(frozen=True, slots=True)
+class Told:
+    """A counterexample prepared for display, as a list of steps and as a diagram."""
+
+    words: str = ""
+    """A caption that names the defect or finding and its scope."""
+    steps: tuple[tuple[str, tuple[Row, ...]], ...] = ()
+    loop: int | None = None
+    """If the counterexample ends in an endless loop, the number of steps before that loop."""
+    remark: str = ""
+    """A remark on how the run continues, if the invariant alone does not explain it."""
+    diagram: str = ""
+    again: str = ""
+    trace: Mapping[str, object] | None = None
+    legend: tuple[str, ...] = ()
+    """Lines that explain the names in the steps."""
+
+
+def heading(found: Explanation) -> str:
+    """Return the heading of an explanation: its name and its title."""
+    return f"{found.name} {found.title}".strip()
+
+
+def lead(found: Explanation) -> Iterator[tuple[str, str]]:
+    """Yield the (label, text) pairs that precede the run: what is required, or what goes wrong."""
+    if found.kind == "law":
+        yield "the invariant", found.words + _where(found)
+        yield from _clause(found)
+    else:
+        yield "the defect" if found.kind == "defect" else "what goes wrong", found.words
+        yield from (("what users see", said) for what, said in found.facts if what == "seen as")
+
+
+def background(found: Explanation) -> Iterator[tuple[str, str]]:
+    """Yield the (label, text) pairs that follow the run: the cause, the rule and the code."""
+    if found.kind != "law":
+        for what, said in found.facts:
+            if what != "seen as":
+                yield what, mode_in_words(said) if what == "mode" else said
+        yield "it breaks", f"{found.law.name} [{found.law.clause}]{_where(found)}"
+        yield from _clause(found)
+    for name, sentence in found.properties:
+        yield "the property", f"{name}: {sentence}"
+    for place in found.code:
+        yield "the code", f"{place.text()}: {place.said}"
+    if not found.code:
+        yield "the code", "no single function: several keep the clause together"
+    if found.kind == "law":
+        yield from found.facts
+    for place in found.changed:
+        is_told = place.said.lower() == f"{found.words}.".lower()
+        yield "changed code", place.text() if is_told else f"{place.text()}: {place.said}"
+
+
+def _where(found: Explanation) -> str:
+    return "" if found.law_at is None else f" ({found.law_at.file}:{found.law_at.line})"
+
+
+def _clause(found: Explanation) -> Iterator[tuple[str, str]]:
+    if (clause := found.clause) is not None:
+        yield "the clause", f"{clause.id} {clause.title}: {clause.sentence}"
+
+
+def sections(found: Explanation) -> Iterator[tuple[str, Sequence[tuple[str, str]]]]:
+    """Yield the tables that follow the run, each as a title and its (label, text) pairs."""
+    yield "Background", list(background(found))
+    if found.grounds:
+        yield "Why the protocol allows each step", found.grounds
+
+
+def plain(found: Explanation, told: Told) -> Iterator[str]:
+    """Yield an explanation as lines of plain text, with columns aligned by spaces."""
+    yield from plain_facts(heading(found), list(lead(found)))
+    yield ""
+    yield from _plain_run(found, told)
+    for title, said in sections(found):
+        yield from ("", *plain_facts(f"{title}:", said))
+    if told.steps:
+        yield from ("", DIAGRAM, told.diagram.rstrip("\n"))
+
+
+def _plain_run(found: Explanation, told: Told) -> Iterator[str]:
+    if not told.steps:
+        yield UNBROKEN
+        return
+    yield f"{told.words}:"
+    yield from (line for each in told.legend for line in wrapped(each, WIDTH))
+    for number, (phrase, rows) in enumerate(told.steps, 1):
+        if told.loop == number - 1:
+            yield FOREVER
+        yield f"{number}. {phrase}"
+        yield from columns(rows)
+    if told.remark:
+        yield told.remark
+    yield f"This breaks {found.law.name} [{found.law.clause}]: {found.law.sentence}"
+    yield f"See it again: {told.again}"
+
+
+def plain_facts(title: str, said: Sequence[tuple[str, str]]) -> Iterator[str]:
+    """Yield a title, and below it labelled facts in two aligned columns."""
+    yield title
+    width = max(len(what) for what, _ in said)
+    for what, text in said:
+        first, *more = wrapped(text, WIDTH - width)
+        yield f"  {what:<{width}}  {first}"
+        yield from (f"  {'':<{width}}  {line}" for line in more)
+
+
+def wrapped(text: str, width: int) -> list[str]:
+    """Wrap a string to `width` columns, breaking only at whitespace."""
+    return wrap(text, width, break_long_words=False, break_on_hyphens=False) or [""]
+
+
+def columns(rows: tuple[Row, ...]) -> Iterator[str]:
+    """Yield the aligned lines of a table of the fields that a step changed."""
+    if not rows:
+        yield "     nothing changes"
+        return
+    place, before = (max(len(row[at]) for row in rows) for at in (0, 1))
+    for row in rows:
+        yield f"     {row.place:<{place}}  {row.before:<{before}}  ->  {row.after}"
+
+
+def markdown(found: Explanation, told: Told) -> str:
+    """Return an explanation and its counterexample as a Markdown page."""
+    return "\n".join(_page(found, told)) + "\n"
+
+
+def markdown_facts(title: str, said: Iterable[tuple[str, str]], level: int = 1) -> Iterator[str]:
+    """Yield a Markdown heading, and below it a table of labelled facts."""
+    yield from (f"{'#' * level} {cell(title)}", "", "| | |", "| --- | --- |")
+    yield from (f"| {what} | {cell(text)} |" for what, text in said)
+
+
+def _page(found: Explanation, told: Told) -> Iterator[str]:
+    yield from markdown_facts(heading(found), lead(found))
+    yield ""
+    yield from _markdown_run(found, told)
+    for title, said in sections(found):
+        yield from ("", *markdown_facts(title, said, level=2))
+
+
+def _markdown_run(found: Explanation, told: Told) -> Iterator[str]:
+    if not told.steps:
+        yield UNBROKEN
+        return
+    yield f"{told.words}:"
+    yield from told.legend
+    for number, (phrase, rows) in enumerate(told.steps, 1):
+        yield ""
+        if told.loop == number - 1:
+            yield FOREVER
+            yield ""
+        yield f"{number}. {cell(phrase)}"
+        if rows:
+            yield ""
+            yield "    | place | before | after |"
+            yield "    | --- | --- | --- |"
+        for row in rows:
+            yield f"    | {' | '.join(map(cell, row))} |"
+    yield ""
+    if told.remark:
+        yield told.remark
+        yield ""
+    yield f"This breaks `{found.law.name}` [{found.law.clause}]: {cell(found.law.sentence)}"
+    yield ""
+    yield "```mermaid"
+    yield told.diagram.rstrip("\n")
+    yield "```"
+    yield ""
+    yield f"See it again: `{told.again}`"
+
+
+def cell(text: str) -> str:
+    """Escape a string for a Markdown table cell."""
+    plain_text = text.replace("\\", "\\\\").replace("|", "\\|").replace("<", "&lt;")
+    return plain_text.replace("*", "\\*").replace("_", "\\_")
+
+
+def told_of(found: Explanation, record: Record, trace: Trace) -> Told:
+    """Prepare a counterexample for display: its steps and its sequence diagram."""
+    scope, law = scope_of(record), trace.law
+    scene = scene_of(record.build(), trace, scope.roles)
+    notes = [f"breaks {law.name} [{law.clause}]"]
+    notes += [] if trace.loop is None else [f"from step {trace.loop + 1} on it goes round for ever"]
+    example = f"An example that breaks it: {titled(record.name, record.title)}"
+    caption = example if found.kind == "law" else "The shortest run"
+    # `defects` shows a fault in its own scope, where it may break another invariant.
+    is_listed = record.kind != "defect" or found.shown_by in DEFECTS
+    again = f"{record.kind}s {record.name}" if is_listed else f"explain {found.name}"
+    legend = [NAMES] if is_scripted(record.scope) else []
+    legend += [POSITIONS] if any("is asked" in move.label for move in trace.moves) else []
+    legend += [SETTLING] if any("things settle" in move.label for move in trace.moves) else []
+    return Told(
+        words=f"{caption}, in the scope {record.scope}",
+        steps=tuple(rows(shown_by(scope, trace))),
+        loop=trace.loop,
+        remark=trace.remark,
+        diagram=sequence_diagram(scene, notes),
+        again=f"malachi-model {again}",
+        trace=trace_json(shown_by(scope, trace)),
+        legend=tuple(legend),
+    )
+
+
+def as_json(found: Explanation, told: Told) -> dict[str, object]:
+    """Return an explanation and its counterexample as one JSON object."""
+    clause, law_at = found.clause, found.law_at
+    return {
+        "kind": found.kind,
+        "name": found.name,
+        "title": found.title,
+        "words": found.words,
+        "law": {
+            "name": found.law.name,
+            "clause": found.law.clause,
+            "sentence": found.law.sentence,
+            "at": None if law_at is None else f"{law_at.file}:{law_at.line}",
+            "scopes": list(found.law.scopes),
+        },
+        "clause": None
+        if clause is None
+        else {"id": clause.id, "title": clause.title, "sentence": clause.sentence},
+        "properties": [{"id": one, "sentence": said} for one, said in found.properties],
+        "code": [asdict(place) for place in found.code],
+        "changed": [asdict(place) for place in found.changed],
+        "facts": [{"what": what, "said": said} for what, said in (*found.facts, *found.grounds)],
+        "shown_by": None if found.shown_by is None else found.shown_by.name,
+        "trace": told.trace,
+        "diagram": told.diagram,
+    }
+
+
+def rows(trace: Trace) -> Iterator[tuple[str, tuple[Row, ...]]]:
+    """Yield the label of each step of a trace, with a row for each field that it changed."""
+    states = [trace.initial, *(move.parts for move in trace.moves)]
+    for move, (before, after) in zip(trace.moves, pairwise(states), strict=True):
+        changed = (each for name in before for each in differences(before[name], after[name], name))
+        yield (
+            move.label,
+            tuple(Row(each.path, shown(each.before), shown(each.after)) for each in changed),
+        )
+
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+
+def drawn_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["RenderableType"]:
+    """Yield a title and a table of labelled facts as Rich renderables, for a terminal."""
+    from rich.table import Table  # noqa: PLC0415 - not needed in a pipe, and slow to import
+    from rich.text import Text  # noqa: PLC0415
+
+    yield Text(title, style="bold")
+    table = Table(show_header=False, box=None, pad_edge=False)
+    for what, text in said:
+        table.add_row(Text(what, style="dim"), Text(text))
+    yield table
+
+
+def drawn(found: Explanation, told: Told) -> Iterator["RenderableType"]:
+    """Yield an explanation as Rich renderables, with tables, for a terminal."""
+    from rich.text import Text  # noqa: PLC0415 - not needed in a pipe, and slow to import
+
+    yield from drawn_facts(heading(found), lead(found))
+    yield ""
+    yield from _drawn_run(found, told)
+    for title, said in sections(found):
+        yield from ("", *drawn_facts(title, said))
+    if told.steps:
+        yield from ("", Text(DIAGRAM), Text(told.diagram.rstrip("\n")))
+
+
+def _drawn_run(found: Explanation, told: Told) -> Iterator["RenderableType"]:
+    # Only here: a pipe needs none of it, and it is slow to import.
+    from rich.padding import Padding  # noqa: PLC0415
+    from rich.table import Table  # noqa: PLC0415
+    from rich.text import Text  # noqa: PLC0415
+
+    if not told.steps:
+        yield Text(UNBROKEN)
+        return
+    yield Text(f"{told.words}:")
+    yield from (Text(each, style="dim") for each in told.legend)
+    for number, (phrase, rows) in enumerate(told.steps, 1):
+        if told.loop == number - 1:
+            yield Text(FOREVER)
+        yield Text(f"{number}. {phrase}", style="bold")
+        changed = Table("place", "before", "after")
+        for row in rows:
+            changed.add_row(*map(Text, row))
+        yield Padding(changed if rows else Text("nothing changes"), (0, 0, 0, 3))
+    if told.remark:
+        yield Text(told.remark)
+    broken = f"This breaks {found.law.name} [{found.law.clause}]: {found.law.sentence}"
+    yield Text(broken, style="bold red")
+    yield Text(f"See it again: {told.again}")
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """One row of a state table: a field and its value."""
+
+    place: str
+    now: str
+    before: str | None = None
+    """The value before the step; None if the step did not change it."""
+
+
+@dataclass(frozen=True, slots=True)
+class StateTables:
+    """All states of a trace, as tables of fields and values."""
+
+    states: tuple[tuple[Line, ...], ...]
+    """One table per state, the initial one first.
+
+    All have the same rows: the fields that some step changes.
+    """
+    still: tuple[Line, ...]
+    """The fields of the state that keep their value during the whole trace."""
+
+
+def state_tables(trace: Trace) -> StateTables:
+    """Return the states of a trace as tables of fields and values.
+
+    The trace's states must already be in display form, as `shown_by` returns them.
+    """
+    states = [texts(parts) for parts in (trace.initial, *(move.parts for move in trace.moves))]
+    # In some worlds a place is there only for a while.
+    places = list(dict.fromkeys(place for state in states for place in state))
+    moving = [each for each in places if len({state.get(each, "") for state in states}) > 1]
+    first = tuple(Line(place, states[0].get(place, "")) for place in moving)
+    later = (tuple(lines(moving, *ends)) for ends in pairwise(states))
+    still = (Line(place, states[0][place]) for place in places if place not in moving)
+    return StateTables((first, *later), tuple(still))
+
+
+def texts(parts: Parts) -> dict[str, str]:
+    """Return each field of a state as a string."""
+    return {name: shown(value) for name, value in parts.items()}
+
+
+def lines(places: list[str], before: dict[str, str], after: dict[str, str]) -> Iterator[Line]:
+    """Yield a table row for each field, with its new value and its old one if it changed."""
+    for place in places:
+        old, new = before.get(place, ""), after.get(place, "")
+        yield Line(place, new, None if old == new else old)
+
+
+@dataclass(frozen=True, slots=True)
+class Story:
+    """An explanation with its counterexample, ready for a page of the site."""
+
+    found: Explanation
+    told: Told
+    svg: str
+    tables: StateTables
+    trace: Trace
+
+    @property
+    def record(self) -> Record:
+        """The defect or finding that was searched for the counterexample, as a `Record`."""
+        return record_behind(self.found)
+
+
+def everything() -> tuple[Explanation, ...]:
+    """Return the explanations of all defects and all findings."""
+    return (*map(of_defect, DEFECTS), *map(of_finding, FINDINGS))
+
+
+def stories(chosen: Sequence[Explanation], workers: int = 2) -> Iterator[Story]:
+    """Search in parallel for the counterexample of each explanation, and yield each when ready."""
+    for index, made in side_by_side(_searched, chosen, workers):
+        yield Story(chosen[index], *made)
+
+
+def _searched(found: Explanation) -> tuple[Told, str, StateTables, Trace]:
+    trace = search(record_behind(found).build()).trace
+    assert trace is not None, f"{found.name} is pinned to a trace"
+    story = story_of(found, trace)
+    return story.told, story.svg, story.tables, trace
+
+
+def story_of(found: Explanation, trace: Trace) -> Story:
+    """Return the `Story` for an explanation whose counterexample is already known."""
+    record = record_behind(found)
+    notes = [f"Breaks {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"]
+    notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on it goes round."]
+    scope = scope_of(record)
+    svg = sequence_svg(
+        scene_of(record.build(), trace, scope.roles), f"{record.name} {record.title}", notes
+    )
+    tables = state_tables(shown_by(scope, trace))
+    return Story(found, told_of(found, record, trace), svg, tables, trace)
+
+
+def record_behind(found: Explanation) -> Record:
+    """Return the defect or finding whose search gives an explanation's counterexample."""
+    assert found.shown_by is not None, f"{found.name} shows itself"
+    return record_of(found.shown_by)

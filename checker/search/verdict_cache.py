@@ -1,0 +1,197 @@
+"""Caches the results of searches and proofs on disk, keyed by all that they depend on.
+
+The key is made of a hash of the model's code and data, the source text of the checker, and the
+versions of Python and of `LIBRARIES`. Functions of the watched packages are hashed one by one:
+a result is stored with the hashes of those that ran, and is valid while these are
+unchanged. A file holds the last few results of one key, so that undoing a change costs nothing. It
+begins with a hash of its name and content; a file that does not match it is ignored.
+"""
+
+import os
+import pickle
+import sys
+import zlib
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from hashlib import sha256
+from inspect import signature
+from pathlib import Path
+from types import FunctionType
+from typing import Any
+
+from malachi_model.checker.search.cache import cache_folder, read_file, why_not_kept, write_file
+from malachi_model.checker.search.fingerprints import (
+    PROJECT,
+    Fingerprints,
+    UnknownValueError,
+    digest,
+)
+from malachi_model.checker.support.processes import STARTED
+
+CHECKER = Path(__file__).resolve().parents[1]
+FOLDER = "verdicts"
+MOST_VERSIONS = 4
+MOST_FILES = 4_000
+LIBRARIES = ("immutables", "llvmlite", "networkx", "numpy", "orjson", "tomli", "z3_solver")
+"""The packages that searches and proofs use. No other installed package can change a result."""
+
+
+class Verdicts:
+    """A disk cache of results that depend on `root` and on all the code that it can reach.
+
+    Raises UnknownValueError if that code cannot be hashed.
+    """
+
+    def __init__(self, root: object, watched: tuple[str, ...] = ()) -> None:
+        self._found = Fingerprints(root, watched)
+        self._bodies = frozenset(self._found.bodies.values())
+        self._ran: set[str] = set()
+        self._sources = sorted(str(path) for path in CHECKER.rglob("[!.]*.py"))
+        self._tools = _tools(self._sources)
+        self._doubt: str | None = None
+
+    def key(self, value: object) -> str:
+        """Return the cache key for the computation that `value` describes.
+
+        Raises UnknownValueError if the value cannot be hashed.
+        """
+        return digest(self._tools + self._found.of(value))
+
+    def read(self, key: str) -> Any:  # noqa: ANN401 - whatever was written
+        """Return the stored result, or None."""
+        return read_verdict(key, self._bodies)
+
+    def write(self, key: str, result: object) -> str | None:
+        """Store a result, and return None; if it cannot be stored, return the reason."""
+        if (doubt := self.doubt()) is not None:
+            return doubt
+        try:
+            if any(os.stat(path).st_ctime >= STARTED for path in self._sources):  # noqa: PTH116
+                return "a source file of the checker was saved during this run"
+            write_verdict(key, frozenset(self._ran), result)
+        except OSError as error:
+            return why_not_kept(error)
+        return None
+
+    def doubt(self) -> str | None:
+        """Return why results must not be cached, or None if they may be.
+
+        The only reason is that a global variable has changed since it was hashed. Results may then
+        depend on earlier work in this process.
+        """
+        if self._doubt is None and (place := self._found.changed()) is not None:
+            self._doubt = f"{place} changes while rules run (use functools.cache for a memo)"
+        return self._doubt
+
+    @contextmanager
+    def watching(self) -> Iterator[None]:
+        """Record which functions of the `watched` packages run inside the block.
+
+        A cached result depends only on those. Only a function's first call is slower. Memoised
+        results are cleared first, since they would hide the functions that computed them.
+        """
+        for memo in self._found.memos:
+            memo.cache_clear()
+        undo = [watch(each, body, self._ran) for each, body in self._found.bodies.items()]
+        try:
+            yield
+        finally:
+            for restore in undo:
+                restore()
+
+    def forget(self) -> None:
+        """Clear the rules' memoised results, so that a computation does not depend on the last.
+
+        The checker's own memoised results stay: they describe invariants and scopes, and are slow
+        to compute.
+        """
+        for memo in self._found.memos:
+            if not memo.__wrapped__.__module__.startswith(f"{PROJECT}checker."):
+                memo.cache_clear()
+
+
+def _tools(sources: list[str]) -> str:
+    """Return a string that identifies the checker's source, Python and `LIBRARIES`."""
+    found = sha256()
+    try:
+        for path in sources:
+            found.update(sha256(Path(path).read_bytes()).digest())
+    except OSError as error:
+        raise UnknownValueError(f"{error.filename} cannot be read") from error
+    packages: set[str] = set()
+    for folder in sys.path:
+        with suppress(OSError):
+            packages.update(name for name in os.listdir(folder) if name.endswith(".dist-info"))  # noqa: PTH208
+    used = sorted(each for each in packages if each.partition("-")[0].lower() in LIBRARIES)
+    python = sys.version, sys.flags.optimize, os.environ.get("PYTHONHASHSEED")
+    return f"{found.hexdigest()} {python} {used}"
+
+
+def _stand_in(*values: object, **named: object) -> object:
+    first_call: Any = "replaced by watch"
+    return first_call(*values, **named)
+
+
+def watch(function: FunctionType, body: str, ran: set[str]) -> Callable[[], None]:
+    """Patch a function so that its first call adds its hash, `body`, to the set `ran`.
+
+    That call also restores the original code. Returns a function that undoes the patch. The
+    function stays the same object, so every reference to it sees the patch. The only other way in
+    Python 3.11 is a profiler, which doubles the time of a search.
+    """
+    code, stand_in = function.__code__, _stand_in.__code__
+
+    def restore() -> None:
+        function.__code__ = code
+        vars(function).pop("__signature__", None)
+
+    def first_call(*values: object, **named: object) -> object:
+        ran.add(body)
+        restore()
+        return function(*values, **named)
+
+    constants = (first_call if isinstance(each, str) else each for each in stand_in.co_consts)
+    vars(function)["__signature__"] = signature(function)
+    function.__code__ = stand_in.replace(co_consts=tuple(constants))
+    return restore
+
+
+def _versions(key: str) -> list[tuple[frozenset[str], bytes]]:
+    check, _, content = (read_file(f"{FOLDER}/{key}") or "").partition("\n")
+    if check != digest(key + content):
+        return []
+    return list(pickle.loads(zlib.decompress(b64decode(content))))  # noqa: S301 - see `cache` for whose files are read
+
+
+def read_verdict(key: str, bodies: frozenset[str]) -> Any:  # noqa: ANN401 - whatever was written
+    """Return a cached result that is still valid, or None.
+
+    It is valid if each function that ran to compute it is unchanged, that is, has its hash in
+    `bodies`.
+    """
+    for ran, result in _versions(key):
+        if ran <= bodies:
+            with suppress(OSError):
+                os.utime(cache_folder() / FOLDER / key)
+            return pickle.loads(result)  # noqa: S301 - as above
+    return None
+
+
+def write_verdict(key: str, ran: frozenset[str], result: object) -> None:
+    """Store a result in the cache. Raises OSError if that fails.
+
+    If two processes write at once, the later one wins.
+    """
+    versions = [(ran, pickle.dumps(result)), *_versions(key)][:MOST_VERSIONS]
+    content = b64encode(zlib.compress(pickle.dumps(versions), 1)).decode()
+    write_file(f"{FOLDER}/{key}", f"{digest(key + content)}\n{content}")
+
+
+def remove_oldest() -> None:
+    """Remove the least recently used cache files if there are too many."""
+    with suppress(OSError):
+        paths = list((cache_folder() / FOLDER).iterdir())
+        if len(paths) > MOST_FILES:
+            for path in sorted(paths, key=lambda each: each.stat().st_mtime)[: -MOST_FILES // 2]:
+                path.unlink(missing_ok=True)

@@ -1,0 +1,1 @@
+"""What every part needs: exit codes, errors, input files, output and processes."""

@@ -1,0 +1,47 @@
+"""Finds the installed sources, and the git checkout in which the user is working."""
+
+from contextlib import suppress
+from pathlib import Path
+
+FOLDERS = ("spec", "reference", "checker")
+MODELLED = ("spec", "reference", "checker/model/scopes")
+"""The source folders that define the models."""
+INSTALLED = Path(__file__).resolve().parents[2]
+
+
+def is_version(folder: Path) -> bool:
+    """Return whether a folder holds the model's sources: a checkout or the installed package."""
+    with suppress(OSError):
+        return all((folder / each / "__init__.py").is_file() for each in FOLDERS)
+    return False
+
+
+def working_copy() -> Path:
+    """Return the checkout that contains the current folder, or else the installed package."""
+    return next(filter(is_version, (Path.cwd(), *Path.cwd().parents)), INSTALLED)
+
+
+def unused_edit() -> Path | None:
+    """Return a model file that the user has edited but that this process does not use.
+
+    That is a file of the current checkout which differs from the installed copy. Returns None if
+    there is none.
+    """
+    with suppress(OSError):
+        root = working_copy()
+        patterns = [f"{each}/**/*.{end}" for each in MODELLED for end in ("py", "toml")]
+        for path in sorted(p for each in patterns if root != INSTALLED for p in root.glob(each)):
+            own = INSTALLED / path.relative_to(root)
+            if not own.is_file() or own.read_bytes() != path.read_bytes():
+                return path
+    return None
+
+
+def in_model(file: str) -> str | None:
+    """Return a file's path relative to the installed sources, if it is part of the model.
+
+    Returns None for a file outside the folders in `MODELLED`.
+    """
+    path = Path(file).resolve()
+    is_modelled = any(path.is_relative_to(INSTALLED / each) for each in MODELLED)
+    return path.relative_to(INSTALLED).as_posix() if is_modelled else None

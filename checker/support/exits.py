@@ -1,0 +1,138 @@
+"""Exit codes, and one-line error messages that tell the user what to do."""
+
+import re
+from collections.abc import Iterable, Sequence
+from enum import IntEnum
+
+import click
+
+from malachi_model.checker.support.checkouts import in_model
+from malachi_model.checker.support.errors import (
+    CheckpointError,
+    InternalError,
+    ModelError,
+    NoMachineCodeError,
+)
+from malachi_model.checker.support.processes import INTERRUPTED, EndedError
+from malachi_model.checker.support.wording import MistakeError, unknown
+
+
+class Exit(IntEnum):
+    """The exit codes of the commands."""
+
+    OK = 0
+    """Something was checked, and everything was as expected."""
+    BROKEN = 1
+    """A check failed: a broken invariant, a mismatch, a changed size or an uncaught defect."""
+    USAGE = 2
+    """The arguments, a file or the environment cannot be used."""
+    UNDETERMINED = 3
+    """The check could not reach a verdict."""
+    UNFINISHED = 4
+    """A budget was used up, or the run was interrupted."""
+    NOTHING = 5
+    """The selection was empty, so nothing ran."""
+    INTERNAL = 70
+    """An internal error: the checker contradicts itself."""
+
+
+SEVEREST_FIRST = (
+    Exit.INTERNAL,
+    Exit.BROKEN,
+    Exit.USAGE,
+    Exit.UNDETERMINED,
+    Exit.UNFINISHED,
+    Exit.NOTHING,
+)
+
+
+def worst(exits: Iterable[Exit]) -> Exit:
+    """Return the most severe of several exit codes, or OK if there are none."""
+    found = set(exits)
+    return next((each for each in SEVEREST_FIRST if each in found), Exit.OK)
+
+
+class CommandError(Exception):
+    """An error that the user can fix. Its one-line message says what, where and what to do."""
+
+    def __init__(self, message: str, code: Exit = Exit.USAGE, details: Iterable[str] = ()) -> None:
+        super().__init__(message)
+        self.code = code
+        self.details = tuple(details)
+        """Extra lines to print after the message, such as the end of a program's error output."""
+
+
+def unknown_name(kind: str, name: str, known: Iterable[str], listing: str) -> CommandError:
+    """Return the error for an unknown name, with the closest known names as suggestions."""
+    return CommandError(unknown(kind, name, known, listing))
+
+
+PROGRAM = "malachi-model"
+OWN = ("bench", "malachi_model", "tests")
+"""The names of this project's packages.
+
+If a module in them cannot be imported, that is a bug, not a missing dependency.
+"""
+NO_NUMBER = re.compile(r"is not a valid integer(?: range)?$")
+"""Matches click's error message for an argument that is not an integer."""
+
+
+def explained(error: BaseException) -> tuple[str, Exit]:
+    """Return a one-line message for an exception, and the matching exit code."""
+    match error:
+        case click.ClickException():
+            return usage_line(error), Exit.USAGE
+        case CommandError() | MistakeError() | CheckpointError() | NoMachineCodeError():
+            return str(error), getattr(error, "code", Exit.USAGE)
+        case EndedError():
+            return str(error), Exit.UNFINISHED
+        case KeyboardInterrupt() | click.Abort():
+            return INTERRUPTED, Exit.UNFINISHED
+        case MemoryError():
+            return "out of memory: give it more, or a smaller scope", Exit.UNFINISHED
+        case _:
+            said = mistake_in_model(error)
+            return (said, Exit.USAGE) if said else (internal_line(error), Exit.INTERNAL)
+
+
+def mistake_in_model(error: BaseException) -> str | None:
+    """Return a message that locates an error in the model's source, or None if it is elsewhere.
+
+    This covers a model that fails to import, and a rule or an invariant that raises.
+    """
+    from traceback import extract_tb  # noqa: PLC0415 - slow to import, and rare
+
+    places: Sequence[tuple[str, int | None]] = ()
+    said, frames = str(error), extract_tb(error.__traceback__)
+    if isinstance(error, ModelError):
+        places = error.places
+    elif isinstance(error, SyntaxError):
+        places, said = [(error.filename or "", error.lineno)], f"no valid Python: {error.msg}"
+    elif not isinstance(error, ModuleNotFoundError) and any(
+        at.name == "<module>" and in_model(at.filename) for at in frames
+    ):
+        places = [(at.filename, at.lineno) for at in frames]
+        said = f"the import raises {type(error).__name__}: {error}"
+    own = [f"{path}:{line}: {said}" for file, line in places if (path := in_model(file))]
+    return " ".join(own[-1].split()) if own else None
+
+
+def internal_line(error: BaseException) -> str:
+    """Return a one-line message for a bug in this program or a broken installation."""
+    if isinstance(error, InternalError | ModelError):
+        return f"internal error: {error}"
+    missing = error.name if isinstance(error, ModuleNotFoundError) else None
+    if missing and missing.split(".")[0] not in OWN:
+        said = f"the package {missing} is missing: install malachi-model again"
+        return f"{said}, in a checkout with `make setup`"
+    said = f"internal error: {type(error).__name__}: {error}".replace("\n", " ")
+    return f"{said} (MALACHI_MODEL_DEBUG=1 shows where)"
+
+
+def usage_line(error: click.ClickException) -> str:
+    """Return a one-line message for wrong arguments, with a pointer to `--help`."""
+    said = error.format_message().replace("\n", " ").rstrip(".")
+    said = NO_NUMBER.sub("is not an integer", said)
+    context = error.ctx if isinstance(error, click.UsageError) else None
+    path = PROGRAM if context is None else context.command_path
+    return f"{said}: `{path} --help` lists what it takes"

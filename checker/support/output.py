@@ -1,0 +1,238 @@
+"""Output of the commands: text, JSON and files, with progress and errors on standard error."""
+
+import errno
+import json
+import os
+import re
+import sys
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryFile
+from time import monotonic
+from typing import TypeVar
+
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.processes import REQUEST, cores, side_by_side
+from malachi_model.checker.support.wording import counted, printable
+
+Task = TypeVar("Task")
+Answer = TypeVar("Answer")
+Show = Callable[[str], None]
+"""The type of a function that shows a line of progress."""
+
+
+class Trouble:
+    """Holds the first error that occurred while writing to standard output, if any."""
+
+    error: OSError | None = None
+
+
+def say(text: str, *, nl: bool = True) -> None:
+    """Write to standard output. A write error is saved, and reported when the command ends."""
+    if sys.stdout is None:
+        Trouble.error = OSError(errno.EBADF, "it is closed")
+    if Trouble.error is not None:
+        return
+    try:
+        sys.stdout.write(text + "\n" * nl)
+    except OSError as error:
+        Trouble.error = error
+
+
+def deliver() -> None:
+    """Flush standard output. Call this before slow work, so that the user sees the output."""
+    if sys.stdout is None or Trouble.error is not None:
+        return
+    try:
+        sys.stdout.flush()
+    except OSError as error:
+        Trouble.error = error
+
+
+LONG = re.compile(r"\S{400,}")
+"""Matches a word of 400 or more characters, which is shortened in messages."""
+
+
+def shortened(word: re.Match[str]) -> str:
+    """Return a long word with its middle replaced by `...`."""
+    return f"{word[0][:100]}...{word[0][-20:]}"
+
+
+def complain(line: str, details: Iterable[str] = ()) -> None:
+    """Write a message and its detail lines to standard error, ignoring write errors."""
+    if sys.stderr is None:
+        return
+    with suppress(OSError):
+        sys.stderr.write(f"malachi-model: {printable(LONG.sub(shortened, line))}\n")
+        sys.stderr.writelines(f"  {printable(each)}\n" for each in details)
+        sys.stderr.flush()
+
+
+def write_json(schema: str, content: Mapping[str, object]) -> None:
+    """Print one JSON object, with a `schema` field that names its schema."""
+    say(json.dumps({"schema": f"malachi-model/{schema}/1", **content}, indent=2))
+
+
+def is_watched() -> bool:
+    """Return whether standard output is a terminal."""
+    return sys.stdout is not None and sys.stdout.isatty()
+
+
+def settle() -> OSError | None:
+    """Flush both output streams; return the first error in writing standard output, or None.
+
+    Nothing is left for the interpreter to flush at exit, where it would fail again.
+    """
+    for stream, number in ((sys.stdout, 1), (sys.stderr, 2)):
+        try:
+            if stream is not None:
+                stream.flush()
+        except OSError as error:
+            if number == 1 and Trouble.error is None:
+                Trouble.error = error
+            os.dup2(os.open(os.devnull, os.O_WRONLY), number)
+    trouble, Trouble.error = Trouble.error, None
+    return trouble
+
+
+QUIET_SECONDS = 60
+"""The seconds to wait before each progress line, when the output is a pipe or a log."""
+
+
+@contextmanager
+def progress_line() -> Iterator[Callable[[str], None] | None]:
+    """Yield a function that shows progress on standard error; None if that stream is closed.
+
+    On a terminal the function overwrites one line. In a log it writes a new line from time to time.
+    """
+    if sys.stderr is None:
+        yield None
+        return
+    if not sys.stderr.isatty():
+        yield _now_and_then()
+        return
+    from rich.console import Console  # noqa: PLC0415 - not needed in a pipe, and slow to import
+    from rich.live import Live  # noqa: PLC0415 - as above
+
+    # No thread refreshes the line: a process with threads cannot fork its searches.
+    console = Console(stderr=True, markup=False)
+    with Live("starting", console=console, auto_refresh=False, transient=True) as line:
+        yield lambda text: line.update(printable(text), refresh=True)
+
+
+def _now_and_then() -> Callable[[str], None]:
+    """Return a function that prints to standard error at most once every `QUIET_SECONDS`."""
+    last = monotonic()
+
+    def show(text: str) -> None:
+        nonlocal last
+        if monotonic() - last >= QUIET_SECONDS:
+            last = monotonic()
+            complain(text)
+
+    return show
+
+
+MARK = ".malachi-model"
+"""The file that marks an output folder; it holds the name of the command that wrote there."""
+
+
+def write_file(path: Path, text: str, *, parents: bool = False) -> None:
+    """Write a text file; with `parents`, create its folder if that is missing.
+
+    Characters that UTF-8 cannot encode are escaped, since the text may come from other programs.
+    """
+    try:
+        if parents:
+            path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text, "utf-8", errors="backslashreplace")
+    except OSError as error:
+        raise CommandError(f"{path} cannot be written: {error.strerror or error}") from None
+
+
+def writable(path: Path) -> Path:
+    """Create a folder if it is missing, and return it.
+
+    Raises CommandError if it is not writable.
+    """
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise CommandError(f"{path} cannot be created as a folder: {error.strerror}") from None
+    try:
+        with TemporaryFile(dir=path):
+            return path
+    except OSError as error:
+        raise CommandError(f"{path} cannot be written into: {error.strerror}") from None
+
+
+def own(path: Path, word: str) -> Path:
+    """Mark a folder as the output folder of the command named `word`, and return it.
+
+    Raises CommandError unless the folder is empty or was written by an earlier run of that command.
+    """
+    mark = writable(path) / MARK
+    try:
+        if any(path.iterdir()) and not (mark.is_file() and mark.read_text("utf-8") == word):
+            raise CommandError(f"{path} holds other files: name an empty or a new folder")
+        mark.write_text(word, "utf-8")
+    except (OSError, UnicodeDecodeError) as error:
+        raise CommandError(f"{path} cannot be used: {error}") from None
+    return path
+
+
+class Tally:
+    """Counts the finished tasks of each kind, for a progress line.
+
+    `kinds` has a noun for each task, such as `scope`, in the order of the tasks.
+    """
+
+    def __init__(self, kinds: Sequence[str]) -> None:
+        self.kinds = kinds
+        self.totals = Counter(kinds)
+        self.done: Counter[str] = Counter()
+
+    def add(self, index: int) -> None:
+        """Count the task with this index as finished."""
+        self.done[self.kinds[index]] += 1
+
+    def __str__(self) -> str:
+        """Return a line such as `searched so far: 3 of 142 scopes, 0 of 150 defects`."""
+        parts = (f"{self.done[it]:,} of {counted(total, it)}" for it, total in self.totals.items())
+        return f"searched so far: {', '.join(parts)}"
+
+
+def watched(
+    answers: Iterable[tuple[int, Answer]], kinds: Sequence[str]
+) -> Iterator[tuple[int, Answer]]:
+    """Yield each pair of a task's index and its result, and show the progress meanwhile.
+
+    `kinds` has a noun for each task, such as `scope`.
+    """
+    tally = Tally(kinds)
+    with progress_line() as show:
+        if show is not None:
+            show(str(tally))
+        for index, answer in answers:
+            tally.add(index)
+            if show is not None:
+                show(str(tally))
+            yield index, answer
+
+
+def on_two_cores(
+    work: Callable[[Task], Answer | None], tasks: Sequence[Task], name_of: Callable[[Task], str]
+) -> tuple[dict[int, Answer], tuple[str, ...]]:
+    """Run `work` on the tasks in parallel, and return the results by task index.
+
+    Also returns the names of the tasks that an interrupt left undone.
+    """
+    with REQUEST:
+        answers = watched(side_by_side(work, tasks, cores()), ["model"] * len(tasks))
+        found = {index: answer for index, answer in answers if answer is not None}
+    left = tuple(name_of(task) for index, task in enumerate(tasks) if index not in found)
+    if left:
+        complain(f"interrupted: {', '.join(left)} not searched")
+    return dict(sorted(found.items())), left

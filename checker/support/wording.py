@@ -1,0 +1,139 @@
+"""Helpers for messages: counts with plural nouns, and suggestions for misspelt names."""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from difflib import get_close_matches
+from unicodedata import category
+
+FEW = 12
+"""If a misspelt name resembles none, all known names are listed if there are at most this many."""
+LONG = 4
+"""The minimum length of an unknown name that is treated as a prefix of known names."""
+MOST = 3
+COMMAND = re.compile(r"[a-z]+(_[a-z]+)+")
+"""Matches the name of a control plane command, such as `seal_segment`."""
+LONGEST = 80
+"""The maximum number of characters of an unknown name that a message quotes."""
+
+
+class MistakeError(Exception):
+    """A mistake in a data file of the checkout. The message says where, and what to do."""
+
+
+def nearest(name: str, words: Sequence[str]) -> list[str]:
+    """Return suggestions for a misspelt name: words that begin with it, then similar words.
+
+    Case is ignored.
+    """
+    plain, known = name[: 4 * LONGEST].lower(), {word.lower(): word for word in words}
+    begun = [word for word in known if len(plain) >= LONG and word.startswith(plain)]
+    near = dict.fromkeys([*begun, *get_close_matches(plain, known, n=MOST)])
+    return [known[word] for word in near][:MOST]
+
+
+def same_but_for_zeros(name: str, known: Iterable[str]) -> list[str]:
+    """Return the known names that differ from `name` only in leading zeros and letter case."""
+
+    def bare(word: str) -> str:
+        return re.sub(r"(?<!\d)0+(?=\d)", "", word.lower())
+
+    return [each for each in known if bare(each) == bare(name)]
+
+
+def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = None) -> str:
+    """Return the error message for an unknown name, with suggestions.
+
+    It suggests similar names. If there are none, it lists all known names, provided that they are
+    few.
+    """
+    words = list(known)
+    near = [it for it in same_but_for_zeros(name, words) if it != name] or nearest(name, words)
+    said = f"{name[:LONGEST]}..." if len(name) > LONGEST else name
+    if near:
+        return f"there is no {kind} {said!r}: did you mean {' or '.join(near)}?"
+    if words and len(words) <= FEW:
+        return f"there is no {kind} {said!r}: there are {', '.join(words)}"
+    return f"there is no {kind} {said!r}" + (f": `{listing}` lists them" if listing else "")
+
+
+def counted(number: int, noun: str) -> str:
+    """Format a count with its noun in singular or plural: `1 state`, `2 states`."""
+    return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
+
+
+def shortened(line: str, longest: int = 2_000) -> str:
+    """Return a line of a report, with its middle cut out if it is too long."""
+    if len(line) <= longest:
+        return line
+    kept = longest // 4
+    return f"{line[:kept]}... ({len(line) - 2 * kept:,} characters) ...{line[-kept:]}"
+
+
+def in_brief(term: object, longest: int = 400) -> str:
+    """Format a JSON value from a recording of calls as a short phrase.
+
+    Empty parts are omitted, and a long phrase is truncated. An id is one word: `t.0` for a range,
+    `t.0.1` for a segment.
+    """
+    text = _phrase(term) or "empty"
+    return text if len(text) <= longest else f"{text[:longest]}... ({len(text)} characters)"
+
+
+def _phrase(term: object) -> str:
+    match term:
+        case None | bool():
+            said = {None: "none", True: "yes", False: "no"}[term]
+        case [str() as topic, int(number)]:
+            said = f"{topic}.{number}"
+        case [[str(), int()] as parent, int(number)]:
+            said = f"{_phrase(parent)}.{number}"
+        case [([str(), int()] | [[str(), int()], int()]) as key, value]:
+            said = f"{_phrase(key)}: {_phrase(value)}"
+        case [str() as name, *given] if COMMAND.fullmatch(name):
+            said = f"{name}({', '.join(map(_phrase, given))})"
+        case {"ok": value, **rest} if not rest:
+            said = f"ok, {_phrase(value)}"
+        case {"error": value, **rest} if not rest:
+            said = f"error {_reason(value)}"
+        case Mapping():
+            parts = ((name, _inner(each)) for name, each in term.items() if each is not None)
+            said = ", ".join(f"{name.replace('_', ' ')} {part}" for name, part in parts if part)
+        case list() | tuple():
+            said = ", ".join(filter(None, map(_inner, term)))
+        case _:
+            said = "nothing" if term == "(absent)" else str(term)
+    return said
+
+
+def _reason(term: object) -> str:
+    """Format the reason of an error reply, so that `["sealed", 4]` does not look like an id."""
+    match term:
+        case [str(word), int(number)]:
+            return f"{word}({number})"
+        case _:
+            return _phrase(term)
+
+
+def _inner(term: object) -> str:
+    """Format a value inside a recorded value, in parentheses if it contains commas."""
+    said = _phrase(term)
+    return f"({said})" if ", " in said else said
+
+
+JOINERS = "\u200c\u200d"
+"""The zero-width joiner and non-joiner, which occur in Persian, Hindi and many emoji."""
+
+
+def printable(line: str) -> str:
+    """Return the line with control characters escaped, so that it is safe on a terminal."""
+    if line.isprintable():
+        return line
+    return "".join(one if is_text(one) else one.encode("unicode_escape").decode() for one in line)
+
+
+def is_text(letter: str) -> bool:
+    """Return whether a character can be printed without escaping.
+
+    This accepts more than `str.isprintable`, because some spaces, emoji and scripts need it.
+    """
+    return letter.isprintable() or letter in JOINERS or category(letter) == "Zs"

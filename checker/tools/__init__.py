@@ -1,0 +1,1 @@
+"""Tools that build on all other parts: the explorer, the site, `compare` and `mutants`."""

@@ -1,0 +1,367 @@
+"""Finds the code that differs between two versions, and tracks whether it ran.
+
+Running both versions says nothing about code that never ran. So each changed statement and each
+changed branch of an expression gets a probe, an inserted call that reports when it runs. A changed
+condition counts as covered only if it was both true and false. Comments, docstrings and annotations
+do not count as changes.
+"""
+
+import ast
+import re
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from functools import partial
+from pathlib import Path
+from tokenize import open as open_source
+from typing import Literal
+
+from malachi_model.checker.support.checkouts import FOLDERS
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.tools.compare.results import SIDES, Gap, Subject
+
+PACKAGE = "malachi_model"
+PROBE = "__probe__"
+"""The name of the function that is called, with an id, wherever changed code is about to run."""
+SHORT_NAME = re.compile(r'(\bfrom |\bfiles\(")(?=(?:spec|reference|checker)(?:\.\w|"| import ))')
+"""Matches the imports of the first release, which lack the package's name."""
+
+ROLES: tuple[tuple[str, Subject | None], ...] = (
+    ("spec/freedoms.py checker/world/faults/remedies.py", "suite"),
+    ("checker/conform/* checker/protocol/*", "suite"),
+    ("spec/clauses.py spec/words.py", None),
+    ("checker/world/faults/* checker/world/formatting.py checker/world/limits.py", None),
+    ("spec/laws/* spec/premises.py spec/truth.py spec/ideal.py */behaviours/progress.py", "law"),
+    ("spec/* reference/* checker/world/behaviours/* checker/world/fencecore.py", "code"),
+    ("checker/system/* checker/world/clients/*", "code"),
+    ("checker/world/* checker/invariants/*", "law"),
+)
+"""Path patterns that classify each source file, such as code, invariant or conformance suite.
+
+The first matching pattern counts. Only `code` can be compared by running it: an invariant or a
+suite that accepts more than before still accepts every run of the reference.
+"""
+
+
+def role_of(path: str) -> Subject | None:
+    """Return what a source file holds, such as `code` or `law` (invariants), from `ROLES`.
+
+    Returns None if the file does not affect the specification.
+    """
+    fitting = (role for some, role in ROLES for each in some.split() if fnmatchcase(path, each))
+    return next(fitting, None)
+
+
+def source_of(path: Path, package: str = PACKAGE) -> str:
+    """Return a module's source, with its imports rewritten to use the name `package`."""
+    with open_source(path) as file:
+        return SHORT_NAME.sub(rf"\1{PACKAGE}.", file.read()).replace(PACKAGE, package)
+
+
+def files_of(root: Path) -> dict[str, bytes]:
+    """Return the content of each file of a version, by relative path."""
+    return {
+        path.relative_to(root).as_posix(): path.read_bytes()
+        for folder in FOLDERS
+        for path in (root / folder).rglob("*")
+        if path.is_file() and "__pycache__" not in path.parts
+    }
+
+
+def is_docstring(node: ast.AST) -> bool:
+    """Return whether a statement is only a constant, such as a docstring."""
+    return isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+
+
+def bare(source: str, *, is_typed: bool) -> ast.Module:
+    """Parse a module and remove its docstrings; also its type annotations, unless `is_typed`."""
+    tree = ast.parse(source)
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef):
+            node.body = [each for each in node.body if not is_docstring(each)]
+        match None if is_typed else node:
+            case ast.FunctionDef() as function:
+                function.returns = None
+            case ast.arg() as argument:
+                argument.annotation = None
+            case ast.AnnAssign() as assignment:
+                assignment.annotation = ast.Constant(...)
+            case _:
+                pass
+    return tree
+
+
+@dataclass(frozen=True, slots=True)
+class Definition:
+    """One named definition in a module or a class: a function, class, assignment or import."""
+
+    declared: str
+    """The definition without any function body: a signature, a value, or a class's fields."""
+    node: ast.stmt
+
+    @property
+    def text(self) -> str:
+        """The whole definition as a string, including a function's body, for comparison."""
+        return ast.dump(self.node) if isinstance(self.node, ast.FunctionDef) else self.declared
+
+
+def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, Definition]]:
+    """Yield each definition in a list of statements, with its qualified name."""
+    for node in body:
+        above = "".join(f"@{ast.unparse(each)} " for each in getattr(node, "decorator_list", ()))
+        match node:
+            case ast.FunctionDef(name=name):
+                yield prefix + name, Definition(f"{above}({ast.unparse(node.args)})", node)
+            case ast.ClassDef(name=name):
+                held = [each.target for each in node.body if isinstance(each, ast.AnnAssign)]
+                listed = ", ".join(map(ast.unparse, [*node.bases, *held]))
+                yield prefix + name, Definition(f"{above}({listed})", node)
+                yield from definitions(node.body, f"{prefix}{name}.")
+            case ast.Assign(targets=[ast.Name(name)]) | ast.AnnAssign(target=ast.Name(name)):
+                value = ast.unparse(node.value) if node.value else "no default"
+                yield prefix + name, Definition(value, node)
+            case ast.Import() | ast.ImportFrom():
+                for each in node.names:
+                    origin = f"{getattr(node, 'module', '')}.{each.name}"
+                    yield prefix + (each.asname or each.name), Definition(origin, node)
+            case _:
+                text = ast.unparse(node)
+                yield prefix + text.partition("\n")[0], Definition(text, node)
+
+
+Branch = ast.stmt | ast.expr
+Position = tuple[str, int, int, int | None, int | None]
+
+
+def position_of(node: Branch) -> Position:
+    """Return a key that identifies a node in any parse of the same source."""
+    return type(node).__name__, node.lineno, node.col_offset, node.end_lineno, node.end_col_offset
+
+
+CONDITIONAL: Mapping[type, tuple[str, ...]] = {
+    ast.IfExp: ("body", "orelse"),
+    ast.BoolOp: ("values",),
+    ast.Lambda: ("body",),
+    ast.DictComp: ("value",),
+    ast.comprehension: ("ifs",),
+    **dict.fromkeys((ast.GeneratorExp, ast.ListComp, ast.SetComp), ("elt",)),
+}
+"""For each type of expression node, the fields that may be skipped when it is evaluated."""
+
+
+def branches(node: ast.AST, context: str = "") -> Iterator[tuple[str, Branch]]:
+    """Yield the pieces of code under a syntax node that may or may not run, each with a key.
+
+    These are statements, and subexpressions that are evaluated conditionally. The key consists of
+    the code and the conditions that enclose it. Code with the same key in both versions counts as
+    unchanged.
+    """
+    tests = (getattr(node, name, None) for name in ("test", "iter", "pattern", "guard", "type"))
+    context += "".join(ast.dump(each) for each in tests if each is not None)
+    for name, value in ast.iter_fields(node):
+        for child in value if isinstance(value, list) else [value]:
+            if isinstance(child, ast.stmt) or name in CONDITIONAL.get(type(node), ()):
+                yield context + name + ast.dump(child), child
+                yield from branches(child, context + name)
+            elif isinstance(child, ast.AST):
+                yield from branches(child, context)
+
+
+def conditions(node: ast.AST) -> Iterator[ast.expr]:
+    """Yield each expression under a node that is used as a condition, except in assertions."""
+    found: list[ast.expr] = []
+    match node:
+        case ast.Assert():
+            return
+        case ast.If() | ast.IfExp() | ast.While():
+            found = [node.test]
+        case ast.comprehension():
+            found = node.ifs
+        case ast.BoolOp():
+            found = node.values if isinstance(node.op, ast.And) else node.values[:-1]
+        case ast.Compare():
+            found = [node]
+        case _:
+            pass
+    yield from (each for each in found if not isinstance(each, ast.Constant))
+    for child in ast.iter_child_nodes(node):
+        yield from conditions(child)
+
+
+Event = Literal["ran", "was false", "was true"]
+
+
+class Probing(ast.NodeTransformer):
+    """Rewrites a syntax tree so that changed code reports when it runs.
+
+    It inserts a call (a probe) before the given statements and expressions, and around the given
+    conditions.
+    """
+
+    def __init__(self, numbers: Mapping[tuple[Position, Event], int]) -> None:
+        self._numbers = numbers
+
+    def visit(self, node: ast.AST) -> ast.AST | list[ast.AST]:
+        """Return the syntax node with the calls inserted that report when it runs."""
+        self.generic_visit(node)
+        if not isinstance(node, Branch):
+            return node
+        ran = self._numbers.get((position_of(node), "ran"))
+        false = self._numbers.get((position_of(node), "was false"))
+        if isinstance(node, ast.stmt):
+            return node if ran is None else [ast.Expr(self._call(node, ran)), node]
+        probed = node if false is None else self._call(node, false, node)
+        return probed if ran is None else ast.BoolOp(ast.Or(), [self._call(node, ran), probed])
+
+    def _call(self, at: Branch, number: int, *value: ast.expr) -> ast.expr:
+        call = ast.Call(ast.Name(PROBE, ast.Load()), [ast.Constant(number), *value], [])
+        return ast.copy_location(call, at)
+
+
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """A piece of code that only one version has, watched to see whether it runs."""
+
+    side: int
+    path: str
+    function: str
+    position: Position
+    event: Event = "ran"
+
+
+class Sources:
+    """The files of two versions, and what differs between them."""
+
+    def __init__(self, old: Path, new: Path) -> None:
+        self.roots = old, new
+        before, after = ({}, {}) if old == new else map(files_of, self.roots)
+        self.paths = sorted(each for each in before | after if before.get(each) != after.get(each))
+        """The relative paths of the files that differ between the two versions."""
+        self.probes: list[Probe] = []
+        self.ran: set[int] = set()
+        """The ids of the pieces of changed code that ran since this set was last cleared."""
+        self.laws: set[str] = set()
+        """The names of the definitions in `spec/laws` that changed."""
+        self.declarations: list[Gap] = []
+        """The changed signatures, constants and defaults."""
+        for path in self.paths:
+            if path.endswith(".py") and path.startswith("spec/laws/"):
+                self.laws.update(name for name, _, _ in self._changed(path))
+            elif path.endswith(".py") and role_of(path) == "code":
+                for name, one, other in self._changed(path):
+                    self.declarations += redeclared(path, name, one, other)
+                    self._probe(0, path, name, one, other)
+                    self._probe(1, path, name, other, one)
+
+    def _defined(self, side: int, path: str) -> dict[str, Definition]:
+        file = self.roots[side] / path
+        try:
+            # The types of its parameters decide what a law is shown.
+            tree = bare(source_of(file) if file.is_file() else "", is_typed="/laws/" in path)
+        except (SyntaxError, ValueError) as error:
+            where = f"{path}:{getattr(error, 'lineno', None) or 1}"
+            said = f"{where}: {getattr(error, 'msg', error)}"
+            raise CommandError(f"the {SIDES[side]} version is no valid Python: {said}") from None
+        found: dict[str, Definition] = {}
+        times = Counter[str]()
+        for name, each in definitions(tree.body):
+            times[name] += 1
+            found[name if times[name] == 1 else f"{name} ({times[name]})"] = each
+        return found
+
+    def _changed(self, path: str) -> Iterator[tuple[str, Definition | None, Definition | None]]:
+        before, after = self._defined(0, path), self._defined(1, path)
+        for name, either in (before | after).items():
+            old, new = before.get(name), after.get(name)
+            is_import = isinstance(either.node, ast.Import | ast.ImportFrom)
+            if old.text != new.text if old and new else not is_import:
+                yield name, old, new
+
+    def _probe(
+        self, side: int, path: str, name: str, own: Definition | None, other: Definition | None
+    ) -> None:
+        if own is not None and isinstance(own.node, ast.FunctionDef):
+            shared = dict(branches(other.node)) if other else {}
+            self.probes += (
+                Probe(side, path, name, position_of(node))
+                for text, node in branches(own.node)
+                if text not in shared or node in own.node.body[:1]
+            )
+            known = {ast.dump(each) for each in conditions(other.node)} if other else set()
+            for node in dict.fromkeys(conditions(own.node)):
+                if ast.dump(node) not in known:
+                    probe = partial(Probe, side, path, name, position_of(node))
+                    self.probes += probe("was false"), probe("was true")
+
+    def note(self, number: int, value: object = None) -> object:
+        """Record that the changed code with the id `number` ran, and return `value`.
+
+        A condition has two ids: `number` is recorded if `value` is false, and `number + 1` if it is
+        true.
+        """
+        self.ran.add(number + bool(value))
+        return value
+
+    def probed(self, side: int, path: str, source: str) -> ast.Module | str:
+        """Return a module's syntax tree, rewritten so that its changed code reports when it runs.
+
+        If the module has no such code, return its source unchanged.
+        """
+        numbers = {
+            (each.position, each.event): number
+            for number, each in enumerate(self.probes)
+            if (each.side, each.path) == (side, path)
+        }
+        if not numbers:
+            return source
+        tree = ast.parse(source)
+        Probing(numbers).visit(tree)
+        return ast.fix_missing_locations(tree)
+
+    def gaps(self, ran: Collection[int], is_imported: Callable[[str], bool]) -> Iterator[Gap]:
+        """Yield a "not compared" note for each change in the source that was never executed."""
+        missed: dict[tuple[str, str], dict[int, Probe]] = {}
+        for number, each in enumerate(self.probes):
+            if number not in ran:
+                lines = missed.setdefault((each.path, each.function), {})
+                lines.setdefault(each.side, each)
+        for (path, function), lines in missed.items():
+            first = lines[max(lines)]
+            what = "code" if first.event == "ran" else "a condition"
+            where = f"{path}:{first.position[1]} of the {SIDES[first.side]} version"
+            yield Gap("code", function, f"{what} at {where} never {first.event}")
+        yield from self.declarations
+        for path in self.paths:
+            role = role_of(path)
+            is_used = path.endswith(".py") and (path.startswith("spec/") or is_imported(path))
+            if role and role != "code" and is_used:
+                if names := [name for name, _, _ in self._changed(path)]:
+                    yield Gap(role, path, f"changes in {', '.join(names)}")
+            elif path == "checker/conform/unobserved.toml":
+                yield Gap("suite", path, "changed")
+
+
+def redeclared(
+    path: str, name: str, old: Definition | None, new: Definition | None
+) -> Iterator[Gap]:
+    """Yield a "not compared" note for a changed signature, constant or default value.
+
+    Running the code cannot show that such a change was exercised.
+    """
+    is_public = not path.startswith("checker/") and not re.search(r"\b_[^_]", name)
+    if old is not None and new is not None:
+        is_passed = isinstance(new.node, ast.FunctionDef) and not re.search("[=@]", old.declared)
+        if old.declared != new.declared and (is_public or not is_passed):
+            yield Gap("declaration", name, f"{path}: {edited(old.declared, new.declared)}")
+    elif not re.fullmatch(r"[\w.]+", name) or (is_public and new is None):
+        yield Gap("declaration", name, f"{path}: {'removed' if new is None else 'added'}")
+
+
+def edited(old: str, new: str) -> str:
+    """Format a change as `old -> new`, omitting the leading items that both share."""
+    before, after = old.split(", "), new.split(", ")
+    pairs = enumerate(zip(before, after, strict=False))
+    shared = next((at for at, (one, other) in pairs if one != other), 0)
+    dots = "..., " if shared else ""
+    return f"{dots}{', '.join(before[shared:])} -> {dots}{', '.join(after[shared:])}"

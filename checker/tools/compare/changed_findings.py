@@ -1,0 +1,137 @@
+"""Determines which findings appear or disappear between two versions of the specification."""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from typing import Any
+
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.cases.case_types import (
+    Breaks,
+    Heading,
+    World,
+    WorldCase,
+    WorldStep,
+)
+from malachi_model.checker.model.cases.scope_cases import Stage, lasting, run_world
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.tools.compare.changed_scopes import ONE_CORE, why_stopped
+from malachi_model.checker.tools.compare.results import SIDES, Change, Gap, Result
+from malachi_model.checker.tools.compare.versions import Pair, Version
+
+
+def findings_in(pair: Pair, scopes: Collection[str]) -> list[str]:
+    """Return the names of the findings to compare; all findings if no scope is given.
+
+    Otherwise these are the findings of the given scopes, ignoring settings such as `:acts=1`. If a
+    version has a remedy applied, the findings with that same remedy are included too.
+    """
+    bases = {each.partition(":")[0] for each in scopes}
+    remedied = [each.finding for each in pair if each.is_remedied]
+    rules = {each.remedy.rule for each in remedied}
+    chosen = (
+        each.name
+        for version in (pair.new, pair.old)
+        for each in version["FINDINGS"]
+        if not bases
+        or (each.remedy and each.remedy.rule in rules)
+        or (each.scope.partition(":")[0] in bases and all(takes(each, x) for x in remedied))
+    )
+    return list(dict.fromkeys(chosen))
+
+
+def takes(finding: Any, remedied: Any) -> bool:  # noqa: ANN401 - of either version
+    """Return whether the remedy of `remedied` can be applied to the model of `finding`."""
+    return bool(remedied.remedy.functions and finding.mode == remedied.mode)
+
+
+def model_of(version: Version, finding: Any) -> Model:  # noqa: ANN401 - of that version
+    """Return the model of a finding, with the version's defect or remedy applied."""
+    model: Model
+    if version.overlay is None:
+        model = finding.build()
+    elif version.is_remedied and finding.remedy.rule == version.finding.remedy.rule:
+        model = version["closing"](finding)
+    else:
+        changes = version.defect.changes if version.defect else version.finding.remedy.functions
+        whole = finding.remedy.without(finding.scope, **changes)
+        model = version["judged_by"](whole, {finding.law})
+    return model
+
+
+def plain_model(version: Version, finding: Any) -> Iterator[Model]:  # noqa: ANN401 - of either
+    """Yield the model in which to search for a finding that this version does not list.
+
+    A version that fixes a finding also removes it from its list. So the model is built from the
+    finding's scope, with only the finding's invariant. Nothing is yielded if the version lacks that
+    scope or invariant.
+    """
+    if version.overlay is None and version["scope_named"](finding.scope) is not None:
+        with suppress(CommandError):  # the first release cannot add a law to a scope
+            model = version["world_with"](finding.scope, {}, tempting=finding.law)
+            if any(each.name == finding.law for each in lasting(model)):
+                yield version["judged_by"](model, {finding.law})
+
+
+def compare_finding(pair: Pair, name: str, max_states: int) -> Result:
+    """Search both versions for a finding, and report if it occurs in only one of them."""
+    old, new = (each["finding_named"](name) for each in pair)
+    title = f"{name} {(new or old).title}"
+    if old is None or new is None:
+        said = f"only the {SIDES[old is None]} version lists it"
+        result = Result(gaps=[Gap("finding", title, said)])
+        models = [model for each in pair for model in plain_model(each, old or new)]
+        if len(models) < len(SIDES):
+            return result
+    else:
+        result = Result(gaps=[*redefined(title, old, new)])
+        models = [model_of(pair.old, old), model_of(pair.new, new)]
+    traces: list[Trace | None] = []
+    for model in models:
+        if traces and traces[0] and is_counterexample(traces[0], model):
+            break
+        report = search(model, max_states=max_states, options=ONE_CORE)
+        if report.trace is None and report.stopped_by is not None:
+            result.stop("finding", title, why_stopped(report))
+            return result
+        traces.append(report.trace)
+    before, after = ("open" if each else "closed" for each in (traces[0], traces[-1]))
+    result.findings += [name] if (old and new) or any(traces) else []
+    if before != after:
+        result.changed_findings.append(Change(title, before, after))
+    return result
+
+
+def redefined(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa: ANN401 - of each version
+    """Yield a "not compared" note for each way in which two versions define a finding differently.
+
+    A changed remedy counts too, because the conformance suite accepts brokers that have a remedy.
+    """
+    for key in ("law", "scope", "mode"):
+        before, after = (getattr(each, key, None) for each in (old, new))
+        if before != after:
+            yield Gap("finding", title, f"its {key} was {before}, and is {after}")
+    remedies = [
+        (
+            [getattr(each, key, None) for key in ("amends", "is_of_any_call")],
+            {key: getattr(x, "__name__", x) for key, x in getattr(each, "functions", {}).items()},
+        )
+        for each in (old.remedy, new.remedy)
+    ]
+    if remedies[0] != remedies[1]:
+        yield Gap("suite", title, "its remedy is declared otherwise")
+
+
+def is_counterexample(trace: Trace, model: Model) -> bool:
+    """Return whether a counterexample of one version is also one in the other's `model`.
+
+    If so, that model need not be searched.
+    """
+    steps = tuple(WorldStep(each.step, each.label) for each in trace.moves)
+    breaks = Breaks(trace.law.name, len(steps), trace.loop)
+    with suppress(MalformedError):
+        case = WorldCase(Heading(""), World(""), steps, breaks)
+        return bool(run_world(case, Stage(model, lambda _: {})).broken)
+    return False

@@ -1,0 +1,324 @@
+"""Runs the conformance suite of each version against the reference brokers of both.
+
+Each suite first runs a scenario against its own broker. If both runs have the same messages, each
+broker passes the other suite too. Otherwise each suite runs the scenario against both brokers.
+"""
+
+from base64 import b64decode
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
+from itertools import takewhile, zip_longest
+from typing import Any
+
+from malachi_model.checker.conform.mismatches import brief
+from malachi_model.checker.support.wording import in_brief
+from malachi_model.checker.tools.compare.culprits import Call, cause_of, recording
+from malachi_model.checker.tools.compare.results import (
+    SIDES,
+    Cause,
+    Change,
+    Difference,
+    Ending,
+    Gap,
+    Kind,
+    Result,
+    Verdicts,
+)
+from malachi_model.checker.tools.compare.structural import Values
+from malachi_model.checker.tools.compare.versions import Pair, Version
+
+WALKS = 3
+"""The number of random scenarios for each conformance profile, the same as in `conform run`."""
+Steps = tuple[Any, ...]
+Message = dict[str, Any]
+
+
+def broker_of(version: Version) -> Callable[[], Any] | None:
+    """Return a factory for the broker that represents a version in conformance tests.
+
+    Returns None if the version's defect or remedy cannot be put into a broker.
+    """
+    reference: Callable[..., Any] = version["reference_adapter"]
+    if version.defect is not None:
+        faulty = version["faulty_broker_named"](version.defect.name)
+        return None if faulty is None else faulty.adapter
+    if version.is_remedied:
+        calls = [call for _, call in version["calls_of"](version.finding)]
+        if not calls or any(each.bring for each in calls):
+            return None
+        own = {**version["OPERATIONS"], **{each.operation.name: each.operation for each in calls}}
+        return lambda: reference(own)
+    return reference
+
+
+class Suite:
+    """The conformance scenarios of one version, with that version's test runner and broker."""
+
+    def __init__(self, version: Version, broker: Callable[[], Any], only: Sequence[str]) -> None:
+        self.version, self.broker = version, broker
+        self._bench, self._channel = version["Bench"], version["InProcess"]
+        self._limits = version["Limits"]()
+        folder = version.root / "checker" / "conform" / "suites"
+        self.texts = {path.stem: path.read_text("utf-8") for path in sorted(folder.glob("*.toml"))}
+        kinds = (*version["PROFILES"], "mixed")
+        self._walks = {f"walk-{kind}-{at}": (kind, at) for kind in kinds for at in range(WALKS)}
+        self._walk, self._of_text = version["walk"], version["of_text"]
+        self.names = [
+            name
+            for name in (*self.texts, *self._walks)
+            if not only or any(fnmatchcase(name, each) for each in only)
+        ]
+
+    def scenario(self, name: str) -> Any:  # noqa: ANN401 - of that version
+        """Build the named scenario. This runs the reference, so any exception may be raised."""
+        if name in self.texts:
+            return self._of_text(name, self.texts[name])
+        return self._walk(*self._walks[name])
+
+    def play(self, scenario: Any, steps: Steps, broker: object) -> "Played":  # noqa: ANN401
+        """Play the given steps of a scenario against a broker, and return the conversation."""
+        bench = self._bench(lambda: self._channel(broker), self._limits, keep_lines=True)
+        played = bench.play(scenario, steps, "L3")
+        return Played(played.finding, steps, [message for _, message in played.lines])
+
+
+@dataclass(frozen=True, slots=True)
+class Played:
+    """The messages exchanged with a broker in a scenario, and the mismatch found, if any."""
+
+    finding: Any
+    steps: Steps
+    messages: list[Message]
+
+    @property
+    def verdict(self) -> str:
+        """The verdict as a string, such as `pass` or `fail/reply`."""
+        return "pass" if self.finding is None else str(self.finding.outcome)
+
+
+def parting(old: Played, new: Played) -> tuple[int, Message, Message] | None:
+    """Find the first message in which two runs of a scenario differ; None if there is none.
+
+    Returns its index, and the old and the new message. If one run has already ended, its message is
+    empty.
+    """
+    pairs = enumerate(zip_longest(old.messages, new.messages, fillvalue=Message()))
+    return next(((at, one, other) for at, (one, other) in pairs if one != other), None)
+
+
+class Watched:
+    """Wraps a broker, and records the function calls that it makes for each message."""
+
+    def __init__(self, suite: Suite) -> None:
+        self._version, self._broker = suite.version, suite.broker()
+        self.calls: dict[object, list[Call]] = {}
+        """The recorded function calls, by the id of the message that caused them."""
+
+    def handle(self, message: Message, effect: object) -> object:
+        """Pass a message to the broker, recording its function calls, and return its answer."""
+        with recording(self._version) as self.calls[message.get("id")]:
+            return self._broker.handle(message, effect)
+
+
+class Suites:
+    """The conformance suites of the old and the new version."""
+
+    def __init__(self, pair: Pair, suites: Sequence[Suite]) -> None:
+        self.pair, self.suites = pair, suites
+        self.names = sorted({name for each in suites for name in each.names})
+
+    def compare(self, name: str) -> Result:
+        """Run one conformance scenario in each version that has it, and return the differences."""
+        result, suites = Result(), self.suites
+        scenarios: dict[int, Any] = {}
+        own: dict[int, Played] = {}
+        ran, probes = self.pair.sources.ran, set[int]()
+        for side, suite in ((at, each) for at, each in enumerate(suites) if name in each.names):
+            try:
+                scenario = suite.scenario(name)
+                ran.clear()
+                own[side] = suite.play(scenario, scenario.steps, suite.broker())
+                scenarios[side] = scenario
+                probes |= ran
+            except Exception as error:  # noqa: BLE001 - its judge runs its reference, which raised
+                said = f"in the {SIDES[side]} version {suite.version.failure(error)}"
+                result.gaps.append(Gap("scenario", name, said))
+        is_shared = len(own) == len(suites)
+        if not is_shared or parting(own[0], own[1]) or own[0].verdict != own[1].verdict:
+            self._cross(name, scenarios, result)
+            if is_shared and not result.differences:
+                result.add(self._around(name, scenarios, own))
+        elif own[1].finding is not None:
+            result.gaps.append(Gap("scenario", name, "the brokers of both versions fail it"))
+        if suites[0].texts.get(name) != suites[1].texts.get(name):
+            had, has = (name in each.texts for each in suites)
+            said = "rewritten" if had and has else "removed" if had else "added"
+            result.gaps.append(Gap("suite", name, f"the scenario was {said}"))
+        result.probes += probes | ran
+        result.scenarios += [name] if own else []
+        return result
+
+    def _cross(self, name: str, scenarios: dict[int, Any], result: Result) -> None:
+        """Run a scenario of each version's suite against both brokers, and record differences.
+
+        A version that only adds a defect or a remedy to the working copy has no suite of its own.
+        """
+        sides = [at for at in scenarios if self.suites[at].version.overlay is None] or [*scenarios]
+        found = []
+        for side in sides:
+            old, new = self._both(side, scenarios[side], scenarios[side].steps)
+            if old.verdict != new.verdict:
+                result.verdicts.append(Verdicts(name, SIDES[side], old.verdict, new.verdict))
+            if parting(old, new):
+                found.append((old.verdict != new.verdict, side))
+        if found:
+            is_judged, side = max(found)
+            scenario = scenarios[side]
+            told = self._told(side, scenario, scenario.steps, "replaced" if is_judged else "free")
+            result.differences.append(told)
+
+    def _both(self, side: int, scenario: object, steps: Steps) -> list[Played]:
+        return [self.suites[side].play(scenario, steps, each.broker()) for each in self.suites]
+
+    def _around(self, name: str, scenarios: dict[int, Any], own: dict[int, Played]) -> Result:
+        """Explain why a scenario runs differently in two versions whose brokers behave alike.
+
+        The cause is then a change in the scenario itself, or in the simulated control plane or
+        stores.
+        """
+        found = parting(own[0], own[1])
+        if found is None or Values().places(scenarios[0].steps, scenarios[1].steps):
+            return Result(gaps=[Gap("suite", name, "the versions play or judge it otherwise")])
+        calls = []
+        for suite in self.suites:
+            with recording(suite.version) as made:
+                again = suite.scenario(name)
+                suite.play(again, again.steps, suite.broker())
+            calls.append(made)
+        cause = cause_of(self.pair, calls[0], calls[1], Cause("the control plane or a store"))
+        cases = cases_of(self.pair, self.suites[1].version, scenarios[1], scenarios[1].steps)
+        return Result([difference("replaced", cause, name, (own[0], own[1]), cases)])
+
+    def _told(self, side: int, scenario: Any, steps: Steps, kind: Kind) -> Difference:  # noqa: ANN401
+        suite, brokers = self.suites[side], [Watched(each) for each in self.suites]
+        old, new = (suite.play(scenario, steps, each) for each in brokers)
+        last = calls_before(old, new)[-1]
+        clauses = tuple(x.finding.clause for x in (old, new) if x.finding and x.finding.clause)
+        before, after = (each.calls.get(last["id"], []) for each in brokers)
+        cause = cause_of(self.pair, before, after, Cause(last.get("op", "state"), "", clauses[:1]))
+        cases = cases_of(self.pair, suite.version, scenario, steps)
+        return difference(kind, cause, scenario.id, (old, new), cases)
+
+    def shortened(self, found: Difference) -> Difference:
+        """Shrink a difference between brokers by removing the steps that it does not need."""
+        name = found.scenarios[0]
+        side = int(name not in self.suites[0].names)
+        scenario = self.suites[side].scenario(name)
+
+        def shows(steps: Steps) -> bool:
+            if not parting(*self._both(side, scenario, steps)):
+                return False
+            return self._told(side, scenario, steps, found.kind).cause.is_like(found.cause)
+
+        steps = scenario.steps
+        if not shows(steps):
+            return found
+        steps = next(steps[:end] for end in range(1, len(steps) + 1) if shows(steps[:end]))
+        for at in reversed(range(len(steps) - 1)):
+            fewer = steps[:at] + steps[at + 1 :]
+            if getattr(steps[at], "op", "") != "open" and shows(fewer):
+                steps = fewer
+        return replace(self._told(side, scenario, steps, found.kind), scenarios=found.scenarios)
+
+
+def calls_before(old: Played, new: Played) -> list[Message]:
+    """Return the call messages of two runs of a scenario, up to the call in which they differ."""
+    found = parting(old, new)
+    assert found is not None, "they differ"
+    shared = new.messages[: found[0] + 1]
+    return [each for each in shared if each["type"] == "call"] or shared[-1:]
+
+
+def narrated(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
+    """Describe a scenario's run: yield one line per call, and per action between calls.
+
+    The actions are those of the control plane and the stores.
+    """
+    coming = iter(steps)
+    for call in calls:
+        for step in takewhile(lambda each: not hasattr(each, "op"), coming):
+            yield f"somebody else: {brief(getattr(step, 'command', step))}"
+        args = {key: each for key, each in call.get("args", {}).items() if key != "view"}
+        said = in_brief(plain(args)) if args else ""
+        yield f"{call.get('broker')} calls {call.get('op')}({said})"
+
+
+def difference(
+    kind: Kind, cause: Cause, name: str, both: tuple[Played, Played], cases: Sequence[str | None]
+) -> Difference:
+    """Return the `Difference` for the first message at which two runs of a scenario differ."""
+    found = parting(*both)
+    assert found is not None, "they differ"
+    *run, last = narrated(both[1].steps, calls_before(*both))
+    old, new = map(plain, found[1:])
+    if old.get("type") == new.get("type"):
+        values = tuple(changes(old, new)) or tuple(changes(*found[1:]))
+    else:
+        sides = zip((old, new), both, strict=True)
+        said = (in_brief(x) if x or not it.finding else it.finding.text for x, it in sides)
+        values = (Change("next message", *said),)
+    before, after = (Ending(last, (), each) for each in cases)
+    return Difference(kind, cause, tuple(run), before, after, values, scenarios=(name,))
+
+
+def plain(term: object) -> Any:  # noqa: ANN401, PLR0911 - any term, and a case for each form
+    """Simplify a value of the wire protocol for display: remove type tags such as `#map`."""
+    match term:
+        case {"#bytes": str(coded)}:
+            return b64decode(coded).decode(errors="backslashreplace")
+        case {"#map": list(rows)}:
+            return {in_brief(plain(key)): plain(value) for key, value in rows}
+        case {"#tup": inner} | {"#set": inner} | {"tag": "some", "value": inner}:
+            return plain(inner)
+        case {"tag": "none"}:
+            return None
+        case {"tag": str(tag), "value": inner}:
+            return {tag: content} if (content := plain(inner)) not in ({}, []) else tag
+        case dict():
+            return {key: plain(value) for key, value in term.items()}
+        case list():
+            return [plain(each) for each in term]
+        case _:
+            return term
+
+
+def changes(old: Message, new: Message) -> Iterator[Change]:
+    """Yield a `Change` for each path at which two messages of the same type differ."""
+    for path, before, after in Values().places(old, new, old["type"]):
+        yield Change(path.replace("[", ".").replace("]", ""), in_brief(before), in_brief(after))
+
+
+def cases_of(pair: Pair, writer: Version, scenario: object, steps: Steps) -> list[str | None]:
+    """Return, for each version, the text of a case file that repeats a scenario's steps.
+
+    An entry is None if the case format cannot express the steps.
+    """
+    try:
+        case = writer["case_of"](scenario, steps)
+    except writer["UnwritableError"]:
+        return [None, None]
+    text = str(writer["written"](case))
+    return [text if each.overlay else with_reply(each, text) for each in pair]
+
+
+def with_reply(version: Version, text: str) -> str:
+    """Return a case file's text, changed so that its last step expects this version's reply."""
+    try:
+        case = version["parse"](text)
+        run = version["begun"](case)
+        run.result()
+        last = replace(case.steps[-1], expected={"reply": run.caller.called[-1].shown})
+        return str(version["written"](replace(case, steps=(*case.steps[:-1], last))))
+    except Exception:  # noqa: BLE001 - that version cannot run it, so it expects nothing
+        return text

@@ -1,0 +1,114 @@
+"""Explains why a scope's number of states differs from the recorded one.
+
+It shows the first state that is new, and the first that is no longer reached. Only counts are
+recorded, so the old states must be computed again. They come from a commit in the checkout's git
+history whose rules give the recorded size.
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import pairwise
+from operator import getitem
+
+from malachi_model.checker.model.scopes.scope_types import Scope, Size
+from malachi_model.checker.search.breadth_first import Search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import LawReport, Limits, Report, Trace, collector_paused
+from malachi_model.checker.search.traces import first_move, trace_by
+from malachi_model.checker.support.checkouts import INSTALLED, working_copy
+from malachi_model.checker.support.differences import changes, shown
+from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.compare.structural import Values
+from malachi_model.checker.tools.compare.versions import git, opened
+
+MOST_STATES = 200_000
+"""New and lost states are shown only for scopes with at most this many states.
+
+Both versions are searched in plain Python, which has to finish in seconds.
+"""
+RECORD = ("checker/model/scopes/scopes.toml", "checker/model/scopes/layers.txt")
+
+
+class Reachable:
+    """All reachable states of a scope, as strings, so that two versions can be compared."""
+
+    def __init__(self, scope: Scope) -> None:
+        self.scope, model = scope, scope.build()
+        self.model = Model(model.name, model.initial, model.steps)
+        self.run = run = Search(self.model, Limits(MOST_STATES))
+        run.run()
+        self.size = Size(len(run.rows), run.transitions, run.depth)
+        texts = [list(map(shown, values)) for values in run.tables.values]
+        self.states = [tuple(map(getitem, texts, row)) for row in run.rows]
+
+    def beyond(self, other: "Reachable") -> tuple[int, Trace]:
+        """Count the states that `other` lacks; return the count and the shortest run to one."""
+        known = set(other.states)
+        own = [at for at, state in enumerate(self.states) if state not in known]
+        rows = self.run.way_to(min(own, default=0))
+        way = [first_move(self.run.tables, *pair) for pair in pairwise(rows)]
+        return len(own), trace_by(self.model, way, LawReport("", "", "", "holds"))
+
+    def lines(self, word: str, count: int, trace: Trace) -> Iterator[str]:
+        """Yield report lines on the states that a scope gained or lost.
+
+        They give the number of such states, and the run to the first one.
+        """
+        if not count:
+            yield f"No state is {word}."
+            return
+        steps = counted(len(trace.moves), "step")
+        yield f"{counted(count, f'{word} state')}, the first after {steps}:"
+        yield from (f"{number:>2}. {move.label}" for number, move in enumerate(trace.moves, 1))
+        *_, before, after = map(
+            self.scope.show, (trace.initial, *(each.parts for each in trace.moves))
+        )
+        yield from (f"      {each}" for each in changes(before, after))
+
+
+def _compared(old: Reachable, new: Reachable) -> Iterator[str]:
+    (gained, to_new), (lost, to_old) = new.beyond(old), old.beyond(new)
+    yield from new.lines("new", gained, to_new)
+    if not lost or [each.step for each in to_old.moves] != [each.step for each in to_new.moves]:
+        yield from old.lines("lost", lost, to_old)
+        return
+    yield f"{counted(lost, 'lost state')}, the first after the same steps:"
+    for name, value in to_new.moves[-1].parts.items():
+        for path, was, now in Values().places(to_old.moves[-1].parts.get(name), value, name):
+            yield f"      {path} was {shown(was)}, and is {shown(now)} now"
+
+
+def first_states(scope: Scope, report: Report) -> tuple[str, ...]:
+    """Return report lines that show how a scope's states changed since its size was recorded.
+
+    They show the first new state and the first that is no longer reached, or say why these cannot
+    be shown.
+    """
+    assert scope.size is not None, f"{scope.name} has a record"
+    unshown = "New and lost states are not shown"
+    if max(scope.size.states, report.states) > MOST_STATES:
+        return (f"{unshown} above {MOST_STATES:,} states: try `malachi-model compare HEAD`.",)
+    for commit in _commits():
+        with suppress(CommandError, ModelError), opened(commit) as pair, collector_paused():
+            recorded = pair.old["scope_named"](scope.name)
+            if recorded is None or (old := Reachable(recorded)).size != scope.size:
+                continue
+            new = Reachable(scope)
+            if new.run.stopped_by is not None:
+                return ()
+            heading = f"{scope.name}, against the rules of commit {commit}:"
+            if old.states[0] != new.states[0]:
+                return heading, f"The initial state differs: try `malachi-model compare {commit}`."
+            return heading, *_compared(old, new)
+    return (f"{unshown}: no commit with the recorded size was found in this checkout.",)
+
+
+def _commits() -> list[str]:
+    """Return the latest commit, and the latest commit that changed the recorded sizes."""
+    with suppress(CommandError):
+        if working_copy() == INSTALLED:
+            logs = (git("log", "-1", "--format=%h", "--", *paths) for paths in ((), RECORD))
+            return list(dict.fromkeys(b"".join(each.stdout for each in logs).decode().split()))
+    return []

@@ -1,0 +1,286 @@
+"""Compares scopes, findings and scenarios on all cores, and reports each difference once."""
+
+import gc
+import os
+import signal
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
+from functools import partial
+from traceback import walk_tb
+from typing import NamedTuple
+
+from malachi_model.checker.model.scopes.naming import is_scripted, with_repairs, world_named
+from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
+from malachi_model.checker.support.errors import InternalError
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
+from malachi_model.checker.support.output import watched
+from malachi_model.checker.support.processes import REQUEST, cores, side_by_side
+from malachi_model.checker.tools.compare.changed_findings import compare_finding, findings_in
+from malachi_model.checker.tools.compare.changed_scenarios import Suite, Suites, broker_of
+from malachi_model.checker.tools.compare.changed_scopes import compare_scope
+from malachi_model.checker.tools.compare.results import (
+    SIDES,
+    Difference,
+    Gap,
+    Result,
+    Subject,
+    raised,
+)
+from malachi_model.checker.tools.compare.versions import Pair, Version
+
+PARTS = ("scopes", "findings", "scenarios")
+FEWER_ACTS = ":acts=1"
+"""The setting that limits the `open-` scopes to runs of one action in a default comparison.
+
+With more actions, searching both versions together is too slow.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """What to compare, and the limits on the work. The fields mirror the command's options."""
+
+    scopes: Sequence[str] = ()
+    scenarios: Sequence[str] = ()
+    skipped: Collection[str] = ()
+    max_states: int = 20_000_000
+    max_seconds: float = 300
+
+
+class Task(NamedTuple):
+    """The comparison of one scope, finding or scenario."""
+
+    subject: Subject
+    name: str
+    work: Callable[[], Result]
+
+
+class Overdue(KeyboardInterrupt):
+    """A comparison task exceeded its time limit.
+
+    It is raised as an interrupt, so that the handlers for a rule's exceptions do not catch it.
+    """
+
+
+def compare(pair: Pair, selection: Selection) -> Result:
+    """Compare two versions. Raises CommandError if one of them cannot be imported."""
+    refuse_unfit(pair, selection.scopes)
+    result = Result()
+    selection = completed(selection, pair)
+    scopes = [*dict.fromkeys(selection.scopes)]
+    tasks: list[Task] = []
+    if "scopes" not in selection.skipped:
+        tasks += (
+            Task("scope", name, partial(compare_scope, pair, name, selection.max_states))
+            for name in shared_scopes(pair, scopes, result)
+        )
+    if "findings" not in selection.skipped:
+        tasks += (
+            Task("finding", name, partial(compare_finding, pair, name, selection.max_states))
+            for name in findings_in(pair, scopes)
+        )
+    suites = None if "scenarios" in selection.skipped else suites_of(pair, selection, result)
+    if suites is not None:
+        tasks += (Task("scenario", name, partial(suites.compare, name)) for name in suites.names)
+    if not tasks and not result.gaps:
+        raise CommandError("nothing is left to compare: leave out a --skip", Exit.NOTHING)
+    if pair.is_identical:
+        return result
+    result.gaps += [Gap("scope", "all", "left out by --skip")] * ("scopes" in selection.skipped)
+    result.probes += pair.sources.ran  # what ran on import made the values that are compared
+    result.add(done(pair, tasks, selection.max_seconds))
+    result.differences = merged(result.differences)
+    for at, each in enumerate(result.differences):
+        if suites is not None and not each.scopes:
+            task = Task("scenario", each.scenarios[0], partial(shortened, suites, each))
+            shorter = attempt(pair, selection.max_seconds, task).differences
+            result.differences[at] = next(iter(shorter), each)
+    if result.verdict == "same":
+        result.gaps += unshown(pair, scopes)
+    is_imported = lambda path: any(each.has_imported(path) for each in pair)  # noqa: E731
+    gaps = [*result.gaps, *pair.sources.gaps({*result.probes}, is_imported), *reworded(pair)]
+    result.gaps = [*dict.fromkeys(gaps)]
+    ran = {pair.sources.probes[number].function for number in result.probes}
+    result.functions = sorted(ran - {each.cause.function for each in result.differences})
+    return result
+
+
+def completed(selection: Selection, pair: Pair) -> Selection:
+    """Adjust what to compare to the repairs, defects or remedies that the versions have.
+
+    If no scope is named, the scope of a defect or remedy is used. With repairs, findings and
+    scenarios are skipped, because they describe the unrepaired protocol.
+    """
+    if pair.new.repairs:  # findings and scenarios describe the documented protocol
+        return replace(selection, skipped={*selection.skipped, "findings", "scenarios"})
+    return replace(selection, scopes=selection.scopes or [each.scope for each in pair.overlays])
+
+
+def unshown(pair: Pair, scopes: Sequence[str]) -> Iterator[Gap]:
+    """Yield a "not compared" note for each defect or remedy whose own scope was left out.
+
+    Its code may never have run in the compared scopes.
+    """
+    for each in pair.overlays:
+        if each.scope not in scopes:
+            yield Gap("code", each.name, f"it shows in another scope: add --scope {each.scope}")
+
+
+def refuse_unfit(pair: Pair, scopes: Sequence[str]) -> None:
+    """Raise CommandError if a defect, remedy or repair cannot be applied to a named scope."""
+    for name in scopes if pair.new.repairs else ():
+        if scope_named(name) is not None and not is_scripted(name):
+            raise CommandError(no_such_scope(with_repairs(name, pair.new.repairs)))
+    for overlay in pair.overlays:
+        for name in scopes:
+            if scope_named(name) is not None and world_named(name) is None:
+                raise CommandError(
+                    f"{overlay.name} does not fit the scope {name!r}, which does not run the"
+                    f" reference: try --scope {overlay.scope}"
+                )
+
+
+def shortened(suites: Suites, difference: Difference) -> Result:
+    """Remove needless steps from a difference that a scenario showed; return it as a `Result`."""
+    return Result([suites.shortened(difference)])
+
+
+def shared_scopes(pair: Pair, named: Sequence[str], result: Result) -> Iterator[str]:
+    """Yield the scopes to compare: those of the named or default ones that both versions have.
+
+    A scope that only one version has is noted in `result` as not compared.
+    """
+    listed = [each for version in (pair.new, pair.old) for each in version["SCOPES"]]
+    default = dict.fromkeys(each.name for each in listed if each.level == "quick")
+    if pair.new.repairs:
+        default = {each: None for each in default if each.startswith("client-")}
+    for name in named or (each + FEWER_ACTS * each.startswith("open-") for each in default):
+        had, has = (version["scope_named"](name) is not None for version in pair)
+        if had and has:
+            yield name
+        elif had or has:
+            result.gaps.append(Gap("scope", name, f"only the {SIDES[has]} version has it"))
+        else:
+            raise unknown_name("scope", name, [x.name for x in listed], "malachi-model scopes")
+
+
+def suites_of(pair: Pair, selection: Selection, result: Result) -> Suites | None:
+    """Return the conformance suites of both versions, or None if one has no broker to run."""
+    found = []
+    for version in pair:
+        broker = broker_of(version)
+        if broker is None:
+            result.gaps.append(Gap("scenario", "all", f"no broker plays {version.name}"))
+            return None
+        found.append(Suite(version, broker, selection.scenarios))
+    suites = Suites(pair, found)
+    for pattern in selection.scenarios:
+        if not any(fnmatchcase(name, pattern) for name in suites.names):
+            raise unknown_name("scenario", pattern, found[1].texts, "malachi-model conform list")
+    return suites
+
+
+def done(pair: Pair, tasks: Sequence[Task], seconds: float) -> Result:
+    """Run the comparison tasks in parallel, and merge their results.
+
+    An interrupted task is noted as not compared.
+    """
+    gc.freeze()  # three copies of the program: the collector need not walk them again and again
+    with REQUEST:
+        answers = side_by_side(partial(attempt, pair, seconds), tasks, cores())
+        found = dict(watched(answers, [each.subject for each in tasks]))
+    gc.unfreeze()
+    result = Result()
+    for index, task in enumerate(tasks):
+        if index in found:
+            result.add(found[index])
+        else:
+            result.stop(task.subject, task.name, "interrupted")
+    return result
+
+
+def attempt(pair: Pair, seconds: float, task: Task) -> Result:
+    """Run one comparison task with a time limit, and return its result.
+
+    If it raises or times out, the result notes it as not compared.
+    """
+
+    def overdue(*_: object) -> None:
+        raise Overdue
+
+    result = Result()
+    if REQUEST.is_made:
+        result.stop(task.subject, task.name, "interrupted")
+        return result
+    before = signal.signal(signal.SIGALRM, overdue)
+    try:
+        signal.setitimer(signal.ITIMER_REAL, min(seconds, 1e8))
+        return task.work()
+    except Overdue:
+        result.stop(task.subject, task.name, "stopped by --max-seconds")
+    except (InternalError, MemoryError):
+        raise
+    except (Exception, SystemExit) as error:
+        if os.environ.get("MALACHI_MODEL_DEBUG"):
+            raise
+        result.gaps.append(Gap(task.subject, task.name, failure(pair, error)))
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, before)
+    return result
+
+
+def failure(pair: Pair, error: BaseException) -> str:
+    """Describe an exception, with the version and the line that raised it."""
+    while error.__cause__ is not None:
+        error = error.__cause__
+    for frame, _ in reversed([*walk_tb(error.__traceback__)]):
+        for side, version in zip(SIDES, pair, strict=True):
+            if frame.f_globals.get("__name__", "").startswith(version.package):
+                where = f"in the {side} version " if pair.sources.paths else ""
+                return where + version.failure(error)
+    return raised(error)
+
+
+def merged(differences: Iterable[Difference]) -> list[Difference]:
+    """Merge the differences between versions that have the same cause, and sort them by clause.
+
+    Each merged difference keeps the shortest example run, preferring one from a scope to one from a
+    scenario.
+    """
+    found: list[Difference] = []
+    for each in sorted(differences, key=lambda x: (not x.scopes, x.kind == "free", len(x.run))):
+        for at, kept in enumerate(found):
+            if kept.cause.is_like(each.cause) and (kept.kind == each.kind or not each.scopes):
+                scopes = tuple(dict.fromkeys(kept.scopes + each.scopes))
+                told = {*kept.new.breaks, *dict(kept.also_breaks), *each.old.breaks}
+                more = [(law, x) for law in each.new.breaks if law not in told for x in each.scopes]
+                found[at] = replace(
+                    kept,
+                    scopes=scopes,
+                    scenarios=kept.scenarios + each.scenarios,
+                    also_breaks=(*kept.also_breaks, *more),
+                )
+                break
+        else:
+            found.append(each)
+    return sorted(found, key=lambda each: (not each.cause.clauses, each.cause.clauses))
+
+
+def sentences(version: Version) -> dict[str, str]:
+    """Return the sentence of each clause of a version, by clause id."""
+    try:
+        return {each.id: each.sentence for each in version.module("spec.clauses").clauses()}
+    except (OSError, ValueError, LookupError) as error:
+        said = f"the chapters of {version.name} cannot be read: {version.failure(error)}"
+        raise CommandError(said) from None
+
+
+def reworded(pair: Pair) -> Iterator[Gap]:
+    """Yield a "not compared" note for each clause that was added, removed or reworded."""
+    old, new = map(sentences, pair)
+    for name in old | new:
+        if old.get(name) != new.get(name):
+            said = "added" if name not in old else "removed" if name not in new else "reworded"
+            yield Gap("clause", name, f"{said}: {new.get(name) or old[name]}")

@@ -1,0 +1,182 @@
+"""Formats a comparison as terminal text, as Markdown for a pull request, or as JSON."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from itertools import groupby
+from typing import Literal
+
+from malachi_model.checker.conform.reports.markdown import escaped
+from malachi_model.checker.support.wording import counted, printable
+from malachi_model.checker.tools.compare.results import SIDES, Difference, Kind, Result, Subject
+
+FEW = 5
+"""The number of items that each list in the report shows without `--verbose`."""
+FUNCTIONS = 20
+WIDTH = 200
+COMMENT = 65_000
+"""The approximate number of characters that fit in a comment on a pull request."""
+KINDS: Mapping[Kind, str] = {
+    "replaced": "a step ends otherwise",
+    "added": "a step is newly allowed",
+    "removed": "a step is no longer allowed",
+    "raises": "a step raises an exception",
+    "law": "an invariant holds in one version alone",
+    "reply": "a step has the same effect and another reply",
+    "free": "a call goes otherwise, and no verdict of a scenario changes",
+}
+DIRECTIONS = {
+    "stricter": "The new version is stricter: it forbids runs, and allows no new one.",
+    "looser": "The new version is looser: it allows new runs, and forbids none.",
+    "neither": "The new version is neither stricter nor looser: it forbids some runs and allows"
+    " others.",
+}
+SUBJECTS: Mapping[Subject, str] = {
+    "code": "Changed code that the scopes and scenarios do not cover:",
+    "declaration": "Signatures, fields and constants, beyond what the runs used of them:",
+    "label": "Steps with the same effect and other labels (saved cases may quote them):",
+    "scope": "Scopes:",
+    "finding": "Findings:",
+    "scenario": "Scenarios:",
+    "law": "What invariants demand, and where (the commands check and defects judge that):",
+    "suite": "What the conformance suite accepts from brokers other than these two:",
+    "clause": "The text of clauses:",
+}
+ALLOWED = ("no longer allowed", "newly allowed")
+Block = tuple[Literal["heading", "line", "list", "run"], Sequence[str]]
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The result of a comparison, with the names and clause texts needed to print it."""
+
+    old: str
+    new: str
+    result: Result
+    sentences: Mapping[str, str]
+    """The sentence of each clause, by clause id."""
+    is_identical: bool = False
+    is_verbose: bool = False
+
+    def as_json(self) -> dict[str, object]:
+        """Return the whole report as a JSON object."""
+        found = asdict(self.result)
+        return {
+            "old": self.old,
+            "new": self.new,
+            "verdict": self.result.verdict,
+            "direction": self.result.direction,
+            "identical": self.is_identical,
+            "differences": found["differences"],
+            "scenarios": found["verdicts"],
+            "findings": found["changed_findings"],
+            "compared": {
+                key: found[key] for key in ("scopes", "scenarios", "findings", "functions")
+            },
+            "not_compared": found["gaps"],
+        }
+
+    def text(self) -> str:
+        """Return the report as text for a terminal."""
+        before = {"heading": "\n", "line": "", "list": "  ", "run": "  "}
+        lines = (before[kind] + printable(x) for kind, lines in self._blocks() for x in lines)
+        return "\n".join(lines)
+
+    def markdown(self) -> str:
+        """Return the report as Markdown, truncated with a note if it exceeds a comment's size."""
+        before = {"heading": "### ", "line": "", "list": "- ", "run": "    "}
+        page = ""
+        for kind, lines in self._blocks():
+            plain = printable if kind == "run" else escaped
+            block = "".join(f"{before[kind]}{plain(each)}\n" for each in lines)
+            if len(page) + len(block) > COMMENT and not self.is_verbose:
+                return f"{page}The rest is left out: `--verbose` prints all of it."
+            page += f"{block}\n" if block else ""
+        return page.rstrip()
+
+    def _some(self, lines: Sequence[str]) -> list[str]:
+        if self.is_verbose:
+            return [*lines]
+        shown = [x if len(x) <= WIDTH else f"{x[:WIDTH]}..." for x in lines[: FEW + 1]]
+        return shown if len(shown) == len(lines) else [*shown[:FEW], f"and {len(lines) - FEW} more"]
+
+    def _blocks(self) -> Iterator[Block]:
+        result = self.result
+        for line in self._summary():
+            yield "line", [line]
+        numbered = enumerate(result.differences, 1)
+        for clauses, group in groupby(numbered, lambda each: each[1].cause.clauses):
+            yield "heading", [", ".join(clauses) or "Without a clause"]
+            known = [each for each in clauses if each in self.sentences]
+            yield "list", self._some([f"{each}: {self.sentences[each]}" for each in known])
+            for number, each in group:
+                place = f" ({each.cause.place})" if each.cause.place else ""
+                said = f"Difference {number}, in {each.cause.function}{place}: {KINDS[each.kind]}"
+                yield "line", [said]
+                yield "run", [*self._run(each)]
+        if result.verdicts:
+            yield "heading", ["Scenarios whose verdict changes (old broker -> new broker)"]
+            rows = [f"{x.name}, {x.suite} suite: {x.old} -> {x.new}" for x in result.verdicts]
+            yield "list", self._some(rows)
+        if result.changed_findings:
+            yield "heading", ["Findings that open or close"]
+            yield "list", [f"{x.name}: {x.old} -> {x.new}" for x in result.changed_findings]
+        if result.gaps:
+            yield "heading", ["Not compared"]
+        for subject, title in SUBJECTS.items():
+            if rows := [f"{x.name}: {x.reason}" for x in result.gaps if x.subject == subject]:
+                yield "line", [title]
+                yield "list", self._some(rows)
+
+    def _summary(self) -> Iterator[str]:
+        result, between = self.result, f"from {self.old} to {self.new}"
+        if self.is_identical:
+            yield f"Nothing changed {between}: spec, reference and checker have the same files."
+            return
+        counts = ((result.differences, "difference"), (result.changed_findings, "changed finding"))
+        found = ", ".join(counted(len(some), noun) for some, noun in counts if some)
+        yield {
+            "same": f"No behaviour changed within these scopes {between}.",
+            "undetermined": f"No difference found {between}, but not everything was compared.",
+            "different": f"Behaviour changed {between}: {found or 'verdicts of scenarios'}.",
+        }[result.verdict]
+        if result.direction is not None:
+            is_partial = result.gaps and result.direction != "neither"
+            yield DIRECTIONS[result.direction] + " That is, as far as compared." * bool(is_partial)
+        for broker, suite in (SIDES, SIDES[::-1]):
+            if failing := result.failing(broker):
+                said = f"{counted(len(failing), 'scenario')} of the {suite} suite"
+                yield f"A broker that behaves like the {broker} version fails {said}."
+        if result.differences and result.scenarios and not result.verdicts:
+            yield "No scenario that was played changes its verdict."
+        names = [each.name for each in result.scopes]
+        listed = f"{', '.join(names)}; " if names and (len(names) <= FEW or self.is_verbose) else ""
+        states = counted(sum(each.states for each in result.scopes), "state")
+        yield (
+            f"Compared: {counted(len(names), 'scope')} ({listed}{states}),"
+            f" {counted(len(result.scenarios), 'scenario')},"
+            f" {counted(len(result.findings), 'finding')}."
+        )
+        if result.functions:
+            many = len(result.functions) > FUNCTIONS
+            listed = ", ".join(self._some(result.functions) if many else result.functions)
+            yield f"Edited and run, without a difference of their own: {listed}."
+
+    def _run(self, found: Difference) -> Iterator[str]:
+        yield from (f"{at}. {label}" for at, label in enumerate(found.run, 1))
+        last = len(found.run) + 1
+        if found.old.outcome == found.new.outcome:
+            yield from [f"{last}. {found.new.outcome}"] if found.new.outcome else []
+        else:
+            words = SIDES if found.kind == "raises" else ALLOWED
+            for word, ending in zip(words, (found.old, found.new), strict=True):
+                yield from [f"{last}. {word}: {ending.outcome}"] if ending.outcome else []
+        values = [f"{each.name}: old {each.old} | new {each.new}" for each in found.values]
+        yield from (f"     {each}" for each in self._some(values))
+        for side, ending in zip(SIDES, (found.old, found.new), strict=True):
+            if ending.breaks:
+                yield f"In the {side} version this run breaks {', '.join(ending.breaks)}."
+        for law, scope in found.also_breaks:
+            yield f"Its run in {scope} breaks {law} in the new version."
+        for noun, names in (("scope", found.scopes), ("scenario", found.scenarios)):
+            if names:
+                yield f"Shows in {counted(len(names), noun)}: {', '.join(self._some(names))}"

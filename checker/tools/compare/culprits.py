@@ -1,0 +1,146 @@
+"""Finds the function that makes two versions behave differently, and the clauses it cites.
+
+Both versions take the step again while their calls are recorded. The cause is the first function
+whose result differs from the other version's for the same arguments.
+"""
+
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from inspect import CO_GENERATOR, unwrap
+from types import CodeType, FrameType
+
+from malachi_model.checker.tools.compare.results import Cause
+from malachi_model.checker.tools.compare.structural import Values, field_names
+from malachi_model.checker.tools.compare.versions import Pair, Version
+
+CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
+RECORDED = ("spec/", "reference/", "checker/world/")
+REPAIRS = "reference/repairs.py"
+STEPS = "checker/world/clients/steps.py"
+"""The file whose functions are never named as the cause of a difference between versions.
+
+They return a whole step of a client script, so they differ whenever anything in that step does.
+"""
+
+
+@dataclass(slots=True)
+class Call:
+    """One recorded call of a function, with its arguments and its result."""
+
+    path: str
+    code: CodeType
+    clauses: tuple[str, ...]
+    """The clause ids that the function's docstring begins with.
+
+    If it has none, these are the ids of the nearest caller that has some.
+    """
+    arguments: dict[str, object]
+    answer: object = None
+
+    @property
+    def function(self) -> tuple[str, str]:
+        """The file and the qualified name of the called function."""
+        return self.path, self.code.co_qualname
+
+    def as_cause(self, fields: tuple[str, ...] = ()) -> Cause:
+        """Return a `Cause` that names the called function."""
+        place = f"{self.path}:{self.code.co_firstlineno}"
+        return Cause(self.code.co_qualname, place, self.clauses, fields)
+
+
+class Passed(Values):
+    """Compares the arguments and results of calls, skipping objects that define no equality."""
+
+    def is_opaque(self, value: object) -> bool:
+        """Return whether a value cannot be compared, such as a function."""
+        return callable(value) or (value is not None and type(value).__eq__ is object.__eq__)
+
+
+def clauses_of(code: CodeType) -> tuple[str, ...]:
+    """Return the clause ids, such as `ROL-6`, with which a function's docstring begins."""
+    found = CITED.match(str(next(iter(code.co_consts), "")))
+    return tuple(found[1].split(", ")) if found else ()
+
+
+@contextmanager
+def recording(version: Version) -> Iterator[list[Call]]:
+    """Record the calls that a version makes in the `with` block, in the order they return."""
+    calls: list[Call] = []
+    stack: list[Call] = []
+
+    def note(frame: FrameType, event: str, answer: object) -> None:
+        code = frame.f_code
+        path = version.path_of(code.co_filename) or ""
+        if not path.startswith(RECORDED) or code.co_flags & CO_GENERATOR or "<" in code.co_qualname:
+            return
+        if event == "call":
+            clauses = clauses_of(code) or (stack[-1].clauses if stack else ())
+            stack.append(Call(path, code, clauses, dict(frame.f_locals)))
+        elif event == "return":
+            stack[-1].answer = answer
+            calls.append(stack.pop())
+
+    before = sys.getprofile()
+    sys.setprofile(note)
+    try:
+        yield calls
+    finally:
+        sys.setprofile(before)
+
+
+def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Cause) -> Cause:
+    """Return the cause of a difference, given the calls that each version made in its last step."""
+    if len(pair.overlays) == 1 and not pair.sources.paths:
+        return cause_of_overlay(pair.new if pair.new.overlay else pair.old)
+    values = Passed()
+    edited = {(each.path, each.function) for each in pair.sources.probes}
+    called = {each.function: each for each in (*old, *new)}
+    suspects = edited & called.keys()
+    suspect = called[min(suspects)].as_cause() if len(suspects) == 1 else None
+    for call in (each for each in new if each.path != STEPS):
+        # Twins may differ among themselves: their effects are functions, which are not compared.
+        twins = (each for each in old if is_twin(values, each, call))
+        if places := min(
+            (values.places(x.answer, call.answer) for x in twins), key=len, default=()
+        ):
+            # An edited function may answer as before, and have told the control plane otherwise.
+            is_caller = call.function not in edited and not pair.sources.declarations
+            return suspect if suspect and is_caller else call.as_cause(field_names(places))
+    return suspect or otherwise
+
+
+def clauses_at_issue(old: Sequence[Call], new: Sequence[Call]) -> tuple[str, ...]:
+    """Return the clauses to cite for a difference when its causing function is unknown.
+
+    `old` and `new` are the function calls of each version. If some repair functions ran in only one
+    version, their clauses are returned. Otherwise the clauses are those of the last call that cites
+    any.
+    """
+    before, after = (
+        dict.fromkeys(one for each in made if each.path == REPAIRS for one in clauses_of(each.code))
+        for made in (old, new)
+    )
+    repairs = tuple(each for each in before | after if (each in before) != (each in after))
+    return repairs or next((x.clauses for made in (old, new) for x in made[::-1] if x.clauses), ())
+
+
+def is_twin(values: Values, old: Call, new: Call) -> bool:
+    """Return whether an old and a new call are to the same function with equal arguments.
+
+    Arguments that only one version has are ignored.
+    """
+    return old.function == new.function and not any(
+        values.places(old.arguments[name], new.arguments[name])
+        for name in old.arguments.keys() & new.arguments.keys()
+    )
+
+
+def cause_of_overlay(version: Version) -> Cause:
+    """Return a `Cause` that names the seeded defect or the remedy applied to a version."""
+    if version.defect is None:
+        return Cause(version.name, "checker/world/findings.toml", version.finding.remedy.amends)
+    code = unwrap(version.defect.function).__code__
+    return Call(version.path_of(code.co_filename) or "", code, clauses_of(code), {}).as_cause()

@@ -1,0 +1,355 @@
+"""Loads the versions to compare: commits, folders, or the working copy with a defect or remedy.
+
+Each version is imported under a package name of its own, so that two run side by side in one
+process. They share `checker.search.model` with this program, whose search runs the models of both.
+"""
+
+import re
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from importlib import import_module
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.util import spec_from_file_location
+from io import BytesIO
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from traceback import extract_tb
+from types import ModuleType
+from typing import Any
+from zipfile import ZipFile
+
+from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.search import model as contract
+from malachi_model.checker.search.model import Model, Parts, Step
+from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, is_version, working_copy
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.tools.compare.changed_code import PACKAGE, PROBE, Sources, source_of
+from malachi_model.checker.tools.compare.results import raised
+
+PACKAGES = ("malachi_older", "malachi_newer")
+"""The package names under which the old and the new version are imported.
+
+They are as long as `malachi_model`, so that rewriting imports does not shift source columns.
+"""
+NUMBERED = re.compile(r"[DF][0-9]{1,3}[a-z]?", re.IGNORECASE)
+MODULES = {
+    "SCOPES scope_named repaired_scope is_scripted": "world.scopes",
+    "defect_named": "world.defects",
+    "FINDINGS finding_named closing": "world.findings",
+    "judged_by world_with": "world.seeding",
+    "owner_of": "world.behaviours.stepping",
+    "_play forget_steps": "system.stepping world.clients.steps",
+    "Bench": "conform.running",
+    "Limits": "conform.messages",
+    "InProcess": "conform.channel conform.transports.inprocess",
+    "reference_adapter OPERATIONS": "conform.serving",
+    "faulty_broker_named": "conform.faulty",
+    "calls_of": "conform.ways",
+    "walk of_text": "conform.scenarios conform.walks conform.suite",
+    "PROFILES": "protocol.calls conform.operations",
+    "case_of UnwritableError": "conform.scenarios conform.writing",
+    "parse": "cases.files cases.parsing",
+    "begun": "cases.calls",
+    "written": "cases.files cases.writing",
+}
+"""For each name that is looked up in a version, the `checker` modules that may define it.
+
+Names have moved between releases, so each lists all its locations. When you move one of these
+names, add its new module here.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Version:
+    """One of the two versions of the specification in a comparison.
+
+    It is imported as a separate package with its own classes, so its values are typed `Any` here.
+    """
+
+    name: str
+    root: Path
+    package: str
+    defect: Any = None
+    finding: Any = None
+    """The finding whose remedy is being compared, or None.
+
+    If it is set, each scope's model is built by this finding, with or without the remedy.
+    """
+    is_remedied: bool = False
+    repairs: tuple[str, ...] = ()
+
+    def __getitem__(self, name: str) -> Any:  # noqa: ANN401 - of that version
+        """Look up one of the names in `MODULES` in this version. Raises CommandError if absent."""
+        modules = next(found for names, found in MODULES.items() if name in names.split())
+        for each in modules.split():
+            if (self.root / "checker" / f"{each.replace('.', '/')}.py").is_file():
+                module = self.module(f"checker.{each}")
+                if hasattr(module, name):
+                    return getattr(module, name)
+        said = f"{self.name} has no {name} in checker.{modules.split()[0]}"
+        raise CommandError(f"{said}: this program is too old or too new to compare it")
+
+    def forget_steps(self) -> None:
+        """Clear this version's cache of client script steps, so that their rules run again."""
+        if (self.root / "checker" / "model" / "cluster").is_dir():
+            self["forget_steps"]()
+        else:
+            self["_play"].cache_clear()
+
+    def module(self, name: str) -> ModuleType:
+        """Import a module of this version. Raises CommandError if the import fails."""
+        try:
+            return import_module(f"{self.package}.{name}")
+        except (Exception, SystemExit) as error:  # noqa: BLE001 - whatever its author got wrong
+            raise CommandError(f"{self.name} does not import: {self.failure(error)}") from None
+
+    def path_of(self, file: str) -> str | None:
+        """Return a file's path relative to this version, or None if it is not one of its files."""
+        path = file.removeprefix(f"{self.root}/")
+        return path if path.startswith(FOLDERS) and "checker/tools/compare/" not in path else None
+
+    def failure(self, error: BaseException) -> str:
+        """Describe an exception, with the file and line of this version where it arose."""
+        frames = ((self.path_of(at.filename), at.lineno) for at in extract_tb(error.__traceback__))
+        places = [f"{path}:{line}" for path, line in frames if path]
+        said = raised(error).replace(self.package, PACKAGE).replace(f"{self.root}/", "")
+        return " ".join([*places[-1:], said])
+
+    def has_imported(self, path: str) -> bool:
+        """Return whether this version has imported the file so far."""
+        return f"{self.package}.{path.removesuffix('.py').replace('/', '.')}" in sys.modules
+
+    def classes(self) -> set[type]:
+        """Return the classes in all modules that this version has imported."""
+        own = [each for name, each in sys.modules.items() if name.startswith(f"{self.package}.")]
+        return {each for module in own for each in vars(module).values() if isinstance(each, type)}
+
+    @property
+    def overlay(self) -> Any:  # noqa: ANN401 - of that version
+        """The defect applied to this version, or the finding whose remedy is applied, or None."""
+        return self.finding if self.is_remedied else self.defect
+
+    def repaired(self, scope: str) -> str:
+        """Return the name of the variant of a scope that has this version's repairs."""
+        if not self.repairs:
+            return scope
+        name: str = self["repaired_scope"](self["scope_named"](scope), self.repairs)[0]
+        return name
+
+    def model(self, scope: str) -> Model:
+        """Build the model of a scope, with this version's defect, remedy or repairs applied."""
+        built: Model
+        scope = self.repaired(scope)
+        if self.defect is not None:
+            built = self.defect.put_into(scope)
+        elif self.finding is not None:
+            remedy = self.finding.remedy
+            built = remedy.build(scope) if self.is_remedied else remedy.without(scope)
+        else:
+            built = self["scope_named"](scope).build()
+        return built
+
+    def answers(self) -> Callable[[Step, Parts, Parts], Parts]:
+        """Return a function that extracts the answers that clients got in one step of a script.
+
+        Its result is keyed by the kind of answer and a running number within that kind.
+        """
+        owner_of = self["owner_of"]
+
+        def answered(step: Step, before: Parts, after: Parts) -> Parts:
+            found, counts = {}, Counter[str]()
+            for each in owner_of(step.rule).answers(step, before, after):
+                kind = type(each).__name__.lower()
+                counts[kind] += 1
+                found[f"{kind} {counts[kind]}"] = each
+            return found
+
+        return answered
+
+    def world(self, scope: str) -> World | None:
+        """Return the `[world]` table that a case file needs to run a scope as this version does.
+
+        Returns None for a defect or a remedy outside its own scope, because a case file cannot
+        express that.
+        """
+        pinned, scope = self.defect or self.finding, self.repaired(scope)
+        if pinned is None:
+            return World(scope)
+        key = "defect" if self.defect else "remedy" if self.is_remedied else "finding"
+        return World(scope, **{key: pinned.name}) if pinned.scope == scope else None
+
+
+class Importer:
+    """Finds the modules of one version in its folder."""
+
+    def __init__(self, sources: Sources, side: int) -> None:
+        self.sources, self.side = sources, side
+        self.root, self.package = sources.roots[side], PACKAGES[side]
+
+    def find_spec(
+        self, name: str, _path: Sequence[str] | None = None, _target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        """Return the import spec of a module of this version, or None for any other module."""
+        package, *rest = name.split(".")
+        if package != self.package:
+            return None
+        if not rest:
+            return ModuleSpec(name, None, is_package=True)
+        stem = self.root.joinpath(*rest)
+        for file in (stem / "__init__.py", stem.with_suffix(".py")):
+            if file.is_file():
+                return spec_from_file_location(name, file, loader=Loader(name, file, self))
+        return None
+
+    def __enter__(self) -> str:
+        """Install this importer, and return the name of the version's package."""
+        sys.meta_path.insert(0, self)
+        sys.modules[f"{self.package}.checker.search.model"] = contract
+        return self.package
+
+    def __exit__(self, *_: object) -> None:
+        """Remove this importer, and unload the version's modules."""
+        sys.meta_path.remove(self)
+        for name in [each for each in sys.modules if each.partition(".")[0] == self.package]:
+            del sys.modules[name]
+
+
+class Loader(SourceFileLoader):
+    """Loads a module of one version so that its changed code reports when it runs.
+
+    It neither reads nor writes byte code.
+    """
+
+    def __init__(self, name: str, file: Path, importer: Importer) -> None:
+        super().__init__(name, str(file))
+        self._file, self._importer = file, importer
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Execute the module's source, rewritten so that its changed code reports when it runs."""
+        importer, sources = self._importer, self._importer.sources
+        path = self._file.relative_to(importer.root).as_posix()
+        code = sources.probed(importer.side, path, source_of(self._file, importer.package))
+        vars(module)[PROBE] = sources.note
+        exec(compile(code, self._file, "exec"), vars(module))  # noqa: S102 - what an import does
+
+
+def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
+    """Run git in the working copy."""
+    command = ["git", "-C", str(working_copy()), *arguments]
+    try:
+        return subprocess.run(command, capture_output=True, check=False)  # noqa: S603 - no shell
+    except OSError as error:
+        raise CommandError(
+            f"git cannot be run ({error.strerror}): compare folders instead"
+        ) from None
+
+
+def root_of(name: str | None, stack: ExitStack) -> Path | None:
+    """Return the folder of a named version: a checkout, or a commit in a temporary folder.
+
+    Returns None if the name is neither, and the working copy if there is no name.
+    """
+    if name is None:
+        return working_copy()
+    if not name or NUMBERED.fullmatch(name):
+        return None
+    if is_version(Path(name)):
+        return Path(name).resolve()
+    commit = git("rev-parse", "--quiet", "--verify", "--end-of-options", f"{name}^{{commit}}")
+    if commit.returncode == 1:
+        return None
+    done = commit
+    if not commit.returncode:
+        done = git("archive", "--format=zip", "-0", commit.stdout.decode().strip(), *FOLDERS)
+    if done.returncode:
+        said = done.stderr.decode(errors="replace").partition("\n")[0]
+        raise CommandError(f"{name!r} is neither a checkout nor a commit that git can read: {said}")
+    folder = Path(stack.enter_context(TemporaryDirectory(prefix="malachi-compare-"))).resolve()
+    ZipFile(BytesIO(done.stdout)).extractall(folder)
+    return folder
+
+
+def overlaid(version: Version, name: str) -> Version:
+    """Return the version with the named defect, or the named finding's remedy, applied."""
+    if (defect := version["defect_named"](name)) is not None:
+        return replace(version, name=f"the defect {defect.name}", defect=defect)
+    finding = version["finding_named"](name)
+    if finding is None:
+        raise CommandError(
+            f"there is no version {name!r}: name a commit (a shallow clone may need `git fetch`), a"
+            " folder that holds spec, reference and checker, a defect (D02) or a finding (F1)"
+        )
+    if finding.remedy is None:
+        raise CommandError(f"no rule is known that closes {finding.name}")
+    return replace(version, name=f"the remedy of {finding.name}", finding=finding, is_remedied=True)
+
+
+def facing(version: Version, other: Version) -> Version:
+    """Prepare `version` as the baseline for `other`, if `other` has a remedy applied.
+
+    Both then build their models as the remedy's finding does, which may select another mode.
+    Otherwise `version` is returned unchanged.
+    """
+    if not other.is_remedied or version.overlay is not None:
+        return version
+    return replace(version, finding=version["finding_named"](other.finding.name))
+
+
+@dataclass(frozen=True, slots=True)
+class Pair:
+    """The two versions of a comparison."""
+
+    old: Version
+    new: Version
+    sources: Sources
+
+    def __iter__(self) -> Iterator[Version]:
+        return iter((self.old, self.new))
+
+    @property
+    def overlays(self) -> list[Any]:
+        """The defects, and the findings with remedies, that are applied to either version."""
+        return [each.overlay for each in self if each.overlay is not None]
+
+    @property
+    def is_identical(self) -> bool:
+        """Whether both versions have identical files, and no defect, remedy or repair differs."""
+        return not (self.sources.paths or self.overlays or self.is_repair)
+
+    @property
+    def is_repair(self) -> bool:
+        """Whether only the new version has repairs."""
+        return self.old.repairs != self.new.repairs
+
+
+@contextmanager
+def opened(
+    old: str | None, new: str | None = None, repairs: tuple[str, ...] = ()
+) -> Iterator[Pair]:
+    """Load the two named versions, and yield them as a `Pair`.
+
+    If the only name given is a defect or a remedy, it becomes the new version. `repairs` are
+    applied to both versions, or only to the new one if no version is named.
+    """
+    with ExitStack() as stack:
+        given = [(name, root_of(name, stack)) for name in (old, new)]
+        if new is None and given[0][1] is None:
+            given.reverse()
+        sources = Sources(*(root or working_copy() for _, root in given))
+        versions = []
+        for side, (name, root) in enumerate(given):
+            is_loaded = sources.roots == (INSTALLED, INSTALLED)
+            package = PACKAGE if is_loaded else stack.enter_context(Importer(sources, side))
+            title = name if name and root else "the working copy"
+            version = Version(title, sources.roots[side], package)
+            versions.append(version if root else overlaid(version, name or ""))
+        before, after = (replace(each, repairs=repairs) for each in versions)
+        if old is None:
+            before, after = versions[0], replace(after, name="the same with repairs")
+        if repairs and (before.is_remedied or after.is_remedied):
+            raise CommandError("a remedy is for the documented protocol: leave out the repairs")
+        yield Pair(facing(before, after), facing(after, before), sources)

@@ -1,0 +1,1 @@
+"""Finds what `malachi-model explain` says about an id."""

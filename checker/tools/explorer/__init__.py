@@ -1,0 +1,12 @@
+"""The explorer, in which a user steps through the protocol, goes back, and shares a link.
+
+A link (`links`) names what is explored, such as a scope or a defect (`subjects`), and a list of
+steps. A stage (`stages`, `case_stepping`) executes these steps. `screens` returns everything to
+display for the resulting state, which `snapshots` describes and `picture` draws.
+
+The page in `web/` and the `terminal` only display screens. The page gets them from the `server`, or
+on the site from the same code running in the browser (`bundle`).
+
+An event log has no steps to choose. `log_excerpts` judges it once and draws a few events
+(`logged_state`), and the link holds these pictures (`excerpts`).
+"""

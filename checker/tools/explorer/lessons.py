@@ -1,0 +1,63 @@
+"""Reads the explorer's lessons from `lessons.toml`.
+
+A lesson has a question, a run that demonstrates the answer, and answers to choose from.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cache
+
+from malachi_model.checker.support.inputs import shipped_toml
+
+
+@dataclass(frozen=True, slots=True)
+class Task:
+    """One step of a lesson."""
+
+    text: str
+    """The instruction: what to look at in the picture, and what to do next."""
+    step: str
+    """The label of the step that completes this task."""
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """One of the answers that the user can choose for a lesson's question."""
+
+    text: str
+    why: str
+    is_right: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Lesson:
+    """A guided tutorial: a short run with explanations and a question."""
+
+    title: str
+    question: str
+    story: str
+    scope: str
+    given: list[str]
+    """The labels of the steps that are taken before the lesson begins."""
+    tasks: list[Task]
+    ending: str
+    answers: list[Answer]
+    beside: str = ""
+    """The name of a defect with which the user is invited to replay the lesson's run."""
+    what_if: str = ""
+
+
+@cache
+def lessons() -> Mapping[str, Lesson]:
+    """Return the lessons in order, keyed by the names that open them."""
+    entries = shipped_toml("malachi_model.checker.tools.explorer", "lessons.toml")["lesson"]
+    return {
+        f"lesson-{number}": Lesson(
+            **{
+                **entry,
+                "tasks": [Task(**each) for each in entry["tasks"]],
+                "answers": [Answer(**each) for each in entry["answers"]],
+            }
+        )
+        for number, entry in enumerate(entries, 1)
+    }

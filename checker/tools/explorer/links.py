@@ -1,0 +1,102 @@
+"""Encodes a position in the explorer as the URL fragment, the text after the `#`."""
+
+import re
+import zlib
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from dataclasses import dataclass, fields
+from functools import cache
+from importlib.resources import files
+from pathlib import Path
+from urllib.parse import quote, unquote
+
+from malachi_model.checker.support.inputs import FILE_BYTES
+
+MOST_STEPS = 2_000
+DAMAGED = "this link is damaged or cut off ({}): ask for it again"
+RULES = ("spec", "reference", "checker.model.scopes")
+"""The packages whose code determines the outcomes of steps."""
+
+
+class ExplorerError(Exception):
+    """An error for the explorer's user: one line that says what failed and what to do."""
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """The content of an explorer link: what is opened, under which rules, and the steps taken."""
+
+    open: str = ""
+    """The name of a defect, finding, assumption or lesson; in a handwritten link, also a scope."""
+    scope: str = ""
+    rule: str = ""
+    """The name of the rules to run, such as a defect or `repaired`; empty for the default."""
+    beside: str = ""
+    """The name of a second set of rules, whose run is shown next to the first for comparison."""
+    version: str = ""
+    state: str = ""
+    """A checksum of the state that the author of the link saw."""
+    at: int | None = None
+    """The number of steps after which the state is shown; None for the default position."""
+    steps: tuple[str, ...] | None = None
+    """The ids of the steps taken. None means the stored run of the lesson, defect or case."""
+    case: str = ""
+    """The text of a case file, compressed and encoded for a URL."""
+    log: str = ""
+    """An excerpt of an event log, compressed and encoded for a URL."""
+
+    def __str__(self) -> str:
+        said = {each.name: getattr(self, each.name) for each in fields(self)}
+        said["steps"] = None if self.steps is None else ",".join(self.steps) or "none"
+        return "&".join(
+            f"{key}={quote(str(value), safe=':,=+')}"
+            for key, value in said.items()
+            if value not in {"", None}
+        )
+
+
+def link_of(text: str) -> Link:
+    """Parse a URL or its fragment into a `Link`, ignoring keys unknown to this version."""
+    fragment = text.strip().rpartition("#")[2]
+    if not re.match(r"\w+=", fragment):
+        return Link(unquote(fragment))
+    pairs = (each.partition("=") for each in fragment.split("&"))
+    known = {each.name for each in fields(Link)}
+    said = {key: unquote(value) for key, _, value in pairs if key in known}
+    at, steps = said.pop("at", None), said.pop("steps", None)
+    if at is not None and not re.fullmatch(r"[0-9]{1,9}", at):
+        raise ExplorerError(DAMAGED.format("`at` is no number"))
+    taken = None if steps is None else () if steps in {"", "none"} else tuple(steps.split(","))
+    return Link(**said, at=None if at is None else int(at), steps=taken)
+
+
+def packed(text: str) -> str:
+    """Compress a string and encode it with URL-safe characters."""
+    return urlsafe_b64encode(zlib.compress(text.encode(), 9)).decode().rstrip("=")
+
+
+def unpacked(word: str) -> str:
+    """Decode and decompress a string that `packed` produced."""
+    stream = zlib.decompressobj()
+    try:
+        text = stream.decompress(urlsafe_b64decode(f"{word}=="), FILE_BYTES + 1).decode()
+    except (ValueError, zlib.error):
+        raise ExplorerError(DAMAGED.format("its content cannot be unpacked")) from None
+    if not stream.eof:
+        raise ExplorerError(DAMAGED.format("its content has no end"))
+    return text
+
+
+def checksum(text: str) -> str:
+    """Return the CRC-32 of a string as eight hexadecimal digits."""
+    return f"{zlib.crc32(text.encode(errors='replace')):08x}"
+
+
+@cache
+def version() -> str:
+    """Return a checksum of the source code of the rules.
+
+    It serves as their version, because most changes of the specification have no release number.
+    """
+    roots = [Path(str(files(f"malachi_model.{package}"))) for package in RULES]
+    paths = (path for root in roots for path in sorted(root.rglob("*")))
+    return checksum("".join(p.read_text("utf-8") for p in paths if p.suffix in {".py", ".toml"}))

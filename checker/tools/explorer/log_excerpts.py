@@ -1,0 +1,229 @@
+"""Builds the explorer's excerpt from an event log of any length.
+
+The log is read twice. In the first pass, `judge` picks an event, which determines the relevant
+ranges. The second pass follows the events of these ranges. It draws only the last events before the
+picked one, and those that the picked one contradicts.
+"""
+
+import re
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
+from pathlib import PurePath
+
+from malachi_model.checker.model.calls.calls import CALLS
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.observe.logs.lines import events_in
+from malachi_model.checker.observe.logs.log_format import (
+    FRONTEND_KINDS,
+    KIND_OF,
+    Event,
+    Place,
+    ids_in,
+    named_by,
+    range_of,
+)
+from malachi_model.checker.observe.logs.log_judge import WAITING, Judge, judge_events
+from malachi_model.checker.observe.logs.log_report import Report, Violation
+from malachi_model.checker.observe.logs.stamps import ranges_due, view_of
+from malachi_model.checker.support.wording import counted, in_brief
+from malachi_model.checker.tools.explorer.call_lines import event_in_words
+from malachi_model.checker.tools.explorer.excerpts import Excerpt, Frame
+from malachi_model.checker.tools.explorer.links import ExplorerError
+from malachi_model.checker.tools.explorer.logged_state import Logged, stamps_of
+from malachi_model.checker.tools.explorer.picture import mark_changes
+from malachi_model.spec.vocabulary import RangeId, SegmentId
+
+EVENTS = 30
+"""The number of events that are drawn before the event that `judge` reports."""
+RANGES, FRONTENDS, NAMED = 4, 3, 8
+"""The most ranges, frontends and segments that are drawn.
+
+The limit on segments applies to those that the reported event names.
+"""
+RECENT = 256
+"""The number of recent events kept in memory.
+
+If `judge` rejects an older event, the log is read again to find it.
+"""
+UNREAD = (MalformedError, RecursionError)
+"""The exceptions raised for an event that `judge` reports as unreadable."""
+Reading = Callable[[Report], Iterable[Event]]
+"""A function that reads the log from its beginning."""
+
+
+def excerpt_of(name: str, read: Reading) -> Excerpt:
+    """Return the events of a log that lead up to the first one that no correct node could log.
+
+    If there is none, the excerpt leads to the first harm to clients, or else to the end of the log.
+    """
+    report, found, event = judged(read)
+    ranges = ranges_of(event, found)
+    named = sorted(each for each in (found.about if found else ()) if isinstance(each, SegmentId))
+    logged = Logged(ranges, named[-NAMED:], report.kinds)
+    others = found.contradicts if found else ()
+    drawn = Frames(logged, event.place, others)
+    drawn.follow(read(Report()))
+    word = "impossible" if report.impossible else "harm" if found else ""
+    goal = f"the first {word}{' event' * bool(report.impossible)}" if found else "the last one"
+    of = f" of {', '.join(map(key_text, sorted(ranges)))}" * bool(ranges)
+    return Excerpt(
+        f"Log {name}",
+        f"The events{of} that lead to {goal}: {len(drawn.frames) - 1} of the {report.events:,} that"
+        " were judged. The picture shows only what the log tells.",
+        drawn.frames,
+        drawn.numbers[event.place],
+        word,
+        found.text if found else "",
+        found.clause if found else "",
+        sorted({drawn.numbers[each] for each in others}),
+        list(report.lines(1)),
+    )
+
+
+def excerpt_of_text(name: str, text: str) -> Excerpt:
+    """Return the excerpt of a log that is given as a string."""
+    lines = text.encode().splitlines(keepends=True)
+    return excerpt_of(name, lambda report: events_in(lines, report, name))
+
+
+def judged(read: Reading) -> tuple[Report, Violation | None, Event]:
+    """Judge a log, and return the report, the first violation and its event.
+
+    Without a violation, the event is the last one that concerns a range.
+    """
+    report, recent, refused = Report(), deque[Event](maxlen=RECENT), list[Event]()
+
+    def watched() -> Iterator[Event]:
+        first = None
+        for event in read(report):
+            recent.append(event)
+            yield event
+            if report.impossible and report.impossible[0] is not first:
+                first = report.impossible[0]
+                refused[:] = recent
+
+    judge_events(watched(), Judge(report), WAITING)
+    if not recent:
+        raise ExplorerError("; ".join(["this log has no event", *report.notes()[-1:]]))
+    found = next(iter(report.impossible or report.harm), None)
+    if found is None:
+        return report, None, next((e for e in reversed(recent) if ranges_of(e, None)), recent[-1])
+    for some in (refused, recent, read(Report())):
+        for event in some:
+            if event.place == found.place:
+                return report, found, event
+    raise changed(found.place)
+
+
+def changed(place: Place) -> ExplorerError:
+    """Return the error for an event that is missing when the log is read again."""
+    return ExplorerError(f"{place.file} changed while it was read: open a copy of it")
+
+
+def ranges_of(event: Event, found: Violation | None) -> set[RangeId]:
+    """Return the ranges that a violation concerns, or else those that the event shows."""
+    ranges = sorted(set(map(range_of, found.about))) if found else []
+    with suppress(*UNREAD):
+        before, after = stamps_of(event.fields)
+        ranges += sorted(ranges_due(event.fields, named_by(event.fields), view_of(before)))
+        told = [
+            each
+            for each in sorted({*after.ranges, *ranges})
+            if found and re.search(rf"(?<![\w.-]){re.escape(key_text(each))}\b", found.text)
+        ]
+        ranges = told + ranges or sorted(after.ranges)
+    return set(islice(dict.fromkeys(ranges), RANGES))
+
+
+class Frames:
+    """Draws a picture for each of the events just before one position of a log.
+
+    It also draws the events at some other given positions.
+    """
+
+    def __init__(self, logged: Logged, place: Place, others: Iterable[Place]) -> None:
+        self._logged, self._place, self._pinned = logged, place, {place, *others}
+        self._topics = [each.topic for each in logged.ranges]
+        self._frontends = {each.node for each in self._pinned if is_call(each)}
+        self._skipped = 0
+        self.frames: list[Frame] = []
+        self.numbers: dict[Place, int] = {}
+
+    def follow(self, events: Iterable[Event]) -> None:
+        """Read and draw events until all wanted positions in the log have been reached."""
+        due, waiting = set(self._pinned), deque[Event]()
+        for event in filter(self._is_concerned, events):
+            waiting.append(event)
+            due.discard(event.place)
+            if len(waiting) > EVENTS + 1:
+                self._pass(waiting.popleft())
+            if event.place == self._place or not due:
+                for each in reversed(waiting):
+                    if is_call(each.place) and len(self._frontends) < FRONTENDS:
+                        self._frontends.add(each.place.node)
+                while waiting:
+                    self._draw(waiting.popleft())
+            if not due:
+                return
+        raise changed(min(due))
+
+    def _is_concerned(self, event: Event) -> bool:
+        """Return whether an event may read or change one of the tracked ranges."""
+        place, line, ranges = event.place, event.fields, self._logged.ranges
+        if place in self._pinned or place.name in {"open", "snapshot"} or not ranges:
+            return True
+        if is_call(place) and CALLS[place.name].is_query and KIND_OF[place.name] != "read":
+            return False
+        match line.get("command"):
+            case [_, str(topic), *_] if topic in self._topics:
+                return True
+        try:
+            named = named_by(line)
+        except UNREAD:
+            return False
+        is_own = not named and place.node == self._place.node and is_call(place)
+        if is_own and ("before" not in line or KIND_OF[place.name] == "start"):
+            return True
+        return any(range_of(e) in ranges for ids in (named, ids_in(line.get("after"))) for e in ids)
+
+    def _pass(self, event: Event) -> None:
+        if event.place in self._pinned:
+            self._draw(event)
+            return
+        self._skipped += 1
+        with suppress(*UNREAD):
+            self._logged.take(event)
+
+    def _draw(self, event: Event) -> None:
+        logged, place, nodes = self._logged, event.place, sorted(self._frontends)
+        notes = [f"Left out here, but in the picture: {counted(self._skipped, 'earlier event')}."]
+        notes, self._skipped = notes * bool(self._skipped), 0
+        if not self.frames:
+            picture = logged.picture(nodes, logged.segments())
+            self.frames.append(Frame("Before these events", picture, {}, notes))
+            notes = []
+        notes += [f"Events of {place.node} may be lost before this one."] * event.is_behind_gap
+        if is_call(place) and place.name != "open":
+            with suppress(*UNREAD):  # both stamps of a call show the same segments
+                logged.hold(event, stamps_of(event.fields)[0])
+        shown = logged.segments()
+        before = logged.picture(nodes, shown)
+        try:
+            logged.take(event)
+        except UNREAD as error:
+            notes.append(f"This event cannot be read: {error}")
+        picture = logged.picture(nodes, shown | logged.segments())
+        mark_changes(picture, before)
+        values = {name: in_brief(term, 1000) for name, term in event.fields.items()}
+        label = event_in_words(place.node, event.fields)
+        self.numbers.setdefault(place, len(self.frames))
+        where = f"{PurePath(place.file).name}:{place.line}"
+        self.frames.append(Frame(f"{label} ({where})", picture, values, notes))
+
+
+def is_call(place: Place) -> bool:
+    """Return whether the event at a position in the log comes from a frontend."""
+    return KIND_OF[place.name] in FRONTEND_KINDS

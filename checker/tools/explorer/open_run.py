@@ -1,0 +1,260 @@
+"""A run that is open in the explorer: taking steps, searching, comparing rules and saving."""
+
+import sys
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from difflib import SequenceMatcher
+
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.cases import scope_cases
+from malachi_model.checker.model.cases.case_files import written
+from malachi_model.checker.model.cases.case_types import Breaks, Broken, Heading, WorldCase
+from malachi_model.checker.model.cases.old_labels import as_released
+from malachi_model.checker.model.defects.seeding import judged_by
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.search.report import Move, Trace
+from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.explorer.case_stepping import CallStage
+from malachi_model.checker.tools.explorer.links import ExplorerError, Link, checksum, version
+from malachi_model.checker.tools.explorer.stages import FAULTS, TWIN, Path, WorldStage, alike
+from malachi_model.checker.tools.explorer.subjects import refuse_long, subject_of, world_of
+
+SECONDS, MOST_SECONDS = 5, 80
+"""The time limit of the first search, and the highest limit of repeated searches, in seconds."""
+
+
+@dataclass(frozen=True, slots=True)
+class Searched:
+    """The result of searching for a violation from the current state."""
+
+    words: str
+    way: tuple[str, ...] = ()
+    """The ids of the steps on the shortest path to the violation."""
+    labels: tuple[str, ...] = ()
+    longer: int = 0
+    """The time limit in seconds to offer next, if the search did not finish."""
+
+
+def broken_on(path: Path) -> dict[str, Broken]:
+    """Return the invariants that a run breaks, each with the first step that breaks it."""
+    found: dict[str, Broken] = {}
+    for number, visit in enumerate(path):
+        for each in visit.broken:
+            found.setdefault(each.law, replace(each, step=number))
+    return found
+
+
+def is_played_alike(case: WorldCase, trace: Trace) -> bool:
+    """Return whether `malachi-model run` takes the same steps for a case as the trace has."""
+    run = scope_cases.run_of(case)
+    with suppress(MalformedError):
+        run.result()
+    return tuple(run.moves) == trace.moves
+
+
+def of_another_version(link: Link) -> str:
+    """Return a warning if a link comes from another version of the rules, else an empty string."""
+    if link.version in {"", version()}:
+        return ""
+    return f"This link was made with version {link.version} of the model, and this is {version()}."
+
+
+class Walk:
+    """A run that is open in the explorer, and the position in it that the user is looking at."""
+
+    def __init__(self, link: Link) -> None:
+        self.given, self.beside = link, link.beside
+        self.subject = subject = subject_of(link.open or link.scope, link.case)
+        self.rule = link.rule or subject.rule
+        self.stage = subject.stage(self.rule)
+        self.path = [self.stage.first]
+        self.notices: list[str] = []
+        begun = len(subject.lesson.given) if subject.lesson else 0
+        recorded = subject.recorded[:begun] if subject.lesson else subject.recorded
+        self.extend(recorded if link.steps is None else link.steps)
+        if subject.failure is not None and link.steps is None:
+            begun = subject.failure.step
+        wanted = link.at if link.at is not None else len(link.steps) if link.steps else begun
+        self.at = min(wanted, len(self.path) - 1)
+        self._compare_with_sender(wanted)
+
+    def _compare_with_sender(self, wanted: int) -> None:
+        """Warn the user if the state shown differs from the one that the link's author saw."""
+        link, notices = self.given, self.notices
+        if link.scope not in {"", self.subject.scope}:
+            notices.insert(0, f"The scope was {link.scope}, and is {self.subject.scope} now.")
+        if wanted > self.at:
+            notices.append(f"The link leads to step {wanted}, and the run ends at step {self.at}.")
+        elif link.state not in {"", self.link.state}:
+            notices.append("The state here is not the one that the link was made in.")
+        if other := of_another_version(link):
+            same = ", and lead to the same state" * bool(link.state)
+            fits = "It no longer fits." if notices else f"Its steps can all be taken{same}."
+            notices.insert(0, f"{other} {fits}")
+
+    @property
+    def past(self) -> Path:
+        """The states from the initial one up to the current position."""
+        return self.path[: self.at + 1]
+
+    @property
+    def tokens(self) -> tuple[str, ...]:
+        """The ids of all steps of the run, as a link writes them."""
+        return tuple(each.token for each in self.path[1:])
+
+    @property
+    def link(self) -> Link:
+        """The link to the current position."""
+        values = self.stage.values(self.path[self.at])
+        return replace(
+            self.given,
+            open="" if self.given.open == self.subject.scope else self.given.open,
+            scope=self.subject.scope,
+            rule="" if self.rule == self.subject.rule else self.rule,
+            beside=self.beside,
+            version=version(),
+            state=checksum(str(sorted((name, as_released(values[name])) for name in values))),
+            at=self.at,
+            steps=None if self.given.case and self.tokens == self.subject.recorded else self.tokens,
+        )
+
+    def extend(self, tokens: tuple[str, ...]) -> None:
+        """Append steps to the run; stop with a notice at the first one that cannot be taken."""
+        refuse_long(len(self.path) - 1 + len(tokens))
+        for token in tokens:
+            step = f"Step {len(self.path)}, “{token.partition('~')[0].replace('-', ' ')}”,"
+            try:
+                visit = self.stage.take(self.path, token)
+            except ExplorerError as error:
+                self.notices.append(f"The run stops before {error}")
+                return
+            if visit is None and len(same := alike(self.stage.choices(self.path), token)) == 1:
+                visit = self.stage.take(self.path, same[0].token)
+                self.notices += [f"{step} has another outcome here: {same[0].label}."] * (
+                    "~" in token
+                )
+            if visit is None:
+                self.notices.append(f"{step} cannot be taken here, so the run stops before it.")
+                return
+            self.path.append(visit)
+
+    def take(self, tokens: tuple[str, ...]) -> None:
+        """Take steps from the current position.
+
+        If the run went on differently, drop its old steps.
+        """
+        if self.tokens[self.at : self.at + len(tokens)] != tokens:
+            del self.path[self.at + 1 :]
+            self.extend(tokens)
+        self.at = min(self.at + len(tokens), len(self.path) - 1)
+
+    def under(self, rule: str) -> tuple[Path, list[str]]:
+        """Replay the run so far under other rules; return its states and notes on differences.
+
+        A step that cannot be taken under those rules is skipped, and the state before it is
+        repeated.
+        """
+        stage = self.subject.stage(rule)
+        taken, aligned, notes = [stage.first], [stage.first], []
+        for number, own in enumerate(self.past[1:], 1):
+            is_fault = alike(self.stage.choices(self.path[:number]), own.token)[0].group == FAULTS
+            ranked = [
+                (
+                    each.token == own.token,
+                    SequenceMatcher(None, each.label, own.label).ratio(),
+                    each,
+                )
+                for each in alike(stage.choices(taken), own.token)
+                if (each.group == FAULTS) == is_fault
+            ]
+            try:
+                visit = stage.take(taken, max(ranked)[2].token) if ranked else None
+            except ExplorerError:
+                visit = None
+            if visit is None:
+                notes.append(f"Step {number} cannot happen here: {own.label}.")
+            else:
+                taken.append(visit)
+                notes += [f"Step {number} here: {visit.label}."] * (visit.label != own.label)
+            aligned.append(taken[-1])
+        return aligned, notes
+
+    def swap(self) -> None:
+        """Swap the current rules with the rules that they are being compared to."""
+        self.path = list(dict.fromkeys(self.under(self.beside)[0]))
+        self.rule, self.beside = self.beside, self.rule
+        self.stage, self.at = self.subject.stage(self.rule), len(self.path) - 1
+
+    def search(self, seconds: float) -> Searched:
+        """Search for the shortest path from here that breaks an invariant not yet broken."""
+        if not isinstance(self.stage, WorldStage):
+            return self._look_ahead()
+        broken = broken_on(self.past)
+        model = judged_by(self.stage.model, self.stage.laws.keys() - broken.keys())
+        report = search(
+            replace(model, initial=self.path[self.at].parts, accepting=None, symmetries=()),
+            max_seconds=min(seconds, MOST_SECONDS),
+            options=Options(engine="plain" if sys.platform == "emscripten" else "auto"),
+        )
+        if report.trace is not None:
+            moves, law = report.trace.moves, report.trace.law
+            return Searched(
+                f"Yes, in {counted(len(moves), 'step')}. Broken: {law.sentence} ({law.clause})",
+                tuple(each.token for each in self.stage.follow(self.path[self.at], moves)[1:]),
+                tuple(each.label for each in moves),
+            )
+        states, other = counted(report.states, "state"), " other" * bool(broken)
+        if report.stopped_by is not None:
+            said = f"Not known. The search stopped after {states}, and no{other} invariant broke."
+            return Searched(said, longer=int(max(SECONDS, seconds * 4)) * (seconds < MOST_SECONDS))
+        said = (
+            f"No. Every{other} invariant holds in the {states} that this scope reaches from here."
+        )
+        known = [e.name for e in FINDINGS if e.scope == self.subject.scope and e.name != self.rule]
+        see = f" Findings in this scope, with their own invariant or mode: {', '.join(known)}."
+        return Searched(said + see * bool(known))
+
+    def _look_ahead(self) -> Searched:
+        """Look for a violation in the remaining steps of a case file that lists frontend calls.
+
+        Unlike a scope, such a case has no bounds, so other runs cannot be searched.
+        """
+        for each in broken_on(self.path).values():
+            if each.step > self.at:
+                return Searched(
+                    f"Yes, at step {each.step} of this run: {each.sentence} ({each.clause})",
+                    self.tokens[self.at : each.step],
+                    tuple(one.label for one in self.path[self.at + 1 : each.step + 1]),
+                )
+        return Searched(
+            "Not known. No step ahead in this run breaks an invariant that has held so far. Other"
+            " runs are not searched: a case of calls has no bounds, as a scope has."
+        )
+
+    def saved(self) -> str:
+        """Return the run so far as the text of a case that passes under `malachi-model run`."""
+        if not self.at:
+            raise ExplorerError("a case has at least one step: take one first")
+        heading, own = Heading(self.subject.title, "Saved from the explorer."), self.subject.case
+        first = next(iter(broken_on(self.past).values()), None)
+        breaks = None if first is None else Breaks(first.law, first.step)
+        if isinstance(self.stage, CallStage):
+            pairs = zip(self.stage.steps(self.past), self.past[1:], strict=True)
+            steps = tuple(replace(one, expected={}) if at.notes else one for one, at in pairs)
+            return written(replace(self.stage.case, heading=heading, steps=steps, breaks=breaks))
+        assert isinstance(self.stage, WorldStage), "there are two kinds"
+        if breaks is not None and breaks.law not in self.stage.laws:
+            # What never comes about is said of a whole run.
+            breaks = own.breaks if own is not None and breaks.step == self.at else None
+        moves = tuple(Move(each.step, each.label, each.parts) for each in self.past[1:])
+        trace = Trace(self.stage.first.parts, moves, scope_cases.NO_LAW)
+        world = world_of(self.subject.scope, self.rule)
+        case = scope_cases.case_of(trace, world, self.stage.show, heading.name, heading.about)
+        twins = [at for at, each in enumerate(self.past) if each.token.endswith(TWIN)]
+        if twins and not is_played_alike(case, trace):
+            raise ExplorerError(
+                f"step {twins[0]} has the same words as another outcome, which a case would take"
+                " in its place: keep this run as a link"
+            )
+        return written(replace(case, breaks=breaks))

@@ -1,0 +1,381 @@
+"""Builds the explorer's screens as plain data; `answer` is the web page's only entry point."""
+
+import json
+import re
+from base64 import b64decode
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.findings.assumptions import Assumption
+from malachi_model.checker.model.findings.findings import Finding
+from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.inputs import UnreadableError, text_of
+from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.explorer.case_stepping import CASE, NEXT
+from malachi_model.checker.tools.explorer.costs import cost_of
+from malachi_model.checker.tools.explorer.excerpts import excerpt_in
+from malachi_model.checker.tools.explorer.lessons import Answer, lessons
+from malachi_model.checker.tools.explorer.links import ExplorerError, Link, link_of, packed, version
+from malachi_model.checker.tools.explorer.open_run import (
+    Searched,
+    Walk,
+    broken_on,
+    of_another_version,
+)
+from malachi_model.checker.tools.explorer.picture import Box, mark_changes, pictures
+from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path
+from malachi_model.checker.tools.explorer.subjects import (
+    REMEDY,
+    Entry,
+    catalog,
+    evidence_named,
+    rule_in_words,
+    switches,
+)
+from malachi_model.spec.clauses import clauses
+from malachi_model.spec.premises import in_words
+
+OF_A_LOG = re.compile(rb'^(?! *(#|\w+ =)).*("malachi-events/|"event"\s*:)', re.MULTILINE)
+"""Matches a line that shows a file to be an event log, and not a case file.
+
+That is a log's header or an event, outside any comment or `key =` line of a case file.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """A request to the explorer: a link, and an action to perform at its position."""
+
+    link: str
+    at: int | None = None
+    """The number of steps after which the state is to be shown."""
+    take: tuple[str, ...] = ()
+    beside: str | None = None
+    swap: bool = False
+    search: float = 0
+    """The time limit, in seconds, for a search for a violation from the current state."""
+    save: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Violation:
+    """A broken invariant, or something that an implementation was not allowed to do."""
+
+    step: int
+    sentence: str
+    clause: str
+    rule: str
+    """The sentence of the clause that is violated."""
+    chapter: str
+    cost: str
+    verb: str = "breaks"
+    contradicts: tuple[tuple[int, str], ...] = ()
+    """The steps that the violating step contradicts, as pairs of number and label."""
+
+
+@dataclass(frozen=True, slots=True)
+class Side:
+    """One panel of a screen: the state and the verdict under one set of rules."""
+
+    rules: str
+    picture: list[Box]
+    verdict: str
+    violations: list[Violation]
+    notes: list[str]
+    values: dict[str, str]
+    laws: list[str]
+
+
+@dataclass(frozen=True, slots=True)
+class Guide:
+    """The text of a lesson at the current position."""
+
+    question: str
+    text: str
+    progress: str = ""
+    back: int | None = None
+    """The step to go back to, if the user has left the lesson's run."""
+    answers: list[Answer] = field(default_factory=list)
+    beside: str = ""
+    what_if: str = ""
+    following: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Screen:
+    """Everything that the explorer displays at one position of a run."""
+
+    link: str
+    title: str
+    about: str
+    scope: str
+    notices: list[str]
+    at: int
+    labels: list[str]
+    """The labels of the initial state and of every step, including those after the current one."""
+    breaking: list[int]
+    noted: list[int]
+    """The numbers of the steps whose outcome differs from what the case file expects."""
+    flags: dict[int, str]
+    """Remarks on other notable steps, by step number, for the list of steps."""
+    sides: list[Side]
+    choices: list[Choice]
+    ahead: str
+    """The id of the choice that continues the current run or lesson."""
+    beside: str
+    switches: list[Entry]
+    guide: Guide | None
+    left: tuple[str, str] | None = None
+    """The link and description of the previous run, if the user has just taken another step."""
+    searched: Searched | None = None
+    saved: str = ""
+    is_log: bool = False
+
+
+def screen_for(request: Request) -> Screen:
+    """Perform a request and return the resulting screen. Raises ExplorerError."""
+    link = link_of(request.link)
+    try:
+        return screen_of_log(link, request) if link.log else _after(Walk(link), request)
+    except (ExplorerError, MalformedError, ModelError) as error:
+        other, line = of_another_version(link), getattr(error, "line", None)
+        said = f"line {line}: {error}" if line else str(error)
+        raise ExplorerError(f"{other} It no longer fits: {said}" if other else said) from None
+
+
+def _after(walk: Walk, request: Request) -> Screen:
+    if request.at is not None:
+        walk.at = max(0, min(request.at, len(walk.path) - 1))
+    before, last = walk.link, walk.path[-1]
+    steps = len(walk.tokens)
+    walk.take(tuple(request.take))
+    if request.beside is not None:
+        walk.beside = request.beside
+    if request.swap and walk.beside:
+        walk.swap()
+    left = str(replace(before, at=steps, state="")), f"{counted(steps, 'step')}, to: {last.label}"
+    return replace(
+        screen_of(walk),
+        left=left if steps and last not in walk.path else None,
+        searched=walk.search(request.search) if request.search else None,
+        saved=walk.saved() if request.save else "",
+    )
+
+
+def screen_of(walk: Walk) -> Screen:
+    """Return the explorer's screen for the step of a run that the user is looking at."""
+    subject, guide = walk.subject, guide_of(walk)
+    planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
+
+    def order(choice: Choice) -> tuple[bool, bool, bool, str]:
+        group = choice.group
+        return group != CASE, group == FAULTS, not group.startswith("Frontend"), group
+
+    return Screen(
+        link=str(walk.link),
+        title=subject.title,
+        about=subject.about,
+        scope=subject.scope,
+        notices=walk.notices,
+        at=walk.at,
+        labels=[each.label for each in walk.path],
+        breaking=sorted({each.step for each in broken_on(walk.path).values()}),
+        noted=[at for at, each in enumerate(walk.path) if each.notes],
+        flags={each.step: f"✗ {each.verb}" for each in reported(walk, walk.path)},
+        sides=sides_of(walk),
+        choices=sorted(walk.stage.choices(walk.past), key=order),
+        ahead="".join(planned[walk.at : walk.at + 1]),
+        beside=walk.beside,
+        switches=[each for each in switches(subject.scope, subject.rule) if each.name != walk.rule],
+        guide=guide,
+    )
+
+
+def screen_of_log(link: Link, request: Request) -> Screen:
+    """Return the screen for one event of a log; by default, the event that `judge` names."""
+    if request.search or request.save or request.beside or link.beside:
+        raise ExplorerError(
+            "a log shows one run, and only in part: it cannot be searched, played under other"
+            " rules or saved as a case. Its link keeps it"
+        )
+    log = excerpt_in(link.log)
+    labels = [each.label for each in log.frames]
+    at = next(each for each in (request.at, link.at, log.at) if each is not None)
+    at = max(0, min(at + len(request.take), len(labels) - 1))
+    frame, other = log.frames[at], of_another_version(link)
+    verb = "shows harm" if log.word == "harm" else "is impossible"
+    others = tuple((each, labels[each]) for each in log.contradicts)
+    found = [replace(cited(log.at, log.text, log.clause, verb), contradicts=others)]
+    flags = dict.fromkeys(log.contradicts, f"≠ contradicts step {log.at}") | {log.at: f"✗ {verb}"}
+    if not log.word:
+        verdict, found, flags = "".join(log.report[-1:]), [], {}
+    elif at < log.at:
+        verdict, found = f"Ahead: step {log.at} {verb}", []
+    elif log.word == "harm":
+        verdict = "No judged event is impossible: the protocol can do such harm by itself"
+    else:
+        verdict = "The log is refused"
+    choices = [Choice(NEXT, label, "The log") for label in labels[at + 1 : at + 2]]
+    return Screen(
+        link=str(replace(link, at=at)),
+        title=log.title,
+        about=log.about,
+        scope="",
+        notices=[f"{other} The verdict is that version's: open the log again."] * bool(other),
+        at=at,
+        labels=labels,
+        breaking=[],
+        noted=[],
+        flags=flags,
+        sides=[
+            Side("As logged", frame.picture, verdict, found, frame.notes, frame.values, log.report)
+        ],
+        choices=choices,
+        ahead=NEXT * bool(choices),
+        beside="",
+        switches=[],
+        guide=None,
+        is_log=True,
+    )
+
+
+def cited(step: int, sentence: str, name: str, verb: str = "breaks") -> Violation:
+    """Return a `Violation` of a clause, with the clause's text and the impact on users."""
+    clause = next((each for each in clauses() if each.id == name), None)
+    if clause is None:
+        return Violation(step, sentence, name, "", "", "", verb)
+    return Violation(step, sentence, name, clause.sentence, clause.chapter, cost_of(clause), verb)
+
+
+def reported(walk: Walk, path: Path) -> list[Violation]:
+    """Return the failure that is recorded in a saved case file, as a list of 0 or 1 `Violation`.
+
+    The list is empty unless `path` follows the case up to the failing step.
+    """
+    subject, found = walk.subject, walk.subject.failure
+    if found is None or path[0] is not subject.stage(subject.rule).first:
+        return []
+    taken = tuple(each.token for each in path[1 : found.step + 1])
+    return [cited(*found)] * (taken == subject.recorded[: found.step])
+
+
+def sides_of(walk: Walk) -> list[Side]:
+    """Return the panels of a screen.
+
+    Normally there is one panel, which highlights what the last step changed. When two sets of rules
+    are compared, there are two panels, which highlight how their states differ.
+    """
+    stage, past = walk.stage, walk.past
+    path, notes = walk.under(walk.beside) if walk.beside else (past[:-1] or past, [])
+    clusters = (
+        stage.cluster(past[-1]),
+        walk.subject.stage(walk.beside or walk.rule).cluster(path[-1]),
+    )
+    own, other = pictures(*clusters, has_ranges=stage.has_ranges)
+    mark_changes(own, other)
+    is_idle = walk.at > 0 and walk.subject.scope != "" and past[-1].parts == past[-2].parts
+    sides = [side_of(walk, walk.rule, past, own, ["This step changed nothing."] * is_idle)]
+    if walk.beside:
+        mark_changes(other, own)
+        if not notes and path[-1].parts == past[-1].parts:
+            notes = ["So far these rules make no difference."]
+        sides.append(side_of(walk, walk.beside, path, other, notes))
+    return sides
+
+
+def side_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[str]) -> Side:
+    """Return one panel: the picture of a state with its verdict."""
+    stage, case = walk.subject.stage(rule), walk.subject.case
+    broken = list(violations(path, rule, case.breaks.law if case and case.breaks else ""))
+    verdict = f"{counted(len(broken), 'invariant')} broken"
+    if not broken:
+        judged = len(stage.laws)
+        verdict = "The invariant holds" if judged == 1 else f"All {judged} invariants hold"
+    failed = reported(walk, path)
+    return Side(
+        rule_in_words(rule, walk.subject.scope),
+        picture,
+        verdict + " in the reference, which the picture shows" * bool(failed),
+        failed + broken,
+        [*notes, *path[-1].notes],
+        stage.values(path[-1]),
+        [f"{in_words(name)} {clause}" for name, clause in stage.laws.items()],
+    )
+
+
+def violations(path: Path, rule: str, first: str) -> Iterator[Violation]:
+    """Yield the violations in a run, the latest first.
+
+    Within one step, the invariant named `first` comes before the others.
+    """
+    for each in sorted(broken_on(path).values(), key=lambda one: (-one.step, one.law != first)):
+        plain = cited(each.step, each.sentence, each.clause)
+        match evidence_named((each.finding or rule).partition(" ")[0].removesuffix(REMEDY)):
+            case Finding(law=law, seen_as=cost) | Assumption(law=law, clients_see=cost) if (
+                cost and (law == each.law)
+            ):
+                cost = f"{cost[0].upper()}{cost[1:].removesuffix('.')}."
+            case _:
+                cost = plain.cost
+        cost += f" This is the known finding {each.finding}." if each.finding else ""
+        yield replace(plain, cost=cost)
+
+
+def guide_of(walk: Walk) -> Guide | None:
+    """Return the lesson's text for the current position, or None outside a lesson."""
+    lesson, planned = walk.subject.lesson, walk.subject.recorded
+    if lesson is None or walk.rule != walk.subject.rule:
+        return None
+    taken, done = walk.tokens[: walk.at], walk.at - len(lesson.given)
+    back = next((at for at, each in enumerate(taken) if planned[at : at + 1] != (each,)), None)
+    if back is not None:
+        said = "That can happen too, but the lesson goes another way. Look around, or go back."
+        return Guide(lesson.question, said, back=back)
+    if done < 0:
+        return Guide(lesson.question, f"The lesson begins after step {len(lesson.given)}.")
+    if done < len(lesson.tasks):
+        return Guide(lesson.question, lesson.tasks[done].text, f"{done + 1} of {len(lesson.tasks)}")
+    names = list(lessons())
+    return Guide(
+        lesson.question,
+        lesson.ending,
+        answers=lesson.answers,
+        beside=lesson.beside,
+        what_if=lesson.what_if,
+        following="".join(names[names.index(walk.given.open) + 1 :][:1]),
+    )
+
+
+def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - any part of a screen
+    return {name: getattr(value, name) for name in value.__slots__}
+
+
+def link_to_text(name: str, text: str) -> Link:
+    """Return a link that embeds the given case, or an excerpt of the given event log."""
+    if not OF_A_LOG.search(text.encode()):
+        return Link(case=packed(text))
+    # The site compiles what it imports, and most readers open no log.
+    from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of_text  # noqa: PLC0415
+
+    return Link(version=version(), log=excerpt_of_text(name, text).packed())
+
+
+def answer(text: str) -> str:
+    """Handle a JSON request of the web page; return a screen, the catalog or an error as JSON.
+
+    In place of a link the request may hold a `file`: a case or a log in base 64, and its `name`.
+    """
+    asked: dict[str, Any] = json.loads(text)
+    try:
+        if "file" in asked:
+            content = text_of(b64decode(asked.pop("file")))
+            asked["link"] = str(link_to_text(asked.pop("name", "log"), content))
+        if asked["link"]:
+            return json.dumps({"screen": screen_for(Request(**asked))}, default=_fields)
+    except (ExplorerError, UnreadableError, CommandError) as error:
+        return json.dumps({"error": str(error)})
+    questions = {name: each.question for name, each in lessons().items()}
+    return json.dumps({"catalog": list(catalog()), "questions": questions})

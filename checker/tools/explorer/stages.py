@@ -1,0 +1,247 @@
+"""Executes steps for the explorer, and tracks the visited states and the choices in each."""
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol
+
+from malachi_model.checker.model.cases import scope_cases
+from malachi_model.checker.model.cases.case_types import Broken, Heading, World, WorldCase
+from malachi_model.checker.model.cases.old_labels import as_released
+from malachi_model.checker.model.cluster.state import Surroundings, Task
+from malachi_model.checker.model.mechanisms.variables import Left, Troubles
+from malachi_model.checker.search.model import Model, Parts, Step
+from malachi_model.checker.search.report import Move
+from malachi_model.checker.search.tables import run_rule
+from malachi_model.checker.support.differences import differences, shown
+from malachi_model.checker.tools.explorer.links import checksum
+from malachi_model.checker.tools.explorer.snapshots import (
+    BROKER,
+    CONSUMERS,
+    COORDINATOR,
+    COPY,
+    OTHERS,
+    Cluster,
+    cluster_of,
+)
+
+BROKERS, FAULTS = "Brokers", "Faults"
+TWIN = "x"
+"""The suffix that makes a step's id in a link unique if two outcomes have the same label."""
+MISHAPS = ("spares", "shortages", "failovers", "deaths", "failures", "restarts", "mutes", "crashes")
+"""The budgets that count faults, such as `restarts`, in the scopes that have a consumer.
+
+A step that uses one of them is shown as a fault. They are fields of `Left` and `Troubles`.
+"""
+
+
+class Choice(NamedTuple):
+    """A step, with one specific outcome, that the user can take next."""
+
+    token: str
+    """The id of the choice in a link: the step's name, `~`, and a checksum of the outcome."""
+    label: str
+    group: str
+    """The heading under which the choice is listed: the step's actor, or the heading for faults."""
+
+
+@dataclass(slots=True, eq=False)
+class Visit:
+    """A state that the explorer has reached, and the step that led to it."""
+
+    parts: Parts
+    token: str = ""
+    step: str = ""
+    label: str = "The start"
+    broken: tuple[Broken, ...] = ()
+    notes: tuple[str, ...] = ()
+    """Remarks to show at this state, for example that the case expects another outcome."""
+    following: dict[str, "Visit"] = field(default_factory=dict)
+
+
+Path = Sequence[Visit]
+"""The states of a run, from the first one on."""
+
+
+class Stage(Protocol):
+    """The interface through which the explorer executes steps, of a model or of a case file."""
+
+    first: Visit
+    laws: Mapping[str, str]
+    """The invariants that are checked at each step, each mapped to its clause."""
+    has_ranges: bool
+    """Whether step labels name the range even while there is only one range."""
+
+    def choices(self, path: Path) -> list[Choice]:
+        """Return the steps that are possible at the end of a path."""
+
+    def take(self, path: Path, token: str) -> Visit | None:
+        """Take the next step `token` after the run `path`; return the new state, or None."""
+
+    def cluster(self, visit: Visit) -> Cluster:
+        """Return a visited state as a `Cluster`, for drawing."""
+
+    def values(self, visit: Visit) -> dict[str, str]:
+        """Return all components of a state as strings, as the command line prints them."""
+
+
+def slug(words: str) -> str:
+    """Replace spaces and punctuation by hyphens, so that a phrase can appear in a link."""
+    return re.sub(r"[^\w.]+", "-", words)
+
+
+def token_of(step: str, label: str) -> str:
+    """Return the id that a link uses for one outcome of a step.
+
+    The id does not depend on which other steps exist.
+    """
+    return f"{slug(step)}~{checksum(as_released(label))[:4]}"
+
+
+def alike(choices: Sequence[Choice], token: str) -> list[Choice]:
+    """Return the choice whose id is `token`. If there is none, return its step's other outcomes."""
+    step = token.partition("~")[0]
+    same = [each for each in choices if each.token.partition("~")[0] == step]
+    return [each for each in same if each.token == token] or same
+
+
+class WorldStage:
+    """Executes the model that the checker searches, one step at a time."""
+
+    def __init__(self, model: Model, show: Callable[[Parts], Parts]) -> None:
+        self.model, self.show = model, show
+        self.laws: Mapping[str, str] = {each.name: each.clause for each in model.laws} | {
+            each.name: each.clause for each in model.step_laws
+        }
+        self.has_ranges = "logs" in model.initial or "disks" in model.initial
+        case = WorldCase(Heading(""), World(model.name), ())
+        self._judge = scope_cases.Run(case, scope_cases.Stage(model, show))
+        self._known: dict[Visit, dict[str, tuple[Choice, Step, Parts, str]]] = {}
+        self.first = Visit(model.initial, broken=tuple(self._judge.broken_in(model.initial)))
+
+    def _outcomes(self, visit: Visit) -> dict[str, tuple[Choice, Step, Parts, str]]:
+        if visit not in self._known:
+            found: dict[str, tuple[Choice, Step, Parts, str]] = {}
+            for step in self.model.steps:
+                for label, values in run_rule(step, [visit.parts[name] for name in step.reads]):
+                    after = {**visit.parts, **dict(zip(step.writes, values, strict=True))}
+                    token, said = token_of(step.name, label), label
+                    if token in found:
+                        said += self._unlike(found[token][2], after)
+                    while token in found:
+                        token += TWIN
+                    group = (
+                        FAULTS
+                        if is_fault(step, visit.parts, after)
+                        else actor(step, label, visit.parts)
+                    )
+                    found[token] = Choice(token, said, group), step, after, label
+            self._known[visit] = found
+        return self._known[visit]
+
+    def _unlike(self, first: Parts, after: Parts) -> str:
+        """Return a label suffix that distinguishes two outcomes with the same label."""
+        old, new = self.show(first), self.show(after)
+        places = [each for name in old for each in differences(old[name], new[name], name)]
+        said = "; ".join(f"{each.path}: {shown(each.after)}" for each in places[:2])
+        return f" (in another way{', with ' * bool(said)}{said})"
+
+    def choices(self, path: Path) -> list[Choice]:
+        """Return every outcome of every step that is enabled after the run `path`."""
+        return [choice for choice, *_ in self._outcomes(path[-1]).values()]
+
+    def take(self, path: Path, token: str) -> Visit | None:
+        """Take a step, and check the invariants on the step and on the resulting state."""
+        visit = path[-1]
+        if token not in visit.following and token in self._outcomes(visit):
+            _, step, after, label = self._outcomes(visit)[token]
+            broken = *self._judge.broken_by(step, visit.parts, after), *self._judge.broken_in(after)
+            visit.following[token] = Visit(after, token, step.name, label, broken)
+        return visit.following.get(token)
+
+    def follow(self, start: Visit, moves: Iterable[Move]) -> list[Visit]:
+        """Replay the steps of a counterexample or a case, and return the states.
+
+        The steps must come from the same rules as this stage has.
+        """
+        path = [start]
+        for move in moves:
+            token = token_of(move.step, move.label)
+            outcomes = self._outcomes(path[-1])
+            while token + TWIN in outcomes and outcomes[token][2] != move.parts:
+                token += TWIN
+            visit = self.take(path, token)
+            assert visit is not None, "the same rules have just taken it"
+            path.append(visit)
+        return path
+
+    def cluster(self, visit: Visit) -> Cluster:
+        """Return a visited state as a `Cluster`, for drawing."""
+        return cluster_of(visit.parts, self.show)
+
+    def values(self, visit: Visit) -> dict[str, str]:
+        """Return all components of a state as strings, as counterexamples show them."""
+        return {name: shown(value) for name, value in self.show(visit.parts).items()}
+
+
+def task_in(part: object) -> Task | None:
+    """If a state component is a queue of a script's actions, return the next action; else None."""
+    return part[0] if isinstance(part, tuple) and part and isinstance(part[0], Task) else None
+
+
+def is_fault(step: Step, before: Parts, after: Parts) -> bool:
+    """Return whether a step is a fault: it loses a message or spends from a fault budget."""
+
+    def budgets(parts: Parts) -> Iterator[object]:
+        for name in step.writes:
+            if isinstance(parts[name], Left | Troubles):
+                yield [getattr(parts[name], each, 0) for each in MISHAPS]
+            elif name.endswith(("faults", "restarts")):
+                yield parts[name]
+
+    for name in step.writes:
+        old, new = before[name], after[name]
+        if isinstance(old, Surroundings) and isinstance(new, Surroundings):
+            if new.down - old.down or new.damaged - old.damaged:
+                return True
+        elif (task := task_in(old)) and (task.fault or task.name == "restart"):
+            return True
+    return step.rule_name.startswith("lose") or list(budgets(before)) != list(budgets(after))
+
+
+def actor_of_script(task: Task, words: str) -> str:
+    """Return the name of the participant, such as a frontend, that performs a script's action.
+
+    It cannot be derived from the step, as in other models: a script's step writes every component
+    of the state, and `c0` or `b0` in its label may be the name of a record.
+    """
+    if re.search(r"consumer|is read through", words):
+        return CONSUMERS
+    if words.startswith("the coordinator "):
+        return COORDINATOR
+    if task.front and "fails with" in words:
+        return f"Frontend {task.front}"
+    return BROKERS if re.search(r"\bb\d|\.s\d", words) else OTHERS
+
+
+def actor(step: Step, label: str, before: Parts) -> str:  # noqa: PLR0911 - one for each participant
+    """Return the name of the participant, such as a frontend, that takes a step.
+
+    This is the subject of the step's label, or else the owner of the state components that the step
+    writes.
+    """
+    subject = re.sub(r"^(the|a new|a) ", "", label).partition(" ")[0]
+    written = [re.split(r"[./]", name)[0] for name in step.writes]
+    if re.fullmatch(r"f\d+", subject):
+        return f"Frontend {subject}"
+    if task := next(filter(None, (task_in(before[name]) for name in step.writes)), None):
+        return actor_of_script(task, label.partition(":")[0])
+    if re.fullmatch(r"c\d+|consumer", subject):
+        return CONSUMERS
+    if subject in {"coordinator", "retention"} or step.rule_name == "expire":
+        return COORDINATOR
+    if any(BROKER.fullmatch(e) or COPY.fullmatch(e) or e == "logs" for e in (subject, *written)):
+        return BROKERS
+    if "coordinator" in written:
+        return COORDINATOR
+    return next((f"Frontend {each}" for each in written if re.fullmatch(r"f\d+", each)), OTHERS)

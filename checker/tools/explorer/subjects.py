@@ -1,0 +1,355 @@
+"""The things that the explorer can open, called subjects.
+
+They are scopes, lessons, defects, findings, assumptions and case files.
+"""
+
+import re
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import lru_cache
+from importlib.resources import files
+from typing import NamedTuple
+
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.cases import scope_cases
+from malachi_model.checker.model.cases.case_files import parse, written
+from malachi_model.checker.model.cases.case_types import CallCase, Case, World, WorldCase
+from malachi_model.checker.model.cases.scope_cases import is_akin
+from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
+from malachi_model.checker.model.defects.seeding import Defect
+from malachi_model.checker.model.findings.assumptions import (
+    ASSUMPTIONS,
+    Assumption,
+    assumption_named,
+)
+from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
+from malachi_model.checker.model.scopes.naming import is_scripted, parsed, rules_of
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import (
+    SCOPES,
+    no_such_scope,
+    repaired_scope,
+    scope_named,
+)
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.wording import unknown
+from malachi_model.checker.tools.explorer.case_stepping import NEXT, CallStage
+from malachi_model.checker.tools.explorer.lessons import Lesson, lessons
+from malachi_model.checker.tools.explorer.links import MOST_STEPS, ExplorerError, unpacked
+from malachi_model.checker.tools.explorer.stages import Stage, WorldStage, slug, token_of
+
+SPECIFIED, REMEDY = "specified", "-remedy"
+"""The explorer's name for the unchanged rules, and its suffix for the rules with a remedy.
+
+For example, `F6-remedy` means the rules with the remedy of finding F6.
+"""
+REPAIRED = "repaired"
+"""The name of the rules with all repairs. A subset of repairs is named `repaired:NAME+NAME`."""
+MODES = ("raft", "authoritative")
+RECORDED = "recorded"
+"""The folder of stored counterexamples, which the site's explorer loads instead of searching."""
+Evidence = Defect | Finding | Assumption
+
+
+class Entry(NamedTuple):
+    """An entry of a menu, with its group, name and description."""
+
+    group: str
+    name: str
+    words: str
+
+
+class Failure(NamedTuple):
+    """What went wrong in the run that `cluster` or `conform run` saved as a case."""
+
+    step: int
+    text: str
+    clause: str
+    verb: str
+
+
+@dataclass(slots=True)
+class Subject:
+    """A scope, lesson, defect or case opened in the explorer, with its recorded run if any."""
+
+    title: str
+    about: str
+    scope: str
+    """The name of the scope. It is empty for a case file that lists frontend calls."""
+    rule: str = SPECIFIED
+    case: Case | None = None
+    lesson: Lesson | None = None
+    recorded: tuple[str, ...] = ()
+    failure: Failure | None = None
+    stages: dict[str, Stage] = field(default_factory=dict)
+
+    def stage(self, rule: str) -> Stage:
+        """Return the object that executes the opened scope or case under the named rules."""
+        if rule not in self.stages:
+            if not isinstance(self.case, CallCase):
+                scope = scope_of(self.scope)
+                self.stages[rule] = WorldStage(model_of(scope, rule), scope.show)
+            elif rule in {self.rule, *MODES}:
+                plane = replace(self.case.plane, mode=rule)  # type: ignore[arg-type] # it is one
+                self.stages[rule] = CallStage(replace(self.case, plane=plane))
+            else:
+                raise ExplorerError(unknown("mode", rule, MODES))
+        return self.stages[rule]
+
+
+def scope_of(name: str) -> Scope:
+    """Return the scope with this name. Raises ExplorerError if there is none."""
+    scope = scope_named(name)
+    if scope is None:
+        raise ExplorerError(no_such_scope(name))
+    return scope
+
+
+def evidence_named(name: str) -> Evidence | None:
+    """Return the defect, finding or assumption with this name or title, or None."""
+    return defect_named(name) or finding_named(name) or assumption_named(name)
+
+
+def rule_of_repairs(repairs: Collection[str]) -> str:
+    """Return the explorer's name for the protocol with these repairs."""
+    return REPAIRED if len(repairs) == len(REPAIRS) else f"{REPAIRED}:{'+'.join(repairs)}"
+
+
+def repairs_in(rule: str) -> Collection[str]:
+    """Return the names of the repairs that the named set of rules includes."""
+    kind, _, named = rule.partition(":")
+    names = named.split("+") if named else list(REPAIRS)
+    return names if kind == REPAIRED and {*names} <= REPAIRS.keys() else ()
+
+
+def world_of(scope: str, rule: str) -> World:
+    """Return the `World` entry by which a case file names this scope and the rules `rule`.
+
+    `rule` is the name of a set of rules, such as a defect or `repaired`.
+    """
+    if repairs_in(rule) and is_scripted(scope):
+        return World(repaired_scope(scope_of(scope), repairs_in(rule))[0])
+    match evidence_named(rule.removesuffix(REMEDY)):
+        case Finding(name=name) if rule.endswith(REMEDY):
+            return World(scope, remedy=name)
+        case Finding(name=name):
+            return World(scope, finding=name)
+        case Defect(name=name) if not rule.endswith(REMEDY):
+            return World(scope, defect=name)
+        case Assumption(name=name):
+            raise ExplorerError(
+                f"{name} is an assumption: only a link to {name} itself holds its runs"
+            )
+        case _ if rule == SPECIFIED:
+            return World(scope)
+        case _:
+            known = [each.name for each in switches(scope, SPECIFIED)]
+            raise ExplorerError(unknown(f"rule for {scope} called", rule, known))
+
+
+def model_of(scope: Scope, rule: str) -> Model:
+    """Return the model of a scope under the named rules, with all its invariants."""
+    assumption = assumption_named(rule)
+    if assumption is not None and assumption.scope == scope.name:
+        return assumption.build()
+    world = world_of(scope.name, rule)
+    return scope_cases.whole_model(world, scope_of(world.scope))[0]
+
+
+def rule_in_words(rule: str, scope: str = "") -> str:
+    """Return a description of the named set of rules, with the repairs that the scope has."""
+    repairs = [each for each in REPAIRS if each in {*repairs_in(rule), *parsed(scope).repairs}]
+    match evidence_named(rule.removesuffix(REMEDY)):
+        case Defect() as defect:
+            return f"{defect.name}: {defect.change}"
+        case Finding(name=name, remedy=remedy) if remedy is not None and rule.endswith(REMEDY):
+            return f"Remedy of {name}: {remedy.rule}"
+        case Assumption() as assumption:
+            return f"Without {assumption.name}: {assumption.without}"
+        case None if repairs:
+            return f"With {'all repairs' if len(repairs) == len(REPAIRS) else ', '.join(repairs)}"
+        case None if rule != SPECIFIED:
+            return f"Mode {rule}"
+        case _:
+            return "As specified"
+
+
+@lru_cache(maxsize=32)
+def switches(scope: str, rule: str) -> list[Entry]:
+    """Return a menu entry for each set of rules under which a run can be replayed and compared.
+
+    The run's current rules are included.
+    """
+    finding = finding_named(rule.removesuffix(REMEDY))
+    if not scope:
+        groups = {"Modes": list(dict.fromkeys((rule, *MODES)))}
+    elif finding is not None:
+        groups = {"Rules": [finding.name, *[finding.name + REMEDY] * bool(finding.remedy)]}
+    else:
+        groups = {
+            "Rules": list(dict.fromkeys((SPECIFIED, rule))),
+            "Defects": [e.name for e in DEFECTS if is_akin(e.scope, scope) and e.name != rule],
+            "Remedies": [
+                each.name + REMEDY
+                for each in FINDINGS
+                if each.remedy is not None and each.remedy.functions and is_akin(each.scope, scope)
+                if each.mode != "raft" or rules_of(scope).is_raft
+            ],
+        }
+    lacks_repairs = REPAIRS.keys() - parsed(scope).repairs
+    if scope and is_scripted(scope) and lacks_repairs and REPAIRED not in groups["Rules"]:
+        groups["Rules"].append(REPAIRED)
+    return [
+        Entry(group, each, rule_in_words(each, scope)) for group in groups for each in groups[group]
+    ]
+
+
+def catalog() -> Iterator[Entry]:
+    """Yield a menu entry for each scope, lesson or other item that the explorer opens by name."""
+    yield from (Entry("Lessons", name, each.title) for name, each in lessons().items())
+    yield from (Entry("Scopes", each.name, each.sentence) for each in SCOPES)
+    yield from (Entry("Findings", each.name, each.seen_as or each.meaning) for each in FINDINGS)
+    yield from (Entry("Defects", each.name, each.change) for each in DEFECTS)
+    yield from (Entry("Assumptions", each.name, each.without) for each in ASSUMPTIONS)
+
+
+@lru_cache(maxsize=16)
+def subject_of(name: str, packed_case: str = "") -> Subject:
+    """Return what the explorer opens: the case file embedded in a link, if any, or else `name`.
+
+    The name is that of a lesson, a defect, a finding, an assumption or a scope.
+    """
+    if packed_case:
+        return of_case(parse(unpacked(packed_case)))
+    if name in lessons():
+        return of_lesson(name, lessons()[name])
+    found = None if scope_named(name) else evidence_named(name)
+    if found is not None:
+        return of_evidence(found)
+    if scope_named(name.partition(":")[0]) is None:
+        names = [each.name for each in catalog()]
+        kind = "scope, lesson, defect or finding"
+        raise ExplorerError(unknown(kind, name, names, "malachi-model explore --list"))
+    return Subject(f"Scope {name}", scope_of(name).sentence, name)
+
+
+def of_lesson(name: str, lesson: Lesson) -> Subject:
+    """Return a lesson as a `Subject` that the explorer can open.
+
+    The lesson's steps become the subject's stored run.
+    """
+    title = f"{name.replace('-', ' ').capitalize()}: {lesson.title}"
+    subject = Subject(title, lesson.story, lesson.scope, lesson=lesson)
+    stage = subject.stage(SPECIFIED)
+    path = [stage.first]
+    for label in (*lesson.given, *(task.step for task in lesson.tasks)):
+        tokens = {each.label: each.token for each in stage.choices(path)}
+        visit = stage.take(path, tokens.get(label, ""))
+        if visit is None:
+            said = scope_cases.possible([repr(each) for each in tokens])
+            raise ExplorerError(f"{name} of lessons.toml needs the step {label!r}; {said}")
+        path.append(visit)
+    return replace(subject, recorded=tuple(each.token for each in path[1:]))
+
+
+def counterexample(found: Evidence, trace: Trace) -> str:
+    """Return the counterexample of a defect, finding or assumption as the text of a case."""
+    show = scope_of(found.scope).show
+    return written(scope_cases.case_of(trace, World(found.scope), show, found.name))
+
+
+def of_evidence(found: Evidence) -> Subject:
+    """Return a defect, finding or assumption as a `Subject` that the explorer can open.
+
+    Its run is the shortest counterexample.
+    """
+    match found:
+        case Defect():
+            about = f"A fault that is built in on purpose: {found.change}."
+        case Finding():
+            about = f"The documented protocol allows this: {found.meaning}."
+        case Assumption():
+            about = f"Assumed: {found.sentence}. Without it: {found.without}."
+    subject = Subject(f"{found.name} {found.title}", about, found.scope, found.name)
+    kept = files("malachi_model.checker.tools.explorer") / RECORDED / f"{found.name}.toml"
+    if kept.is_file():
+        text = kept.read_text("utf-8")
+    elif found.steps and (trace := search(found.build()).trace):
+        text = counterexample(found, trace)
+    else:
+        return subject
+    case = parse(text)
+    assert isinstance(case, WorldCase), "a search takes the steps of a world"
+    return with_run(subject, case)
+
+
+def of_case(case: Case) -> Subject:
+    """Return a case file as a `Subject` that the explorer can open.
+
+    The case lists either frontend calls, or the steps of a scope's model.
+    """
+    name, about = case.heading.name, case.heading.about
+    refuse_long(len(case.steps))
+    if isinstance(case, CallCase):
+        subject = Subject(name, about, "", case.plane.mode, case, failure=failure_in(case))
+        return replace(subject, recorded=(NEXT,) * len(case.steps))
+    world = case.world
+    rule = world.defect or world.finding or (world.remedy + REMEDY if world.remedy else SPECIFIED)
+    return with_run(Subject(name, about, world.scope, rule), case)
+
+
+def failure_in(case: CallCase) -> Failure | None:
+    """Return the failure that the heading of a saved case records, or None.
+
+    A saved run ends at the step that fails.
+    """
+    heading, last, verb = case.heading, len(case.steps), "fails in the implementation"
+    if said := re.fullmatch(r"The broker failed in (\w+) \((.*?)\): (.*)", heading.about):
+        return Failure(last, f"{said[1]}: {said[3]}", said[2], verb)
+    if not (heading.name.startswith("cluster seed ") and heading.clauses):
+        return None
+    verb = verb if re.match(r"\w+: ", heading.about) else "ends a run that harmed clients"
+    return Failure(last, heading.about, heading.clauses[0], verb)
+
+
+def refuse_long(steps: int) -> None:
+    """Raise ExplorerError if a run has too many steps to show."""
+    if steps > MOST_STEPS:
+        raise ExplorerError(
+            f"this run has {steps:,} steps, and the explorer takes {MOST_STEPS:,}:"
+            " `malachi-model run --story` plays longer cases"
+        )
+
+
+def with_run(subject: Subject, case: WorldCase) -> Subject:
+    """Play a case file as `malachi-model run` does, and return `subject` with that run stored.
+
+    Some results need the whole run: outcomes that differ from what the case expects, and liveness
+    goals that are never reached. They are attached as notes to the steps concerned.
+    """
+    stage = subject.stage(subject.rule)
+    assert isinstance(stage, WorldStage), "the case names a scope"
+    names = {each.name for each in stage.model.steps}
+    known = next((at for at, e in enumerate(case.steps) if e.step not in names), len(case.steps))
+    unjudged = scope_cases.Stage(replace(stage.model, laws=(), step_laws=()), stage.show)
+    run = scope_cases.Run(replace(case, steps=case.steps[:known]), unjudged)
+    with suppress(MalformedError):  # a step that cannot be taken is told when it is tried
+        run.result()
+    path = stage.follow(stage.first, run.moves)
+    for each in run.departures:
+        path[min(each.step, len(run.moves))].notes += (f"Not as the case says: {each.text()}",)
+    if run.broken and case.breaks is not None:
+        loop = case.breaks.loop
+        is_round = loop is not None and loop < len(run.moves)
+        how = f"The steps after step {loop} can repeat" if is_round else "It can stay like this"
+        path[-1].broken += run.broken
+        path[-1].notes += (f"{how} for ever, and what is due never happens.",)
+    rest = (
+        token_of(each.step, each.outcome) if each.outcome else slug(each.step)
+        for each in case.steps[len(run.moves) :]
+    )
+    return replace(subject, case=case, recorded=(*(each.token for each in path[1:]), *rest))

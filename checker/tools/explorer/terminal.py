@@ -1,0 +1,273 @@
+"""The explorer as plain text with numbered choices, for SSH, pipes and screen readers."""
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from itertools import groupby, zip_longest
+from pathlib import Path
+from shutil import get_terminal_size
+from textwrap import wrap
+
+from malachi_model.checker.support.output import deliver, is_watched, say
+from malachi_model.checker.support.wording import printable
+from malachi_model.checker.tools.explorer.links import ExplorerError
+from malachi_model.checker.tools.explorer.open_run import SECONDS
+from malachi_model.checker.tools.explorer.picture import Box
+from malachi_model.checker.tools.explorer.screens import Guide, Request, Screen, Side, screen_for
+from malachi_model.checker.tools.explorer.subjects import Entry, catalog
+
+KEYS = "Type a step's number and Enter. Or: b back, f forward, ? all commands, q quit."
+LOG_KEYS = "b back, f forward, h all events, v this event, i the report of `judge`, q quit."
+HELP = """\
+NUMBER    take that step
+b, f      go back, go forward (an empty line does that too)
+h, g N    list the whole run, go to the state after step N
+r, r N    list the runs that you branched away from, return to one
+c, y      could this break? Search from here; y takes the way, or searches longer
+w, w NAME list other rules, show this run beside them; `w off` ends that
+x         go on under the rules that stand beside
+v, i      list all values of the state, list the invariants
+l         print the link to this state
+s FILE    save the run up to here as a case
+o, o NAME list what can be opened, open a name or a link
+a N       answer the question of a lesson
+q         quit
+In the picture * marks what the last step changed, or what differs under other rules.
+[0: x ✓] is the acknowledged record x at offset 0. The latch is where a broker has closed its log, \
+and the edge is where the control plane says that the segment ends."""
+RECENT = 3
+"""The number of recent steps that are listed above the picture."""
+WIDE = 120
+"""Two pictures are printed side by side if the terminal has at least this many columns."""
+IN_A_ROW = {"range", "copy", "machines", "left"}
+FORMS = {"record": "[{}]", "listed": "[{}]", "latch": "|{}|", "edge": "|{}|", "cursor": "<{}>"}
+
+
+def words_of(box: Box) -> str:
+    """Return the text of one element of the picture, without the elements nested in it."""
+    between = ": " if box.kind in {"fact", "record", "plane", "frontend", "brokers"} else " "
+    said = FORMS.get(box.kind, "{}").format(between.join(filter(None, (box.title, box.text))))
+    arrow = ("<-- " if box.style == "up" else "--> ") * (box.kind == "message")
+    return said and f"{arrow}{said}{'*' * box.is_changed}{f' ({box.note})' * bool(box.note)}"
+
+
+def drawn(boxes: Iterable[Box], indent: str = "") -> Iterator[str]:
+    """Yield the lines of text that render a tree of boxes."""
+    for box in boxes:
+        said = words_of(box)
+        if box.kind == "lane":
+            reads, front, messages = box.boxes
+            yield from drawn([front], indent)
+            yield from drawn([*reads.boxes, *messages.boxes], f"{indent}  ")
+        elif box.kind == "view" and len(box.boxes) == 1:
+            note = f" ({box.note})" * bool(box.note)
+            yield f"{indent}view: {next(drawn(box.boxes))}{note}"
+        elif box.kind in IN_A_ROW:
+            between = ", " if box.kind in {"machines", "left"} else " "
+            yield indent + f"{said}: " * bool(said) + between.join(map(words_of, box.boxes))
+        else:
+            yield from [indent + said] * bool(said)
+            yield from drawn(box.boxes, indent + "  " * bool(said))
+
+
+def has_changes(boxes: Iterable[Box]) -> bool:
+    """Return whether any element of a picture is marked as changed."""
+    return any(box.is_changed or has_changes(box.boxes) for box in boxes)
+
+
+def side_lines(side: Side) -> Iterator[str]:
+    """Yield the lines of one panel: its picture and its verdict."""
+    yield f"-- {side.rules}"
+    yield from drawn(side.picture)
+    yield from side.notes
+    yield f"{side.verdict}."
+    for each in side.violations:
+        yield f"! Step {each.step} {each.verb}: {each.sentence}"
+        yield f"    {each.clause}: {each.rule}"
+        yield from [f"    What it can cost: {each.cost}"] * bool(each.cost)
+        yield from (f"    It contradicts step {at}: {label}" for at, label in each.contradicts)
+
+
+def steps_of(screen: Screen) -> list[str]:
+    """Return one line for each step of the run."""
+    return [
+        f"{'>' if at == screen.at else ' '} step {at}: {label}{' (!)' * (at in screen.breaking)}"
+        + f"  {screen.flags.get(at, '')}".rstrip()
+        for at, label in enumerate(screen.labels)
+    ]
+
+
+def lines_of(screen: Screen, width: int) -> Iterator[str]:
+    """Yield the lines of a whole screen."""
+    yield " ".join(screen.notices)
+    yield from steps_of(screen)[: screen.at + 1][-RECENT:]
+    if len(screen.sides) > 1 and width >= WIDE:
+        half = width // 2 - 2
+        columns = (fitted(side_lines(side), half) for side in screen.sides)
+        yield from (f"{a:<{half}} | {b}" for a, b in zip_longest(*columns, fillvalue=""))
+    else:
+        yield from (line for side in screen.sides for line in side_lines(side))
+    if any(has_changes(side.picture) for side in screen.sides):
+        is_compared = len(screen.sides) > 1
+        yield (
+            "* marks what the last step changed" + ", or what the other rules change" * is_compared
+        )
+    end = "No later event is shown." if screen.is_log else "Nothing more can happen here."
+    yield f"-- {'What can happen next' if screen.choices else end}"
+    for group, some in groupby(enumerate(screen.choices, 1), lambda each: each[1].group):
+        yield group
+        yield from (f"{number:>3}  {choice.label}" for number, choice in some)
+    if screen.guide is not None:
+        yield from guide_lines(screen.guide)
+    elif screen.ahead:
+        yield f"f goes on to step {screen.at + 1} of {len(screen.labels) - 1}."
+
+
+def guide_lines(guide: Guide) -> Iterator[str]:
+    """Yield the lines of a lesson's text at the current position."""
+    yield f"-- {guide.question}" + f" ({guide.progress})" * bool(guide.progress)
+    yield guide.text.replace("**", "")
+    if guide.back is not None:
+        yield f"Type `g {guide.back}` to go back to the lesson."
+    if guide.answers:
+        yield "To answer the question above, type `a` and a number, such as `a 1`:"
+    yield from (f"  a {number}  {each.text}" for number, each in enumerate(guide.answers, 1))
+    if guide.beside:
+        yield f"{guide.what_if} Type `w {guide.beside}` to see it."
+    if guide.following:
+        yield f"Type `o {guide.following}` for the next lesson."
+
+
+def listed(entries: Iterable[Entry]) -> Iterator[str]:
+    """Yield the lines of a menu, with the entries under their group headings."""
+    for group, some in groupby(entries, lambda each: each.group):
+        yield group
+        yield from (f"  {e.name}  {e.words.removeprefix(f'{e.name}: ')}" for e in some)
+
+
+def fitted(lines: Iterable[str], width: int) -> Iterator[str]:
+    """Wrap lines to `width` columns, and escape their control characters."""
+    for line in (printable(each) for some in lines for each in some.split("\n")):
+        indent = " " * (len(line) - len(line.lstrip()))
+        yield from wrap(
+            line, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+        )
+
+
+class Terminal:
+    """An interactive session that prints a screen or a message for each line of input."""
+
+    def __init__(self, screen: Screen) -> None:
+        self.screen = screen
+        self.branches: dict[str, str] = {}
+
+    def run(self, typed: Iterable[str]) -> None:
+        """Execute the typed commands until the input ends or the user quits."""
+        self.write([*self.introduced(), LOG_KEYS if self.screen.is_log else KEYS])
+        for line in typed:
+            key, _, rest = re.sub(r"(?i)^([agr])(?=\d)", r"\1 ", line.strip()).partition(" ")
+            if key.lower() in {"q", "quit", "exit"}:
+                return
+            try:
+                self.write(self.obey(key.lower(), rest.strip()))
+            except ExplorerError as error:
+                self.write([str(error)])
+
+    def write(self, lines: Iterable[str]) -> None:
+        """Print lines, followed by a prompt if the session is interactive."""
+        say("\n".join(fitted(lines, get_terminal_size().columns)))
+        say("\nexplore> " if is_watched() else "\n", nl=False)
+        deliver()
+
+    def introduced(self) -> list[str]:
+        """Return the lines of the current screen, preceded by its title and description."""
+        screen = self.screen
+        return [screen.title, screen.about, *lines_of(screen, get_terminal_size().columns)]
+
+    def ask(self, request: Request) -> Iterable[str]:
+        """Perform a request, make its screen the current one, and return that screen's lines."""
+        self.screen = screen_for(request)
+        self.branches.update([self.screen.left] if self.screen.left else [])
+        return lines_of(self.screen, get_terminal_size().columns)
+
+    def obey(self, key: str, rest: str) -> Iterable[str]:  # noqa: C901, PLR0911 - a case a key
+        """Execute one typed command and return the lines to print."""
+        screen, here, found = self.screen, Request(self.screen.link), self.screen.searched
+        match key:
+            case _ if key.isdecimal():
+                choice = screen.choices[number_in(key, 1, len(screen.choices)) - 1]
+                return self.ask(replace(here, take=(choice.token,)))
+            case "b" | "g":
+                at = screen.at - 1 if key == "b" else number_in(rest, 0, len(screen.labels) - 1)
+                return self.ask(replace(here, at=at))
+            case "f" | "" if screen.ahead:
+                return self.ask(replace(here, take=(screen.ahead,)))
+            case "y" if found and found.way:
+                return self.ask(replace(here, take=found.way))
+            case "c" | "y":
+                return self.search(found.longer if found and found.longer else SECONDS)
+            case "w" if rest:
+                return self.ask(replace(here, beside="" if rest == "off" else rest))
+            case "x" if screen.beside:
+                return self.ask(replace(here, swap=True))
+            case "r" if rest:
+                links = list(self.branches)
+                return self.ask(Request(links[number_in(rest, 1, len(links)) - 1]))
+            case "o" if rest:
+                self.ask(Request(rest))
+                return self.introduced()
+            case "s" if rest:
+                return [save(Path(rest), screen_for(replace(here, save=True)).saved)]
+            case "a" if screen.guide and (answers := screen.guide.answers):
+                chosen = answers[number_in(rest, 1, len(answers)) - 1]
+                return [f"{'Right.' if chosen.is_right else 'No.'} {chosen.why}"]
+            case _:
+                return self.told(key)
+
+    def told(self, key: str) -> Iterable[str]:
+        """Return the lines to print for a command that only shows information."""
+        screen = self.screen
+        branches = [f"r {at}  {words}" for at, words in enumerate(self.branches.values(), 1)]
+        answers: dict[str, Iterable[str]] = {
+            "h": steps_of(screen),
+            "r": branches or ["There is no other run yet: go back, and take another step."],
+            "w": listed(screen.switches),
+            "o": listed(catalog()),
+            "v": (f"{name}: {value}" for name, value in screen.sides[0].values.items()),
+            "i": screen.sides[0].laws,
+            "l": [f"#{screen.link}"],
+            "s": ["Name the file: s FILE"],
+            "x": ["No other rules stand beside: w lists them."],
+            "f": ["The run ends here: choose a step by its number."],
+            "?": [HELP],
+            "help": [HELP],
+        }
+        return answers.get(key, [KEYS])
+
+    def search(self, seconds: int) -> Iterator[str]:
+        """Search for a violation from the current state, and yield the result as lines."""
+        self.ask(Request(self.screen.link, search=seconds))
+        found = self.screen.searched
+        assert found is not None, "it was asked for"
+        yield found.words
+        yield from (f"  {label}" for label in found.labels)
+        if found.way or found.longer:
+            yield "y takes this way." if found.way else f"y searches for {found.longer} seconds."
+
+
+def number_in(text: str, least: int, most: int) -> int:
+    """Parse a typed integer between `least` and `most`. Raises ExplorerError."""
+    if text not in map(str, range(least, most + 1)):
+        said = f"Choose a number from {least} to {most}."
+        raise ExplorerError(said if most >= least else "There is nothing to choose here.")
+    return int(text)
+
+
+def save(path: Path, text: str) -> str:
+    """Write a case to a new file, and return a message that says how to run it."""
+    try:
+        with path.expanduser().open("x", encoding="utf-8") as file:
+            file.write(text)
+    except OSError as error:
+        raise ExplorerError(f"{path} is not written ({error.strerror}): name another") from None
+    return f"Saved. `malachi-model run` plays {path}."

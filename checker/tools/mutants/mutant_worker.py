@@ -1,0 +1,322 @@
+"""The worker process of mutation testing: it collects all tests, and forks for each mutant.
+
+It reads requests as lines of JSON on standard input, one at a time, and answers each with a line on
+standard output. Forks cannot affect each other.
+"""
+
+import json
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass
+from itertools import chain
+from pathlib import Path
+from types import FrameType
+from typing import Any, Literal
+
+import pytest
+from _pytest.runner import runtestprotocol
+
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.tools.mutants.operators import pages
+from malachi_model.checker.tools.mutants.patches import Probing, install_mutant
+
+How = Literal["assertion", "law", "size", "goal", "exception", "time"]
+"""How a mutant was caught: by a wrong result, or only by an exception or a timeout."""
+JUDGEMENTS = {"assertion", "law", "size", "goal"}
+BASE = ("reference", "checker", "spec")
+"""The folders of the project's own code, as opposed to its tests.
+
+An `assert` that fails there counts as an exception, not as a test that kills the mutant.
+"""
+SLOWER = 6
+"""A test times out if a mutant makes it slower by more than this factor."""
+PATIENCE = 2
+"""Testing a mutant stops after this many tests have timed out with it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """The test or scope that caught a mutant, and the way in which it failed."""
+
+    by: str
+    """The name of the test, or the name of the scope followed by what failed in it."""
+    how: How
+
+    @property
+    def is_judgement(self) -> bool:
+        """Whether the mutant gave a wrong result, rather than only an exception or a timeout."""
+        return self.how in JUDGEMENTS
+
+
+class Overtime(BaseException):
+    """Raised when a test exceeds its time limit with a mutant.
+
+    `except Exception` does not catch it.
+    """
+
+
+class Failures:
+    """A pytest plugin that records how each test in this process failed."""
+
+    def __init__(self, root: Path) -> None:
+        self.base = tuple(str(root / name) for name in BASE)
+        self.raised: list[How] = []
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(
+        self, call: pytest.CallInfo[None]
+    ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+        """Record how a test failed in its setup, its call or its teardown."""
+        report = yield
+        if report.failed:
+            self.raised.append(self.how(call.excinfo))
+        return report
+
+    def how(self, raised: pytest.ExceptionInfo[BaseException] | None) -> How:
+        """Classify a test's failure as a failed assertion, a timeout or another exception."""
+        if raised is None or isinstance(raised.value, pytest.fail.Exception):
+            return "assertion"
+        if isinstance(raised.value, Overtime):
+            return "time"
+        place = str(raised.traceback[-1].path)
+        is_judged = isinstance(raised.value, AssertionError) and not place.startswith(self.base)
+        return "assertion" if is_judged else "exception"
+
+
+def by_tests(
+    items: Sequence[pytest.Item], limits: Sequence[float], failures: Failures
+) -> Iterator[Notice]:
+    """Run tests in order, each with its time limit, and yield which ones failed and how."""
+    late = 0
+    for place, item in enumerate(items):
+        following = items[place + 1] if place + 1 < len(items) else None
+        failures.raised.clear()
+        try:
+            with within(limits[place]):
+                runtestprotocol(item, log=False, nextitem=following)
+        except Overtime:
+            failures.raised.append("time")
+        if failures.raised:
+            how = min(failures.raised, key=lambda each: each not in JUDGEMENTS)
+            yield Notice(item.nodeid, how)
+            late += how == "time"
+        if late == PATIENCE:
+            return
+
+
+def by_scope(scope: Scope, limit: float) -> Notice | None:
+    """Search a scope with a mutant installed; return how the search failed, or None if it passed.
+
+    It may find a broken invariant, a changed number of states or an unreached goal, or it may raise
+    or time out.
+    """
+    assert scope.size is not None, "a scope that judges mutants has a size"
+    most = scope.size.states
+    options = Options(workers=1, expected_states=most)
+    try:
+        with within(limit):
+            report = search(scope.build(), max_states=most, options=options)
+    except Overtime:
+        return Notice(f"{scope.name}: it takes too long", "time")
+    except Exception as error:  # noqa: BLE001 - whatever a mutant raises in a rule
+        return Notice(f"{scope.name}: {type(error).__name__}", "exception")
+    if report.trace is not None:
+        return Notice(f"{scope.name}: {report.trace.law.name}", "law")
+    found = report.states, report.transitions, report.depth
+    if report.stopped_by is not None or found != _pinned(scope):
+        return Notice(f"{scope.name}: its size", "size")
+    if report.verdict != "holds":
+        return Notice(f"{scope.name}: its goals and rules", "goal")
+    return None
+
+
+def _pinned(scope: Scope) -> tuple[int, int, int]:
+    assert scope.size is not None
+    return scope.size.states, scope.size.transitions, scope.size.depth
+
+
+def first_judgement(notices: Iterator[Notice]) -> Notice | None:
+    """Return the first test or scope failure that shows a mutant's result to be wrong.
+
+    If there are only exceptions and timeouts, return the first of those; if nothing failed, None.
+    """
+    first: Notice | None = None
+    for notice in notices:
+        if notice.is_judgement:
+            return notice
+        first = first or notice
+    return first
+
+
+@contextmanager
+def within(seconds: float) -> Iterator[None]:
+    """Raise Overtime inside the `with` block if it uses more than `seconds` of CPU time."""
+
+    def end(_number: int, _frame: FrameType | None) -> None:
+        raise Overtime
+
+    signal.signal(signal.SIGPROF, end)
+    signal.setitimer(signal.ITIMER_PROF, seconds, 1.0)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+
+
+Request = Mapping[str, Any]
+Answer = dict[str, Any]
+
+
+class Server:
+    """A pytest plugin that replaces the test loop with a loop that answers requests."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.failures = Failures(root)
+        self.items: dict[str, pytest.Item] = {}
+        self.requests = os.fdopen(os.dup(0), encoding="utf-8")
+        self.answers = os.fdopen(os.dup(1), "w", encoding="utf-8")
+        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+
+    def pytest_sessionstart(self, session: pytest.Session) -> None:
+        """Register the plugin that records failures, and turn off Hypothesis's shrinking.
+
+        Nobody reads the shrunk examples here.
+        """
+        from hypothesis import Phase, settings  # noqa: PLC0415 - pytest wants to import it first
+
+        session.config.pluginmanager.register(self.failures)
+        settings.register_profile(
+            "mutants",
+            parent=settings.get_profile("steady"),
+            phases=[Phase.explicit, Phase.generate],
+            report_multiple_bugs=False,
+        )
+        settings.load_profile("mutants")
+
+    def pytest_runtestloop(self, session: pytest.Session) -> bool:
+        """Report the collected tests, and then answer each request until the input ends."""
+        self.items = {item.nodeid: item for item in session.items}
+        self.say({"tests": list(self.items), "failed": session.testsfailed})
+        for line in self.requests:
+            self.say(in_a_fork(self.answer, json.loads(line)))
+        return True
+
+    def say(self, answer: Answer) -> None:
+        """Write one answer to the parent process, as a line of JSON."""
+        self.answers.write(json.dumps(answer) + "\n")
+        self.answers.flush()
+
+    def answer(self, request: Request) -> Answer:
+        """Answer one request, in a forked process.
+
+        The request is to measure the coverage of tests or of a search, or to try a mutant.
+        """
+        match request:
+            case {"probe": list(names)}:
+                return self.probed(names)
+            case {"search": str(name)}:
+                return self.searched(name)
+            case _:
+                return self.tried(request)
+
+    def probed(self, names: Sequence[str]) -> Answer:
+        """Run the named tests; return each one's time, whether it failed, and its coverage."""
+        probing = Probing(pages(self.root / "reference"))
+        found: list[Answer] = []
+        for name in names:
+            probing.start()
+            self.failures.raised.clear()
+            begun = time.process_time()
+            runtestprotocol(self.items[name], log=False, nextitem=None)
+            seconds = time.process_time() - begun
+            failed = bool(self.failures.raised)
+            reached = probing.reached()
+            found.append({"name": name, "seconds": seconds, "failed": failed, "reached": reached})
+        return {"probed": found}
+
+    def searched(self, name: str) -> Answer:
+        """Search a scope; return the time, whether the search failed, and the statements it ran."""
+        probing = Probing(pages(self.root / "reference"))
+        probing.start()
+        begun = time.process_time()
+        notice = by_scope(_scope(name), 3600.0)
+        seconds = time.process_time() - begun
+        entry = {"name": name, "seconds": seconds, "failed": notice is not None}
+        return {"probed": [entry | {"reached": probing.reached()}]}
+
+    def tried(self, request: Request) -> Answer:
+        """Install a mutant, run the requested tests and scopes, and return its verdict."""
+        page = next(p for p in pages(self.root / "reference") if p.name == request["module"])
+        try:
+            install_mutant(page.name, compile(request["source"], str(page.path), "exec"))
+        except Exception as error:  # noqa: BLE001 - whatever the changed module raises
+            return {
+                "verdict": "unimportable",
+                "by": f"{type(error).__name__}: {error}",
+                "how": None,
+            }
+        tests = [(self.items[name], limit) for name, limit in request["tests"]]
+        told = by_tests([item for item, _ in tests], [limit for _, limit in tests], self.failures)
+        searched = (by_scope(_scope(name), limit) for name, limit in request["scopes"])
+        notice = first_judgement(chain(told, (each for each in searched if each is not None)))
+        return verdict(notice)
+
+
+def verdict(notice: Notice | None) -> Answer:
+    """Return a mutant's verdict (`survived`, `killed` or `raised`), and what caught it."""
+    if notice is None:
+        return {"verdict": "survived", "by": None, "how": None}
+    return {"verdict": "killed" if notice.is_judgement else "raised", **asdict(notice)}
+
+
+def in_a_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
+    """Run `action` on a request in a forked process, and return its answer."""
+    source, sink = os.pipe()
+    child = os.fork()
+    if child == 0:
+        os.close(source)
+        code = 1
+        try:
+            with os.fdopen(sink, "w", encoding="utf-8") as stream:
+                stream.write(json.dumps(_answered(action, request)))
+            code = 0
+        finally:
+            os._exit(code)
+    os.close(sink)
+    with os.fdopen(source, encoding="utf-8") as stream:
+        text = stream.read()
+    os.waitpid(child, 0)
+    return (
+        dict(json.loads(text)) if text else verdict(Notice("the end of the process", "exception"))
+    )
+
+
+def _answered(action: Callable[[Request], Answer], request: Request) -> Answer:
+    try:
+        return action(request)
+    except Exception as error:  # noqa: BLE001 - whatever it is, somebody has to hear of it
+        return {"error": f"{type(error).__name__}: {error}"}
+
+
+def _scope(name: str) -> Scope:
+    scope = scope_named(name)
+    assert scope is not None, f"{name} names a scope"
+    return scope
+
+
+def main() -> None:
+    """Collect the tests named on the command line, and answer requests to run them."""
+    server = Server(Path.cwd())
+    quiet = ["-p", "no:cacheprovider", "-p", "no:xdist", "--tb=native"]
+    sys.exit(pytest.main([*quiet, *sys.argv[1:]], plugins=[server]))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,266 @@
+"""Generates all mutants of the reference, by applying each mutation operator wherever it fits.
+
+A mutant's name consists of its module, function, operator and index among that operator's mutants
+in that function: `rolling:record_seal:off_by_one:1`. The name is stable as long as the function is
+unchanged.
+"""
+
+import ast
+import hashlib
+import re
+import shutil
+import subprocess
+import sys
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from importlib.util import find_spec
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from textwrap import dedent
+
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.checker.tools.mutants.operators import (
+    CONSTANTS,
+    OPERATORS,
+    Edit,
+    Function,
+    Operator,
+    Page,
+    executed,
+    pages,
+)
+
+OUTSIDE = "constants"
+"""The function name that is used for a mutant outside any function."""
+
+
+@dataclass(frozen=True, slots=True)
+class Mutant:
+    """A mutant: one small, deliberately wrong edit of one module of the reference."""
+
+    name: str
+    page: Page
+    function: Function | None
+    """The mutated function; None for a constant or a default value."""
+    edit: Edit
+
+    @property
+    def source(self) -> str:
+        """The source of the module with the mutation applied."""
+        return self.edit.applied(self.page.source)
+
+    @property
+    def line(self) -> int:
+        """The number of the line at which the mutation begins."""
+        return self.page.line_of(self.edit.start)
+
+    @property
+    def change(self) -> str:
+        """The mutated source lines as one string: `before => after`."""
+        source, edit = self.page.source, self.edit
+        first = source.rfind("\n", 0, edit.start) + 1
+        last = source.find("\n", edit.end)
+        before = source[first:last]
+        after = source[first : edit.start] + edit.text + source[edit.end : last]
+        return f"{' '.join(before.split())} => {' '.join(after.split())}"
+
+
+_made: dict[tuple[Path, str], tuple[Mutant, ...]] = {}
+"""A cache of each module's mutants by its path and source, as making them needs parsing."""
+
+
+def mutants_of(folder: Path) -> tuple[Mutant, ...]:
+    """Return every distinct mutant of every module in a folder."""
+    found: list[Mutant] = []
+    for page in pages(folder):
+        key = page.path, page.source
+        if key not in _made:
+            _made[key] = tuple(_of_page(page))
+        found += _made[key]
+    return tuple(found)
+
+
+def sampled(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
+    """Choose `count` mutants by a hash of their names, so that edits barely change the sample."""
+    ranked = sorted(mutants, key=lambda mutant: _rank(mutant, seed))
+    chosen = ranked if count is None else ranked[:count]
+    return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))
+
+
+def _rank(mutant: Mutant, seed: int) -> bytes:
+    return hashlib.sha256(f"{seed} {mutant.name}".encode()).digest()
+
+
+def _of_page(page: Page) -> Iterator[Mutant]:
+    for place, function, nodes, operators in _stretches(page):
+        seen = {_meaning(page, place, function, Edit(0, 0, ""))}
+        counts: Counter[str] = Counter()
+        for operator in operators:
+            edits = [edit for node in nodes for edit in operator(page, node)]
+            for edit in sorted(edits, key=lambda each: each.start):
+                meaning = _meaning(page, place, function, edit)
+                if meaning in seen:
+                    continue
+                seen.add(meaning)
+                counts[operator.__name__] += 1
+                number = counts[operator.__name__]
+                name = f"{page.name}:{place}:{operator.__name__}:{number}"
+                yield Mutant(name, page, None if place == OUTSIDE else function, edit)
+
+
+def _meaning(page: Page, place: str, function: Function, edit: Edit) -> str:
+    """Return a key for a mutated function that ignores layout, to detect duplicate mutants."""
+    if place == OUTSIDE:
+        return f"{edit}"
+    return ast.dump(ast.parse(dedent(changed_function(page, function, edit))))
+
+
+def changed_function(page: Page, function: Function, edit: Edit) -> str:
+    """Return the source of one function with an edit applied, including its indentation."""
+    start, end = page.start(function), page.end(function)
+    margin = start - function.col_offset
+    inner = Edit(edit.start - margin, edit.end - margin, edit.text)
+    return inner.applied(page.source[margin:end]) if edit.end else page.source[margin:end]
+
+
+def _stretches(page: Page) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
+    """Yield the sections of a module to mutate: its constants and defaults, then each function."""
+    nobody = ast.FunctionDef("", ast.arguments([], [], None, [], [], None, []), [], [])
+    constants = [node for each in _constants(page) for node in ast.walk(each)]
+    yield OUTSIDE, nobody, list(constants), CONSTANTS
+    for place, function in page.functions:
+        yield place, function, list(executed(function)), OPERATORS
+
+
+def _constants(page: Page) -> Iterator[ast.expr]:
+    statements_of = [
+        page.tree.body,
+        *(n.body for n in page.tree.body if isinstance(n, ast.ClassDef)),
+    ]
+    for body in statements_of:
+        for node in body:
+            if isinstance(node, ast.Assign | ast.AnnAssign) and node.value is not None:
+                yield node.value
+    for _, function in page.functions:
+        given = [*function.args.defaults, *function.args.kw_defaults]
+        yield from (each for each in given if each is not None)
+
+
+@dataclass(frozen=True, slots=True)
+class Survivor:
+    """A mutant that no test or search catches, as `survivors.toml` lists it."""
+
+    name: str
+    change: str
+    """The mutated source, as `before => after`.
+
+    It is stored to detect that an edit of the code has given the mutant's name to another change.
+    """
+    reason: str
+
+
+def survivors() -> tuple[Survivor, ...]:
+    """Return the known surviving mutants that `survivors.toml` lists."""
+    return tuple(
+        Survivor(**entry)
+        for entry in shipped_toml("malachi_model.checker.tools.mutants", "survivors.toml").get(
+            "survivor", []
+        )
+    )
+
+
+def misnamed(listed: Iterable[Survivor], mutants: Iterable[Mutant]) -> list[str]:
+    """Return the outdated names in `survivors.toml`.
+
+    Such a mutant no longer exists, or its name now belongs to another change.
+    """
+    changes = {mutant.name: mutant.change for mutant in mutants}
+    return [each.name for each in listed if changes.get(each.name) != each.change]
+
+
+COMPLAINT = re.compile(r"(.+?):(\d+): error: ")
+
+
+class NoTypesError(CommandError):
+    """Raised if mypy, which filters out ill-typed mutants, is missing or does not work."""
+
+
+def well_typed(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
+    """Return the names of the mutants that pass mypy.
+
+    Raises NoTypesError if mypy is missing, or reports an error in the reference itself.
+    """
+    if find_spec("mypy") is None:
+        raise NoTypesError("mypy is not installed: it is needed to discard ill-typed mutants")
+    by_page: Mapping[Page, list[Mutant]] = defaultdict(list)
+    for mutant in mutants:
+        by_page[mutant.page].append(mutant)
+    with TemporaryDirectory(prefix="malachi-model-types-") as folder:
+        copied = Path(folder) / "malachi_model"
+        for floor in ("spec", "reference"):
+            shutil.copytree(
+                root / floor, copied / floor, ignore=shutil.ignore_patterns("__pycache__")
+            )
+        owners: dict[str, dict[int, str]] = {}
+        for page, some in by_page.items():
+            copy = copied / "reference" / page.path.name
+            owners[f"reference/{page.path.name}"] = _write_copies(copy, page, some)
+        wrong = _complaints(copied, root / "pyproject.toml", owners)
+    return frozenset(mutant.name for mutant in mutants) - wrong
+
+
+def _write_copies(copy: Path, page: Page, mutants: Iterable[Mutant]) -> dict[int, str]:
+    """Write a copy of a module with every mutant's changed definition appended, for mypy.
+
+    Return the name of the mutant that each appended line belongs to, by line number.
+    """
+    lines = page.source.splitlines()
+    owners: dict[int, str] = {}
+    for number, mutant in enumerate(mutants):
+        changed = renamed(mutant, number).splitlines()
+        owners |= {len(lines) + place: mutant.name for place in range(1, len(changed) + 1)}
+        lines += changed
+    copy.write_text("\n".join(lines) + "\n", "utf-8")
+    return owners
+
+
+def renamed(mutant: Mutant, number: int) -> str:
+    """Return the top-level definition that a mutant changes, mutated and with a unique name."""
+    page = mutant.page
+    for node in page.tree.body:
+        if page.end(node) >= mutant.edit.end:
+            break
+    first = min([node, *getattr(node, "decorator_list", [])], key=lambda each: each.lineno)
+    start = page.source.rfind("\n", 0, page.start(first)) + 1
+    length = len(mutant.source) - len(page.source)
+    text = mutant.source[start : page.end(node) + length]
+    if isinstance(node, ast.FunctionDef | ast.ClassDef):
+        return re.sub(
+            rf"^(def|class) {node.name}\b", rf"\1 {node.name}__{number}", text, flags=re.MULTILINE
+        )
+    return re.sub(r"^(\w+)", rf"\1__{number}", text)
+
+
+def _complaints(copied: Path, config: Path, owners: Mapping[str, Mapping[int, str]]) -> set[str]:
+    """Run mypy, and return the names of the mutants in which it reports errors."""
+    command = [sys.executable, "-m", "mypy", "--config-file", str(config), "--no-error-summary"]
+    command += ["--no-color-output", "--show-absolute-path", "--cache-dir", str(copied / "cache")]
+    command += ["--no-pretty", "malachi_model"]
+    run = subprocess.run(  # noqa: S603 - this interpreter, and files of this project
+        command, cwd=copied.parent, capture_output=True, text=True, check=False
+    )
+    wrong: set[str] = set()
+    for line in run.stdout.splitlines():
+        found = COMPLAINT.match(line)
+        if found is None:
+            continue
+        path = str(Path(found[1]).relative_to(copied.resolve()))
+        owner = owners.get(path, {}).get(int(found[2]))
+        if owner is None:
+            raise NoTypesError(f"mypy reports an error in code that is not mutated: {line}")
+        wrong.add(owner)
+    if run.returncode not in {0, 1}:
+        raise NoTypesError(f"mypy does not run: {(run.stderr or run.stdout).strip()}")
+    return wrong

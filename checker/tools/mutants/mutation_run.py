@@ -1,0 +1,604 @@
+"""Runs mutation testing: finds the tests and scopes that reach each mutant, and runs them.
+
+Results are appended to a journal file, so that a stopped run can resume from it. A line that was
+truncated when a process died is ignored.
+"""
+
+import hashlib
+import json
+import os
+import selectors
+import signal
+import subprocess
+import sys
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from importlib.util import find_spec
+from pathlib import Path
+from types import TracebackType
+from typing import Any, Literal, Self
+
+from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.tools.mutants.mutants import (
+    OUTSIDE,
+    Mutant,
+    Survivor,
+    misnamed,
+    sampled,
+    well_typed,
+)
+from malachi_model.checker.tools.mutants.patches import Probe, imports, probe_of
+
+Kind = Literal["sources", "refused", "probed", "tried"]
+"""The kinds of lines in the journal, the file from which a mutation run can resume.
+
+A line holds the hash of the sources, the mutants rejected as invalid, measured coverage, or one
+mutant's result.
+"""
+
+
+class JournalError(CommandError):
+    """Raised if a mutation run cannot be resumed from its journal, the file of results so far."""
+
+
+class Journal:
+    """The append-only record of a mutation run, saved in a file if a path is given."""
+
+    def __init__(self, path: Path | None, sources: str, *, resume: bool) -> None:
+        self.path = path
+        self.lines: list[tuple[Kind, Any]] = []
+        if path is not None and resume and path.exists():
+            self.lines = _read(path)
+            if self.lines[:1] != [("sources", sources)]:
+                raise JournalError(
+                    f"{path} is from other source code: remove it, or leave out --resume"
+                )
+            _rewrite(path, self.lines)
+        else:
+            if path is not None:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_text("", "utf-8")
+            self.keep("sources", sources)
+
+    def of(self, kind: Kind) -> list[Any]:
+        """Return the content of all journal lines of one kind, oldest first."""
+        return [said for each, said in self.lines if each == kind]
+
+    def keep(self, kind: Kind, said: Mapping[str, Any] | list[str] | str) -> None:
+        """Append a line to the journal, and sync it to disk."""
+        self.lines.append((kind, said))
+        if self.path is not None:
+            with self.path.open("a", encoding="utf-8") as stream:
+                stream.write(json.dumps([kind, said]) + "\n")
+                stream.flush()
+                os.fsync(stream.fileno())
+
+
+def _read(path: Path) -> list[tuple[Kind, Any]]:
+    lines: list[tuple[Kind, Any]] = []
+    for text in path.read_text("utf-8").splitlines(keepends=True):
+        try:
+            kind, said = json.loads(text)
+        except ValueError:
+            break
+        if text.endswith("\n"):
+            lines.append((kind, said))
+    return lines
+
+
+def _rewrite(path: Path, lines: list[tuple[Kind, Any]]) -> None:
+    """Rewrite the journal file atomically, so that new lines do not follow a truncated one."""
+    beside = path.with_name(f"{path.name}.new")
+    beside.write_text("".join(json.dumps(line) + "\n" for line in lines), "utf-8")
+    beside.replace(path)
+
+
+Request = Mapping[str, Any]
+Answer = dict[str, Any]
+
+
+class PoolError(CommandError):
+    """Raised if the workers cannot run the tests, or if a test fails without any mutant."""
+
+
+class Pool:
+    """A pool of worker processes that run the same tests. Each handles one request at a time."""
+
+    def __init__(self, root: Path, files: Sequence[str], workers: int) -> None:
+        command = [
+            sys.executable,
+            "-m",
+            "malachi_model.checker.tools.mutants.mutant_worker",
+            *files,
+        ]
+        # The order in which sets are walked is a test's own affair: it is to be the same tomorrow.
+        surroundings = os.environ | {"PYTHONHASHSEED": "0"}
+        self.servers = [
+            subprocess.Popen(  # noqa: S603 - this interpreter, and files of this project
+                command,
+                cwd=root,
+                env=surroundings,
+                text=True,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                start_new_session=True,
+            )
+            for _ in range(workers)
+        ]
+        self.tests: tuple[str, ...] = ()
+
+    def __enter__(self) -> Self:
+        """Wait until all the tests are collected."""
+        try:
+            for server in self.servers:
+                self.tests = _collected(self._answer(server))
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def __exit__(
+        self,
+        _kind: type[BaseException] | None,
+        _error: BaseException | None,
+        _trace: TracebackType | None,
+    ) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Kill every worker and its forks, even if they are busy."""
+        for server in self.servers:
+            with suppress(ProcessLookupError, PermissionError):  # macOS, if all have ended
+                os.killpg(server.pid, signal.SIGKILL)
+            server.wait()
+            for stream in (server.stdin, server.stdout, server.stderr):
+                if stream is not None:
+                    stream.close()
+
+    def ask(self, requests: Iterable[Request]) -> Iterator[tuple[Request, Answer]]:
+        """Distribute requests to idle workers, and yield each request with its answer."""
+        waiting = iter(requests)
+        with selectors.DefaultSelector() as selector:
+            for server in self.servers:
+                self._hand_out(waiting, server, selector)
+            while selector.get_map():
+                for key, _ in selector.select():
+                    server, request = key.data
+                    answer = self._answer(server)
+                    selector.unregister(server.stdout)
+                    self._hand_out(waiting, server, selector)
+                    yield request, answer
+
+    def _hand_out(
+        self,
+        waiting: Iterator[Request],
+        server: "subprocess.Popen[str]",
+        selector: selectors.BaseSelector,
+    ) -> None:
+        request = next(waiting, None)
+        if request is None or server.stdin is None or server.stdout is None:
+            return
+        server.stdin.write(json.dumps(request) + "\n")
+        server.stdin.flush()
+        selector.register(server.stdout, selectors.EVENT_READ, (server, request))
+
+    def _answer(self, server: "subprocess.Popen[str]") -> Answer:
+        assert server.stdout is not None
+        assert server.stderr is not None
+        line = server.stdout.readline()
+        if not line:
+            said = server.stderr.read().strip().splitlines()
+            raise PoolError(f"the tests cannot be served: {said[-1] if said else 'no reason'}")
+        answer = dict(json.loads(line))
+        if "error" in answer:
+            raise PoolError(f"a test server fails: {answer['error']}")
+        return answer
+
+
+def _collected(answer: Answer) -> tuple[str, ...]:
+    """Return the names of the tests that a worker collected. Raises PoolError if it failed."""
+    if answer["failed"] or not answer["tests"]:
+        raise PoolError("the tests cannot be collected: see what `make test` says")
+    return tuple(answer["tests"])
+
+
+ROOT = Path(__file__).resolve().parents[3]
+FLOORS = ("spec", "reference", "checker", "tests")
+REACHES = (
+    "malachi_model.reference",
+    "tests.support.oracles",
+    "oracles",
+    "malachi_model.checker.model.cases",
+)
+"""The modules that run the reference. A test file is used on mutants only if it imports one."""
+OTHERS = (
+    "test_mutants",
+    "test_search",
+    "test_commands",
+    "test_replay_",
+    "test_laws",
+    "test_house",
+    "test_cluster",
+    "test_explorer",
+    "test_judge",
+    "test_harm",
+    "test_modes",
+)
+"""The name prefixes of the checker's own test files, which are not run against mutants.
+
+These tests run searches, and searching the scopes directly catches the same mutants sooner.
+"""
+CHUNK = 40
+"""The number of tests whose coverage is measured in one request."""
+MOST_STATES = 150_000
+"""The most states of a scope that is searched for each mutant.
+
+A larger scope takes longer than all the tests.
+"""
+SLOWER = 6
+PATIENCE_S = 3.0
+"""The seconds added to a test's time limit with a mutant.
+
+The rest of that limit is `SLOWER` times the test's time without a mutant.
+"""
+BUDGET_S = 20.0
+"""The time budget, in seconds, for the tests of one mutant. Its searches get the same budget.
+
+The durations that count are those measured without a mutant.
+"""
+
+By = Literal["both", "tests", "check"]
+Show = Callable[[str], None]
+
+
+class NoTestsError(CommandError):
+    """Raised if the tests or pytest are missing, so that mutants cannot be tried."""
+
+
+@dataclass(frozen=True, slots=True)
+class Judge:
+    """A test or a scope that can catch mutants, with its running time and its coverage."""
+
+    name: str
+    seconds: float
+    breadth: int
+    """The number of statements of the reference that the test or scope executes."""
+
+    @property
+    def limit(self) -> float:
+        """The time limit, in seconds, for this test or scope when a mutant is installed."""
+        return SLOWER * self.seconds + PATIENCE_S
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The options of a mutation run: which mutants to try, how to test them, and the time limit."""
+
+    names: tuple[str, ...] = ()
+    """The names of the mutants to try, or prefixes of their names; empty for all."""
+    sample: int | None = None
+    seed: int = 0
+    by: By = "both"
+    workers: int = 2
+    max_seconds: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Sites:
+    """The mutants of a run: all that exist, the invalid ones, and those chosen to be tried."""
+
+    mutants: tuple[Mutant, ...]
+    refused: frozenset[str]
+    """The names of the mutants that fail to import, or that the type checker rejects."""
+    chosen: tuple[Mutant, ...]
+
+
+class Run:
+    """Tries mutants until all are tried or the time is up."""
+
+    def __init__(
+        self, plan: Plan, mutants: Sequence[Mutant], journal: Journal, show: Show | None
+    ) -> None:
+        self.plan = plan
+        self.journal = journal
+        self.show = show or (lambda _: None)
+        self.begun = time.monotonic()
+        self.sites = self._sites(tuple(mutants))
+        self.found: dict[str, Mapping[str, Any]] = {
+            each["name"]: each for each in journal.of("tried")
+        }
+
+    def untried(self) -> list[Mutant]:
+        """Return the chosen mutants that have no result yet."""
+        return [mutant for mutant in self.sites.chosen if mutant.name not in self.found]
+
+    def go(self) -> None:
+        """Test each chosen mutant that has no result yet, until the time is up."""
+        if not self.untried():
+            return
+        self.show("collecting the tests")
+        with Pool(ROOT, judging_files(ROOT), self.plan.workers) as pool:
+            tests, scopes = self._judges(pool)
+            names = {mutant.name: mutant for mutant in self.untried()}
+            requests = (self._request(mutant, tests, scopes) for mutant in self._in_time())
+            for request, answer in pool.ask(requests):
+                entry = {"name": request["name"], **answer}
+                self.journal.keep("tried", entry)
+                self.found[entry["name"]] = entry
+                self.show(self._progress(names))
+
+    def _sites(self, mutants: tuple[Mutant, ...]) -> Sites:
+        kept = self.journal.of("refused")
+        if not kept:
+            self.show("checking the types of mutants")
+            importable = [mutant for mutant in mutants if is_importable(mutant)]
+            typed = well_typed(importable, ROOT)
+            self.journal.keep("refused", [m.name for m in mutants if m.name not in typed])
+            kept = self.journal.of("refused")
+        refused = frozenset(kept[0])
+        named = [m for m in mutants if m.name not in refused and is_named(m, self.plan.names)]
+        return Sites(mutants, refused, sampled(named, self.plan.sample, self.plan.seed))
+
+    def _judges(self, pool: Pool) -> tuple[dict[Probe, list[Judge]], dict[Probe, list[Judge]]]:
+        """Measure and return which tests, and which scopes, execute each statement."""
+        known = {each["name"] for each in self.journal.of("probed")}
+        scopes = [s.name for s in judging_scopes() if s.name not in known]
+        tests = [name for name in pool.tests if name not in known]
+        chunks = [tests[at : at + CHUNK] for at in range(0, len(tests), CHUNK)]
+        requests: list[Request] = []
+        if self.plan.by != "tests":
+            requests += [{"search": name} for name in scopes]
+        if self.plan.by != "check":
+            requests += [{"probe": chunk} for chunk in chunks]
+        for done, (_, answer) in enumerate(pool.ask(requests)):
+            self.show(f"asking what tests and searches reach: {done + 1} of {len(requests)}")
+            for each in answer["probed"]:
+                self.journal.keep("probed", each)
+        probed = self.journal.of("probed")
+        failed = [each["name"] for each in probed if each["failed"]]
+        if failed:
+            raise PoolError(f"{failed[0]} fails without any mutant: fix it first")
+        names = {scope.name for scope in judging_scopes()}
+        return (
+            by_probe([each for each in probed if each["name"] not in names]),
+            by_probe([each for each in probed if each["name"] in names]),
+        )
+
+    def _in_time(self) -> Iterator[Mutant]:
+        for mutant in self.untried():
+            limit = self.plan.max_seconds
+            if limit is not None and time.monotonic() - self.begun > limit:
+                return
+            yield mutant
+
+    def _request(
+        self,
+        mutant: Mutant,
+        tests: Mapping[Probe, Sequence[Judge]],
+        scopes: Mapping[Probe, Sequence[Judge]],
+    ) -> dict[str, Any]:
+        by = self.plan.by
+        told = reaching(mutant, tests) if by != "check" else []
+        searched = reaching(mutant, scopes) if by != "tests" else []
+        return {
+            "name": mutant.name,
+            "module": mutant.page.name,
+            "source": mutant.source,
+            "tests": [(each.name, each.limit) for each in affordable(told)],
+            "scopes": [(each.name, each.limit) for each in affordable(searched)],
+        }
+
+    def _progress(self, names: Mapping[str, Mutant]) -> str:
+        done = [each for name, each in self.found.items() if name in names]
+        survived = sum(each["verdict"] == "survived" for each in done)
+        seconds = time.monotonic() - self.begun
+        left = seconds / max(len(done), 1) * (len(names) - len(done))
+        return f"{len(done)} of {len(names)} mutants, {survived} survived, {left / 60:.0f} min left"
+
+
+def judging_scopes() -> list[Scope]:
+    """Return the quick scopes that are small enough to run on each mutant, smallest first."""
+    quick = [scope for scope in SCOPES if scope.is_searched_at(Level.QUICK)]
+    return sorted((s for s in quick if _states(s) <= MOST_STATES), key=_states)
+
+
+def _states(scope: Scope) -> int:
+    return scope.size.states if scope.size is not None else MOST_STATES + 1
+
+
+def by_probe(probed: Sequence[Mapping[str, Any]]) -> dict[Probe, list[Judge]]:
+    """Map each statement to the tests or scopes that execute it."""
+    reaches: dict[Probe, list[Judge]] = defaultdict(list)
+    for each in probed:
+        judge = Judge(each["name"], each["seconds"], len(each["reached"]))
+        for module, line in each["reached"]:
+            reaches[module, line].append(judge)
+    return dict(reaches)
+
+
+def reaching(mutant: Mutant, reaches: Mapping[Probe, Sequence[Judge]]) -> Sequence[Judge]:
+    """Return the tests or scopes that could catch a mutant, the most specific and fastest first.
+
+    These are the ones that execute its statement or, for a constant, anything in its module.
+    """
+    probe = probe_of(mutant)
+    found = {
+        judge
+        for (module, line), judges in reaches.items()
+        if (module, line) == probe or (probe is None and module == mutant.page.name)
+        for judge in judges
+    }
+    return sorted(found, key=lambda judge: (judge.breadth * (1 + judge.seconds), judge.name))
+
+
+def affordable(judges: Sequence[Judge]) -> list[Judge]:
+    """Choose tests or scopes in order, skipping any that would exceed a mutant's time budget."""
+    kept: list[Judge] = []
+    left = BUDGET_S
+    for judge in judges:
+        if judge.seconds <= left:
+            kept.append(judge)
+            left -= judge.seconds
+    return kept
+
+
+def is_importable(mutant: Mutant) -> bool:
+    """Return whether a mutant's module can be imported.
+
+    That is always true if the mutation is inside a function.
+    """
+    if mutant.name.split(":")[1] != OUTSIDE:
+        return True
+    return imports(mutant.page.name, compile(mutant.source, str(mutant.page.path), "exec"))
+
+
+def is_named(mutant: Mutant, names: Sequence[str]) -> bool:
+    """Return whether a mutant's name equals one of `names`, or has one as a prefix."""
+    return not names or any(f"{mutant.name}:".startswith(f"{name}:") for name in names)
+
+
+def judging_files(root: Path) -> list[str]:
+    """Return the test files that import the reference, or code that runs it."""
+    folder = root / "tests"
+    if not folder.is_dir():
+        raise NoTestsError(f"mutants need the tests of a checkout, and there are none in {root}")
+    if find_spec("pytest") is None:
+        raise NoTestsError("mutants need pytest: install malachi-model[dev], or run make setup")
+    found = sorted(folder.rglob("test_*.py"))
+    return [
+        str(path.relative_to(root))
+        for path in found
+        if not path.name.startswith(OTHERS) and speaks(path.read_text("utf-8"))
+    ]
+
+
+def speaks(text: str) -> bool:
+    """Return whether a test file imports one of the modules in `REACHES`."""
+    starts = [f"{word} {name}" for word in ("from", "import") for name in REACHES]
+    return any(line.startswith(tuple(starts)) for line in text.splitlines())
+
+
+def sources(root: Path) -> str:
+    """Return a hash of the Python version and of all the files that a mutation run depends on."""
+    mark = hashlib.sha256(sys.version.encode())
+    for floor in FLOORS:
+        for path in sorted((root / floor).rglob("*")):
+            if path.is_file() and "__pycache__" not in path.parts:
+                mark.update(f"{path.relative_to(root)}\n".encode())
+                mark.update(path.read_bytes())
+    return mark.hexdigest()
+
+
+SHARE = 0.95
+"""The fraction of the tried mutants that must be killed for the run to pass."""
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """The results of a mutation run for the chosen mutants."""
+
+    sites: Sites
+    found: Mapping[str, Mapping[str, Any]]
+    """The result of each mutant that was tried, by name."""
+    listed: tuple[Survivor, ...]
+    is_whole: bool
+    """Whether both tests and searches were run. Only then does a surviving mutant fail the run."""
+    has_share: bool = True
+    """Whether the run fails if too small a fraction of the mutants is killed.
+
+    That fraction means nothing for a few mutants chosen by name.
+    """
+
+    @property
+    def untried(self) -> list[Mutant]:
+        """The chosen mutants that were not tried before the run ended."""
+        return [mutant for mutant in self.sites.chosen if mutant.name not in self.found]
+
+    def of(self, verdict: str, module: str | None = None) -> list[Mutant]:
+        """Return the chosen mutants that have this verdict, in one module or in all."""
+        return [
+            mutant
+            for mutant in self.sites.chosen
+            if self.found.get(mutant.name, {}).get("verdict") == verdict
+            and module in {None, mutant.page.name}
+        ]
+
+    def share(self, module: str | None = None) -> float | None:
+        """Return killed / (killed + survived), or None. Mutants that only raise are not counted."""
+        killed, survived = len(self.of("killed", module)), len(self.of("survived", module))
+        return killed / (killed + survived) if killed + survived else None
+
+    def modules(self) -> list[str]:
+        """Return the names of the modules that the chosen mutants are in."""
+        return sorted({mutant.page.name for mutant in self.sites.chosen})
+
+    def reasons(self) -> dict[str, str]:
+        """Map each mutant in `survivors.toml` to the reason why it survives."""
+        return {each.name: each.reason for each in self.listed}
+
+    def unlisted(self) -> list[Mutant]:
+        """Return the surviving mutants that `survivors.toml` does not list."""
+        return [mutant for mutant in self.of("survived") if mutant.name not in self.reasons()]
+
+    def problems(self) -> list[str]:
+        """Return a line for each reason why the mutation run fails.
+
+        The reasons are a surviving mutant that `survivors.toml` does not list, an outdated entry in
+        that file, and too small a fraction of killed mutants.
+        """
+        if not self.is_whole:
+            return []
+        others = misnamed(self.listed, self.sites.mutants)
+        lines = [f"survives and is not listed: {each.name}" for each in self.unlisted()]
+        lines += [f"listed and no mutant, or another by now: {name}" for name in others]
+        for each in self.listed:
+            if each.name in self.sites.refused:
+                lines.append(f"listed, and refused by mypy or import: {each.name}")
+            entry = self.found.get(each.name)
+            if entry is not None and entry["verdict"] != "survived":
+                lines.append(f"listed and noticed by {entry['by']}: {each.name}")
+        share = self.share()
+        if self.has_share and share is not None and share < SHARE and not self.untried:
+            lines.append(f"the share is {share:.1%}, less than {SHARE:.0%}")
+        return lines
+
+    def ways(self) -> list[tuple[str, int]]:
+        """Count the killed mutants by how they were caught, the most frequent way first."""
+        ways = Counter(self.found[mutant.name]["how"] for mutant in self.of("killed"))
+        return sorted(ways.items(), key=lambda pair: (-pair[1], pair[0]))
+
+
+def as_json(result: Result, seed: int, problems: Sequence[str]) -> dict[str, object]:
+    """Return the report of a mutation run as a JSON object."""
+    reasons = result.reasons()
+    return {
+        "seed": seed,
+        "sites": len(result.sites.mutants),
+        "refused": len(result.sites.refused),
+        "chosen": len(result.sites.chosen),
+        "killed": len(result.of("killed")),
+        "survived": len(result.of("survived")),
+        "raised": len(result.of("raised")),
+        "share": result.share(),
+        "mutants": [
+            {
+                "name": mutant.name,
+                "line": mutant.line,
+                "change": mutant.change,
+                "verdict": result.found[mutant.name]["verdict"],
+                "by": result.found[mutant.name]["by"],
+                "how": result.found[mutant.name]["how"],
+                "reason": reasons.get(mutant.name),
+            }
+            for mutant in result.sites.chosen
+            if mutant.name in result.found
+        ],
+        "untried": [mutant.name for mutant in result.untried],
+        "problems": list(problems),
+    }

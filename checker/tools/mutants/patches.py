@@ -1,0 +1,186 @@
+"""Puts a mutant, or probes for coverage, into the modules of the reference that are loaded.
+
+Other modules have imported the reference's functions by name, so replacing a module would have no
+effect. Each function object therefore stays, and gets the code of its mutated version. Constants
+are replaced in every module that imported them by name.
+"""
+
+import ast
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from importlib import import_module
+from operator import itemgetter
+from types import CodeType, FunctionType, ModuleType
+from typing import Any
+
+from malachi_model.checker.tools.mutants.mutants import OUTSIDE, Mutant
+from malachi_model.checker.tools.mutants.operators import Page, functions
+from malachi_model.spec.maps import Map
+
+PLAIN = (int, str, bytes, tuple, frozenset, re.Pattern, Map, itemgetter)
+"""The types of the constants that a mutant can replace."""
+REFERENCE = "malachi_model.reference"
+PACKAGES = {"malachi_model", "tests"}
+
+
+def install_mutant(name: str, code: CodeType) -> None:
+    """Patch a module of the reference in place with mutated code. Raises what that code raises."""
+    real = import_module(f"{REFERENCE}.{name}")
+    other = ModuleType(real.__name__)
+    other.__file__ = real.__file__
+    exec(code, other.__dict__)  # noqa: S102 - that is what a mutant is
+    for key, new in list(vars(other).items()):
+        old = vars(real).get(key)
+        if isinstance(old, type) and old.__module__ == real.__name__:
+            _install_class(old, new)
+        elif (function := function_of(old)) is not None:
+            if function.__module__ == real.__name__:
+                _install_function(function, function_of(new))
+        elif isinstance(new, PLAIN) and old != new:
+            _exchange(key, old, new)
+    clear_caches()
+
+
+def function_of(value: object) -> FunctionType | None:
+    """Unwrap a function, a property or a cached function to its plain function, or return None."""
+    if isinstance(value, property):
+        value = value.fget
+    inner = getattr(value, "__wrapped__", value)
+    return inner if isinstance(inner, FunctionType) else None
+
+
+def clear_caches() -> None:
+    """Clear the cache of every cached function in the project and its tests."""
+    for name, module in sorted(sys.modules.items()):
+        if name.split(".")[0] in PACKAGES:
+            for value in list(vars(module).values()):
+                if hasattr(value, "cache_clear") and not isinstance(value, type):
+                    value.cache_clear()
+
+
+def _install_class(old: type, new: Any) -> None:  # noqa: ANN401 - whatever the changed module has
+    for key, value in vars(new).items():
+        function = function_of(vars(old).get(key))
+        if function is not None:
+            _install_function(function, function_of(value))
+
+
+def _install_function(old: FunctionType, new: FunctionType | None) -> None:
+    if new is None:
+        return
+    if not old.__code__.co_freevars:
+        old.__code__ = new.__code__
+    old.__defaults__ = new.__defaults__
+    old.__kwdefaults__ = new.__kwdefaults__
+
+
+def _exchange(key: str, old: object, new: object) -> None:
+    """Replace a constant in every module that holds its old value under the name `key`."""
+    for module in list(sys.modules.values()):
+        if type(vars(module).get(key)) is type(old) and vars(module)[key] == old:
+            setattr(module, key, new)
+
+
+def imports(name: str, code: CodeType) -> bool:
+    """Return whether a mutated module of the reference can be loaded without an exception."""
+    try:
+        exec(code, ModuleType(f"{REFERENCE}.{name}").__dict__)  # noqa: S102 - a mutant
+    except Exception:  # noqa: BLE001 - whatever the change raises
+        return False
+    return True
+
+
+BODIES = ("body", "orelse", "finalbody")
+HITS = "_hits"
+"""The name of the global array that records which statements of a module have run."""
+
+Probe = tuple[str, int]
+"""Identifies a statement of the reference for coverage: its module's name and its line."""
+
+
+def probes(page: Page) -> tuple[Probe, ...]:
+    """Return (module name, line) of each statement in a module's functions, in source order."""
+    return tuple((page.name, node.lineno) for node in _statements(page.tree))
+
+
+def probe_of(mutant: Mutant) -> Probe | None:
+    """Return (module name, line) of the innermost statement that a mutant changes.
+
+    Return None for a change outside any function.
+    """
+    if mutant.name.split(":")[1] == OUTSIDE:
+        return None
+    page, edit = mutant.page, mutant.edit
+    around = [
+        node
+        for node in _statements(page.tree)
+        if page.start(node) <= edit.start and edit.end <= page.end(node)
+    ]
+    return page.name, max(around, key=page.start).lineno
+
+
+class Probing:
+    """Instruments each statement of the reference to record whether it runs.
+
+    That cannot be undone, so use it in a forked process.
+    """
+
+    def __init__(self, pages: Sequence[Page]) -> None:
+        self.known = [probe for page in pages for probe in probes(page)]
+        self.hits = bytearray(len(self.known))
+        first = 0
+        for page in pages:
+            install_mutant(page.name, compile(_with_probes(page, first), str(page.path), "exec"))
+            vars(sys.modules[f"{REFERENCE}.{page.name}"])[HITS] = self.hits
+            first += len(probes(page))
+
+    def start(self) -> None:
+        """Reset the record of which statements ran, and clear all function caches."""
+        self.hits[:] = bytes(len(self.hits))
+        clear_caches()
+
+    def reached(self) -> list[Probe]:
+        """Return (module name, line) of each statement that has run since `start`."""
+        return [probe for probe, hit in zip(self.known, self.hits, strict=True) if hit]
+
+
+def _statements(tree: ast.Module) -> Iterator[ast.stmt]:
+    for _, function in functions(tree):
+        yield from _inside(function.body)
+
+
+def _inside(body: list[ast.stmt]) -> Iterator[ast.stmt]:
+    """Yield every statement of a body, including nested ones, but not docstrings."""
+    for node in body:
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
+            continue
+        yield node
+        for inner in _bodies(node):
+            yield from _inside(inner)
+
+
+def _bodies(node: ast.stmt) -> Iterator[list[ast.stmt]]:
+    yield from (getattr(node, name) for name in BODIES if getattr(node, name, []))
+    yield from (case.body for case in getattr(node, "cases", []))
+
+
+def _with_probes(page: Page, first: int) -> ast.Module:
+    """Return a module's syntax tree with a coverage marker added for each statement.
+
+    The markers are numbered from `first`.
+    """
+    tree = ast.parse(page.source)
+    numbers = {id(node): first + place for place, node in enumerate(_statements(tree))}
+    for _, function in functions(tree):
+        _put_in(function.body, numbers)
+    return ast.fix_missing_locations(tree)
+
+
+def _put_in(body: list[ast.stmt], numbers: dict[int, int]) -> None:
+    for node in list(body):
+        if id(node) in numbers:
+            (probe,) = ast.parse(f"{HITS}[{numbers[id(node)]}] = 1").body
+            body.insert(body.index(node), ast.copy_location(probe, node))
+            for inner in _bodies(node):
+                _put_in(inner, numbers)

@@ -1,0 +1,84 @@
+"""The site: the manual, the specification and its counterexamples, built by Sphinx.
+
+Importing this package does not need the extra `site`; `build` does.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from importlib.util import find_spec
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
+from malachi_model.checker.report.expectations import record_of, search_recorded
+from malachi_model.checker.report.explanations import Explanation
+from malachi_model.checker.report.stories import everything, stories
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.output import complain
+from malachi_model.checker.tools.explorer.bundle import write_explorer
+from malachi_model.checker.tools.site.folder import replace_site
+from malachi_model.checker.tools.site.table_rows import (
+    TableRow,
+    deviations,
+    listed_names,
+    scopes,
+    streams,
+    table,
+    traces,
+)
+
+__all__ = [
+    "TableRow",
+    "build",
+    "deviations",
+    "listed_names",
+    "needs_extra",
+    "scopes",
+    "streams",
+    "table",
+    "traces",
+]
+
+EXTRA = ("sphinx", "myst_parser", "furo")
+"""The modules that the extra `site` installs."""
+
+
+def needs_extra() -> None:
+    """Raise CommandError, which says what to install, unless the extra `site` is installed."""
+    if not all(map(find_spec, EXTRA)):
+        raise CommandError("site needs Sphinx, MyST and Furo: pip install 'malachi-model[site]'")
+
+
+def build(
+    folder: Path,
+    chosen: Sequence[Explanation] | None = None,
+    show: Callable[[str], None] | None = None,
+    results: Sequence[Path] = (),
+    pyodide: Mapping[str, bytes] | None = None,
+) -> int:
+    """Write the site to a folder and return the number of pages.
+
+    `chosen` limits the counterexamples. Without the files of Pyodide, the explorer's page only says
+    how to run the explorer locally. Each broken link is reported on standard error.
+    """
+    needs_extra()
+    # These two import Sphinx.
+    from malachi_model.checker.tools.site.contents import contents  # noqa: PLC0415
+    from malachi_model.checker.tools.site.generator import generate  # noqa: PLC0415
+
+    show = show or (lambda _: None)
+    runs, found = streams(results), {}
+    for story in stories(everything() if chosen is None else chosen):
+        show(f"searched {story.record.name}")
+        found[story.record.name] = story
+    runnable = {name: story.trace for name, story in found.items()}
+    if pyodide is not None and chosen is None:
+        searched = search_recorded([record_of(each) for each in ASSUMPTIONS if each.law])
+        runnable |= {each.record.name: each.trace for each in searched.caught if each.trace}
+    book = contents(found, runs)
+    with TemporaryDirectory() as name:
+        made = Path(name)
+        write_explorer(made / "explorer", pyodide, runnable)
+        for problem in generate(book, made, show):
+            complain(problem)
+        replace_site(folder, made)
+    return len(book.pages)

@@ -1,0 +1,262 @@
+"""The generated pages: counterexamples, holes, lessons, pictures and tables."""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from docutils import nodes
+
+from malachi_model.checker.conform.reports.event_stream import Stream
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.findings.today import HOLES
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.report import stories
+from malachi_model.checker.report.diagrams import Drawing, rendered
+from malachi_model.checker.report.hole_overview import assumed, facts_of_hole, summary, variants_of
+from malachi_model.checker.report.spec_lookup import find
+from malachi_model.checker.tools.explorer.lessons import lessons
+from malachi_model.checker.tools.site import table_rows
+from malachi_model.checker.tools.site.elements import (
+    Inline,
+    bullets,
+    code,
+    facts,
+    link,
+    paragraph,
+    picture,
+    row,
+    section,
+    table,
+)
+from malachi_model.checker.tools.site.table_rows import TableRow
+from malachi_model.checker.tools.traceability.clauses import Row
+from malachi_model.spec.clauses import CHAPTERS, clause_of
+
+EXPLORER = "explorer/index.html"
+KINDS = {
+    "page": "Pages",
+    "property": "Properties",
+    "clause": "Clauses",
+    "function": "Functions",
+    "command": "Commands",
+    "reply": "Replies",
+    "noun": "Terms",
+}
+"""The heading for each kind of name in the specification."""
+LEVELS = {
+    Level.QUICK: "Searched by default",
+    Level.DEEP: "Searched with --deep",
+    Level.EXHAUSTIVE: "Searched with --exhaustive",
+    None: "Other scopes",
+}
+"""The heading for the scopes of each level."""
+
+
+def counterexample(story: stories.Story) -> nodes.section:
+    """Return the page of one defect or finding, with its shortest run."""
+    found = story.found
+    name, law, told = story.record.name, found.law, story.told
+    known: defaultdict[str, list[Inline]] = defaultdict(list)
+    for label, text in (*stories.lead(found), *stories.background(found), *found.grounds):
+        known[label].append(text)
+    start = (
+        row([[each.place], [each.now]]) for each in (*story.tables.states[0], *story.tables.still)
+    )
+    verdict = paragraph("This breaks ", code(law.name), f" [{law.clause}]: {law.sentence}")
+    return section(
+        f"{name} {story.record.title}",
+        paragraph(f"{story.record.words.removesuffix('.')}."),
+        paragraph(
+            f"This is the shortest run in the scope `{story.record.scope}`. ",
+            link("Open it in the explorer", f"{EXPLORER}#{name}"),
+            f" to see the cluster and take other steps, or print it with `{told.again}`.",
+        ),
+        section(
+            "The run", picture(name, story.svg, f"{name} as a sequence diagram"), anchor="picture"
+        ),
+        section(
+            "Step by step",
+            nodes.enumerated_list("", *_steps(told), enumtype="arabic", classes=["steps"]),
+            *([paragraph(told.remark)] if told.remark else []),
+            nodes.container("", verdict, classes=["verdict"]),
+            anchor="steps",
+        ),
+        section("Rule and code", facts(known.items())),
+        section("The state at the start", table(("field", "value"), start)),
+    )
+
+
+def _steps(told: stories.Told) -> Iterator[nodes.list_item]:
+    for number, (label, changes) in enumerate(told.steps):
+        again = "From here on the steps repeat for ever: " if number == told.loop else ""
+        rows = (row([each] for each in change) for change in changes)
+        changed = table(("field", "before", "after"), rows) if changes else paragraph("No change.")
+        yield nodes.list_item("", paragraph(again, nodes.strong("", label)), changed)
+
+
+def findings() -> nodes.section:
+    """Return the page of the holes in the protocol, each with its findings."""
+    known = {each.name: each for each in FINDINGS}
+    page = section("Holes and findings", paragraph(summary()))
+    for number, hole in enumerate(HOLES, 1):
+        variants = {
+            name: [f"{name}: {text} ({known[name].steps} steps)"]
+            for name, text in variants_of(hole).items()
+        }
+        said = facts((label, [text]) for label, text in facts_of_hole(hole).items())
+        page += section(f"{number}. {hole.title}", said, bullets(variants), anchor=hole.name)
+    broken = {
+        name: [f"{name} breaks `{each.name}`: {each.sentence}. Without it, {known[name].seen_as}."]
+        for name, each in assumed().items()
+    }
+    words = "Each of these runs needs an assumption to fail. `malachi-model assumptions` lists all."
+    page += section("Assumptions, not holes", paragraph(words), bullets(broken), anchor="assumed")
+    return page
+
+
+def defects(rows: Sequence[Row]) -> nodes.section:
+    """Return the page that lists the seeded defects, by the first chapter that each breaks."""
+    chapters = {name: each.clause.chapter for each in reversed(rows) for name in each.defects}
+    listed = [
+        TableRow(each.name, ((each.change,), (str(each.steps),)), each.name)
+        for each in sorted(DEFECTS, key=lambda each: CHAPTERS.index(chapters[each.name]))
+    ]
+    head = ("defect", "the change", "steps")
+    return section(
+        "Seeded defects",
+        paragraph(
+            "Each defect breaks a rule on purpose. Its page has the shortest run that shows it."
+        ),
+        *_tables(head, listed, lambda each: chapters[each.id].capitalize()),
+    )
+
+
+def explorer() -> nodes.section:
+    """Return the page that leads to the explorer and its lessons."""
+    listed = (
+        nodes.list_item("", paragraph(link(each.title, f"{EXPLORER}#{name}"), ". ", each.question))
+        for name, each in lessons().items()
+    )
+    return section(
+        "Lessons and explorer",
+        paragraph("The explorer runs the model in your browser. You choose each next step."),
+        section(
+            "Lessons",
+            paragraph("Each lesson asks a question, which you answer in a small cluster."),
+            nodes.enumerated_list("", *listed, enumtype="arabic"),
+        ),
+        section(
+            "Explore by yourself",
+            paragraph(
+                link("Open the explorer", EXPLORER),
+                " to walk through any scope, defect or finding, or to load a case or an event log.",
+            ),
+        ),
+    )
+
+
+def drawn(drawing: Drawing) -> nodes.paragraph:
+    """Return a generated graph as a picture."""
+    return picture(drawing.name, rendered(drawing), f"{drawing.title}: {drawing.description}")
+
+
+def pictures(drawings: Iterable[Drawing]) -> nodes.section:
+    """Return the page of all generated graphs."""
+    return section(
+        "Pictures",
+        paragraph("These are drawn from the code and from runs of the model."),
+        *(section(each.title, drawn(each), anchor=each.name) for each in drawings),
+    )
+
+
+def traceability(rows: Sequence[Row], *, has_tests: bool) -> nodes.section:
+    """Return the page that lists all code, tests, invariants and defects of each clause."""
+    words = "Each clause with its code, tests and invariants, and the defects that break it."
+    if not has_tests:
+        words += " Tests are left out: this site was built from an installed package."
+    page = section("Traceability", paragraph(words))
+    for chapter, listed in _grouped(table_rows.traces(rows), _chapter).items():
+        part = section(chapter)
+        for each in listed:
+            part += nodes.rubric("", "", link(each.title, each.link), ids=[each.id])
+            labels = ("code", "tests", "invariants", "broken by")
+            part += facts(zip(labels, each.cells, strict=True), "facts no-search")
+        page += part
+    return page
+
+
+def scopes() -> nodes.section:
+    """Return the page of all scopes, by level."""
+    levels = {each.name: each.level for each in SCOPES}
+    rows = []
+    for each in sorted(table_rows.scopes(), key=lambda each: list(LEVELS).index(levels[each.id])):
+        purpose, (states,), (transitions,), (depth,), (verdict,) = each.cells
+        lines = (f"{states} states", f"{transitions} transitions", f"depth {depth}")
+        size = tuple(line.replace(" ", "\N{NO-BREAK SPACE}") for line in lines)
+        cells = ((*purpose, f"Verdict: {verdict}."), () if states == "-" else size)
+        rows.append(replace(each, cells=cells))
+    return section(
+        "All scopes",
+        paragraph("Every scope, with the number of states that a complete search has to find."),
+        *_tables(("scope", "what it is for", "size"), rows, lambda each: LEVELS[levels[each.id]]),
+    )
+
+
+def deviations() -> nodes.section:
+    """Return the page of the known differences between Malachi's broker and the specification."""
+    labels = ("clause", "why", "call")
+    return section(
+        "Deviations",
+        paragraph("Where a recorded run of Malachi's broker differs from the specification."),
+        *(
+            section(each.title, facts(zip(labels, each.cells, strict=True)))
+            for each in table_rows.deviations()
+        ),
+    )
+
+
+def names() -> nodes.section:
+    """Return the page of all names in the specification, by kind."""
+    return section(
+        "All names",
+        paragraph("Every name in the specification, with the clauses that mention it."),
+        *_tables(
+            ("name", "clauses"),
+            table_rows.listed_names(),
+            lambda each: KINDS.get(find(each.id).kind, "Other words"),
+        ),
+    )
+
+
+def results(runs: Mapping[str, Stream]) -> nodes.section:
+    """Return the page of what conformance runs found, with a column for each implementation."""
+    return section(
+        "Results",
+        paragraph("What conformance runs found, clause by clause."),
+        *_tables(("clause", *runs), table_rows.table(list(runs.values())), _chapter),
+    )
+
+
+def _chapter(of_clause: TableRow) -> str:
+    return clause_of(of_clause.id).chapter.capitalize()
+
+
+def _grouped(rows: Iterable[TableRow], key: Callable[[TableRow], str]) -> dict[str, list[TableRow]]:
+    found: dict[str, list[TableRow]] = {}
+    for each in rows:
+        found.setdefault(key(each), []).append(each)
+    return found
+
+
+def _tables(
+    head: Sequence[str], rows: Iterable[TableRow], heading: Callable[[TableRow], str]
+) -> Iterator[nodes.section]:
+    """Yield a section with a table for each heading that the rows have."""
+    for title, group in _grouped(rows, heading).items():
+        made = (
+            row([[link(each.title, each.link) if each.link else each.title], *each.cells], each.id)
+            for each in group
+        )
+        yield section(title, table(head, made))

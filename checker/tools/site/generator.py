@@ -1,0 +1,182 @@
+"""Runs Sphinx on a `Book`, with MyST as the Markdown parser and Furo as the theme."""
+
+import json
+from collections.abc import Callable, Iterator
+from functools import cache
+from html import escape
+from io import StringIO
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from docutils import nodes
+from pygments.lexers import get_all_lexers
+from sphinx import addnodes
+from sphinx.application import Sphinx
+from sphinx.search.en import SearchEnglish
+from sphinx.util.console import strip_colors
+from sphinx.util.docutils import docutils_namespace, patch_docutils
+
+from malachi_model.checker.tools.site.addresses import Links
+from malachi_model.checker.tools.site.book import Book
+from malachi_model.checker.tools.site.manual import as_on_github
+from malachi_model.checker.tools.site.ranking import Ranking
+from malachi_model.checker.tools.site.source_pages import source_pages
+
+NOT_MARKDOWN = (
+    *("html_block", "html_inline", "front_matter", "footnote_def", "footnote_ref"),
+    *("myst_role", "myst_target", "myst_line_comment", "myst_block_break"),
+)
+"""The syntax that is switched off, so that `<name>`, `{a}` or `% of` in a page stay text."""
+SETTINGS = {
+    "project": "malachi-model",
+    "extensions": ["myst_parser", __name__],
+    "smartquotes": False,
+    "highlight_language": "text",
+    "suppress_warnings": ["misc.highlighting_failure"],  # an example may leave parts out
+    "myst_disable_syntax": list(NOT_MARKDOWN),
+    "myst_all_links_external": True,  # `Links` resolves them
+    "html_theme": "furo",
+    "html_title": "malachi-model",
+    "html_static_path": [str(Path(__file__).with_name("static"))],
+    "html_css_files": ["site.css"],
+    "html_js_files": ["tables.js"],
+    "html_favicon": str(Path(__file__).with_name("static") / "icon.svg"),
+    "html_permalinks_icon": "#",
+    "html_copy_source": False,
+    "html_show_copyright": False,
+    "html_use_index": False,
+}
+LONG_WORD, LONG_CELL = 26, 60
+"""The most characters of a word that stays on one line, and of a cell that may be narrow."""
+EARLY = 100
+"""The priority of a handler that runs before those of Sphinx and Furo."""
+
+
+def setup(app: Sphinx) -> None:
+    """Register the kinds of search results. Sphinx calls this when it loads the module."""
+    app.add_crossref_type("clause", "clause", objname="clause")
+
+
+def generate(book: Book, folder: Path, show: Callable[[str], None]) -> list[str]:
+    """Write a book as HTML into a folder, and return a line for each broken link or warning."""
+    warnings = StringIO()
+    with TemporaryDirectory() as name, patch_docutils(), docutils_namespace():
+        sources, parsed = Path(name, "pages"), Path(name, "parsed")
+        _write_sources(book, sources)
+        app = Sphinx(sources, None, folder, parsed, "html", dict(SETTINGS), None, warnings)
+        handlers = Handlers(book, Links(book, sources), show)
+        app.connect("doctree-read", handlers.complete, EARLY)
+        app.connect("html-page-context", handlers.add_scripts)
+        app.connect("html-page-context", handlers.share_sidebar, EARLY)
+        app.connect("html-collect-pages", handlers.source_pages)
+        app.build()
+    (folder / "_static" / "weights.js").write_text(handlers.ranking.script(), "utf-8")
+    for old, new in book.redirects.items():
+        (folder / f"{old}.html").write_text(_redirect(f"{new}.html"), "utf-8")
+    (folder / ".nojekyll").touch()  # or GitHub Pages hides `_static`
+    return [*handlers.links.broken(), *strip_colors(warnings.getvalue()).splitlines()]
+
+
+class Handlers:
+    """What Sphinx calls while it builds a book."""
+
+    def __init__(self, book: Book, links: Links, show: Callable[[str], None]) -> None:
+        self.book, self.links, self.show = book, links, show
+        self.ranking = Ranking(cache(SearchEnglish({}).stem))
+        self.sidebars: dict[str, str] = {}
+        self.languages = {alias for _, aliases, _, _ in get_all_lexers() for alias in aliases}
+
+    def complete(self, app: Sphinx, document: nodes.document) -> None:
+        """Add the generated content to a parsed page, and resolve its links."""
+        name = app.env.docname
+        page = self.book.pages[name]
+        self.show(f"reading {name}")
+        if page.extend is not None:
+            page.extend(document)
+        for block in document.findall(nodes.literal_block):
+            if block.get("language") not in self.languages:
+                block["language"] = "text"
+        _mark_long(document)
+        self.links.resolve(name, document)
+        self.ranking.add(name, document, is_generated=page.file is None)
+        self._index_clauses(app, name)
+        app.env.metadata[name]["orphan"] = True  # a page need not be in the sidebar
+        if name == app.config.root_doc:
+            document.extend(self._sidebar(name))
+
+    def add_scripts(self, app: Sphinx, name: str, *_: object) -> None:
+        """Load the ranking on the search page, after the scripts of Sphinx's search."""
+        self.show(f"writing {name}")
+        if name == "search":
+            app.add_js_file("weights.js", loading_method="defer")
+            app.add_js_file("ranking.js", loading_method="defer")
+
+    def share_sidebar(
+        self, _app: Sphinx, name: str, _template: str, context: dict[str, Any], _document: object
+    ) -> None:
+        """Render the sidebar once for all pages of a folder that it does not list. It is slow."""
+        render, folder = context["toctree"], name.rpartition("/")[0]
+
+        def shared(**options: object) -> str:
+            if folder not in self.sidebars:
+                self.sidebars[folder] = render(**options)
+            return self.sidebars[folder]
+
+        if not any(name in titles for titles in self.book.sidebar.values()):
+            context["toctree"] = shared
+
+    def source_pages(self, _: Sphinx) -> Iterator[tuple[str, dict[str, Any], str]]:
+        """Yield a page for each source file that some page links to."""
+        for name, title, body in source_pages(self.book.root, self.links.sources):
+            yield name, {"title": title, "body": body}, "page.html"
+
+    def _index_clauses(self, app: Sphinx, name: str) -> None:
+        """Make each clause of a page a search result of its own."""
+        domain: Any = app.env.get_domain("std")
+        for clause, entry in self.book.entries.items():
+            if entry.address == f"{name}.html#{clause}":
+                # The search escapes a title twice, which would show `'` as an entity.
+                title = entry.title.replace("'", "\N{RIGHT SINGLE QUOTATION MARK}")
+                domain.note_object("clause", f"{clause} {title}", clause)
+
+    def _sidebar(self, parent: str) -> Iterator[addnodes.toctree]:
+        for caption, titles in self.book.sidebar.items():
+            yield addnodes.toctree(
+                parent=parent,
+                caption=caption,
+                rawcaption=caption,
+                entries=[(title, name) for name, title in titles.items()],
+                includefiles=list(titles),
+                maxdepth=1,
+                glob=False,
+                hidden=True,
+            )
+
+
+def _mark_long(document: nodes.document) -> None:
+    """Mark for the style sheet the names that may break anywhere, and the cells that need room."""
+    for node in document.findall(lambda each: isinstance(each, nodes.entry | nodes.literal)):
+        assert isinstance(node, nodes.Element)
+        text = node.astext()
+        if any(len(word) > LONG_WORD for word in text.split()):
+            node["classes"].append("long-word")
+        if isinstance(node, nodes.entry) and len(text) > LONG_CELL:
+            node["classes"].append("long-cell")
+
+
+def _write_sources(book: Book, folder: Path) -> None:
+    """Write a Markdown file for each page. That of a generated page is empty."""
+    for name, page in book.pages.items():
+        text = (book.root / page.file).read_text("utf-8-sig") if page.file else ""
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / f"{name}.md").write_text(as_on_github(text), "utf-8")
+
+
+def _redirect(address: str) -> str:
+    """Return a page that sends the browser to another address, with the same anchor."""
+    return (
+        '<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>Moved</title>\n'
+        f"<script>location.replace({json.dumps(address)} + location.hash)</script>\n"
+        f'<p>This page has moved to <a href="{escape(address)}">{escape(address)}</a>.</p></html>\n'
+    )

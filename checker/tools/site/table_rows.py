@@ -1,0 +1,129 @@
+"""The rows of the site's tables: traceability, scopes, deviations, names and results."""
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from importlib.resources import files
+from pathlib import Path
+
+from malachi_model.checker.conform.reports import event_stream
+from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.report.spec_lookup import find, names
+from malachi_model.checker.tools.traceability.clauses import Row, cells
+from malachi_model.spec.clauses import clauses
+
+
+@dataclass(frozen=True, slots=True)
+class TableRow:
+    """A row of a table on the site, whose title may be a link."""
+
+    title: str
+    cells: tuple[tuple[str, ...], ...]
+    id: str = ""
+    link: str = ""
+
+
+def traces(table: Sequence[Row]) -> Iterator[TableRow]:
+    """Yield a table row for each clause, with its code, tests, invariants and defects."""
+    for row in table:
+        title, *columns = cells(row)
+        link = f"{row.clause.chapter}.html#{row.clause.id}"
+        yield TableRow(title, tuple(columns), row.clause.id, link)
+
+
+def scopes() -> Iterator[TableRow]:
+    """Yield a table row for each scope, with its size and verdict.
+
+    A size is recorded only if a complete search found that every invariant holds.
+    """
+    for scope in SCOPES:
+        size = scope.size
+        numbers = ("-",) * 3 if size is None else (size.states, size.transitions, size.depth)
+        shown = tuple((f"{each:,}" if isinstance(each, int) else each,) for each in numbers)
+        verdict = "not searched completely" if size is None else "every invariant holds"
+        verdict += f" but for {', '.join(scope.findings)}" if scope.findings else ""
+        verdict += f", in the mode {scope.mode}" if scope.mode else ""
+        link = f"explorer/index.html#{scope.name}"
+        yield TableRow(scope.name, ((scope.sentence,), *shown, (verdict,)), scope.name, link)
+
+
+def deviations() -> Iterator[TableRow]:
+    """Yield a table row for each known difference between the recorded broker and the model.
+
+    They are listed in `deviations.json`.
+    """
+    text = files("malachi_model.checker.model.cases").joinpath("deviations.json").read_text("utf-8")
+    for each in json.loads(text)["deviations"]:
+        yield TableRow(each["name"], ((each["clause"],), (each["reason"],), (each["call"],)))
+
+
+def listed_names() -> Iterator[TableRow]:
+    """Yield a table row for each name in the specification, with the clauses that mention it."""
+    for name in names():
+        found = find(name)
+        if found.kind == "page":
+            page = "protocol" if name == "index" else name
+            yield TableRow(name, (("a page",),), name, f"{page}.html")
+            continue
+        first = found.clauses[0] if found.clauses else None
+        link = "" if first is None else f"{first.chapter}.html#{first.id}"
+        said = tuple(f"{clause.id} {clause.title}" for clause in found.clauses)
+        said = (found.text.replace("*", ""), *said) if found.kind == "noun" else said
+        yield TableRow(name, (said,), name, link)
+
+
+FEW = 3
+"""The most scenarios that a table cell lists by name."""
+
+
+def streams(files: Sequence[Path]) -> dict[str, event_stream.Stream]:
+    """Read conformance runs from event files, keyed by the name of the implementation.
+
+    A repeated name gets its file name appended.
+    """
+    found: dict[str, event_stream.Stream] = {}
+    for file in files:
+        stream = event_stream.read(file)
+        name = stream.implementation
+        found[f"{name} ({file.stem})" if name in found else name] = stream
+    return found
+
+
+def table(runs: Sequence[event_stream.Stream]) -> Iterator[TableRow]:
+    """Yield a table row for each clause that a conformance scenario tests.
+
+    The row has a cell with the results of each implementation in `runs`.
+    """
+    about: dict[str, set[str]] = {}
+    for scenario in shipped():
+        for name in scenario.clauses:
+            about.setdefault(name, set()).add(scenario.id)
+    for clause in clauses():
+        told = [tuple(_cell(run, clause.id, about.get(clause.id, set()))) for run in runs]
+        if any(cell != ("not tested",) for cell in told):
+            link = f"{clause.chapter}.html#{clause.id}"
+            yield TableRow(f"{clause.id} {clause.title}", tuple(told), clause.id, link)
+
+
+def _cell(run: event_stream.Stream, clause: str, scenarios: set[str]) -> Iterator[str]:
+    """Yield the lines of the table cell for one clause in one implementation's conformance run.
+
+    A failed scenario is shown if the failure names the clause. A passed scenario is counted if it
+    tests the clause.
+    """
+    failed = [each for each in run.results.values() if each.get("clause") == clause]
+    passed = [
+        each
+        for each in run.results.values()
+        if each["outcome"] == "pass" and each["id"] in scenarios
+    ]
+    if failed:
+        yield f"fails in {len(failed)} of {len(failed) + len(passed)}:"
+        yield from (str(each["id"]) for each in failed[:FEW])
+        if len(failed) > FEW:
+            yield f"and {len(failed) - FEW} more"
+    elif passed:
+        yield f"passes in {len(passed)}"
+    else:
+        yield "not tested"

@@ -1,0 +1,461 @@
+"""Links each clause to its code, tests and invariants, and the defect or mutant that breaks it."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache
+from html import escape
+from pathlib import Path
+from typing import Any, Literal, get_args
+
+from malachi_model.checker.model.calls.calls import CALLS
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.report.citations import (
+    ID,
+    ROOT,
+    Place,
+    by_code,
+    by_laws,
+    by_tests,
+    citations,
+    cited_anywhere,
+    needs_checkout,
+)
+from malachi_model.checker.report.explanations import changes_of, laws
+from malachi_model.checker.report.spec_lookup import find, properties
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.inputs import read_toml
+from malachi_model.checker.support.output import progress_line, say, write_json
+from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
+from malachi_model.checker.tools.mutants.mutation_run import Pool
+from malachi_model.spec.clauses import Clause, clauses
+from malachi_model.spec.commands import Command, OtherCommand
+from malachi_model.spec.replies import Refusal
+
+LIMIT_S = 10.0
+"""The time limit for one test, in seconds, with or without a mutant."""
+MOST = 60
+"""The most mutants that are tried for one clause."""
+LIST = Path(__file__).with_name("breaking.toml")
+"""The file that lists a breaking mutant for each clause that has no named defect."""
+FUNCTIONS = tuple(
+    sorted(
+        {call.function.__name__.removesuffix("_") for call in CALLS.values()}
+        - {"domain_violations_over"}
+    )
+)
+"""The names of a frontend's public functions.
+
+They make 43 calls in all, because `domain_violations` can be called in two forms.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Broken:
+    """A mutant of a clause's code, and the test of that clause that fails with the mutant."""
+
+    clause: str
+    mutant: str
+    change: str
+    """The mutated source, as `before => after`.
+
+    It is stored to detect that an edit of the code has given the mutant's name to another change.
+    """
+    test: str
+    """The test's pytest id, such as `tests/reference/test_rolling.py::test_...`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A clause with its code, tests and invariants, and the defects or mutant that break it."""
+
+    clause: Clause
+    code: tuple[Place, ...]
+    tests: tuple[Place, ...]
+    laws: tuple[Place, ...]
+    defects: tuple[str, ...]
+    """The named defects that break the clause."""
+    mutant: Broken | None
+    """The mutant that breaks the clause, if no named defect does."""
+
+    @property
+    def broken_by(self) -> tuple[str, ...]:
+        """The names of the defects and of the mutant that break the clause."""
+        return self.defects + (() if self.mutant is None else (self.mutant.mutant,))
+
+    def holes(self) -> Iterator[str]:
+        """Yield a message for each link that the clause lacks: to code, to a test, or to a defect.
+
+        A mutant may replace the defect. Either must break the clause, which shows that the clause
+        is checked.
+        """
+        if not self.code:
+            yield f"{self.clause.id}: no code cites it"
+        if not self.tests:
+            yield f"{self.clause.id}: no test cites it"
+        if not self.broken_by:
+            yield f"{self.clause.id}: no defect and no listed mutant breaks it"
+
+
+def rows(root: Path = ROOT) -> tuple[Row, ...]:
+    """Return a row for each clause, in order. Raises `NoCheckoutError` if the tests are missing."""
+    needs_checkout("spec --trace", root)
+    return available_rows(root)
+
+
+def available_rows(root: Path = ROOT) -> tuple[Row, ...]:
+    """Return a row for each clause, in order. In an installed package, no row lists a test."""
+    code, tests, laws = by_code(root), by_tests(root), by_laws(root)
+    defects, mutants = by_defects(), {each.clause: each for each in listed()}
+    return tuple(
+        Row(
+            clause,
+            code.get(clause.id, ()),
+            tests.get(clause.id, ()),
+            laws.get(clause.id, ()),
+            defects.get(clause.id, ()),
+            mutants.get(clause.id),
+        )
+        for clause in clauses()
+    )
+
+
+def holes(table: tuple[Row, ...], root: Path = ROOT) -> tuple[str, ...]:
+    """Return a line for each gap in the table that links clauses to their code, tests and defects.
+
+    Outdated entries of `breaking.toml` count as gaps too.
+    """
+    return (
+        *(hole for row in table for hole in row.holes()),
+        *unwritten(cited_anywhere(root), {row.clause.id for row in table}),
+        *uncovered(tuple(row.clause for row in table)),
+        *problems(root),
+    )
+
+
+def unwritten(cited: Mapping[str, str], written: set[str]) -> Iterator[str]:
+    """Yield a message for each clause id that is cited, but that no chapter defines."""
+    for each in sorted(cited.keys() - written):
+        yield f"{each}: cited in {cited[each]}, and written in no chapter"
+
+
+def uncovered(told: tuple[Clause, ...]) -> Iterator[str]:
+    """Yield a line for each property, function, command and error that no clause mentions."""
+    tags = [each.tag for each in get_args(Command) if each is not OtherCommand]
+    for kind, names, spoken in (
+        ("property", list(properties()), {each for c in told for each in c.properties}),
+        ("function", list(FUNCTIONS), {each for c in told for each in c.functions}),
+        ("command", tags, {each for c in told for each in c.commands}),
+        ("reply", sorted(set(refusals())), {each for c in told for each in c.replies}),
+    ):
+        for name in names:
+            if name not in spoken:
+                yield f"{name}: no clause speaks of this {kind}"
+
+
+def refusals(kind: type[Refusal] = Refusal) -> Iterator[str]:
+    """Yield the name of each subclass of `Refusal`, recursively."""
+    for each in kind.__subclasses__():
+        yield each.name
+        yield from refusals(each)
+
+
+def listed() -> tuple[Broken, ...]:
+    """Return the mutants that `breaking.toml` lists."""
+    return tuple(Broken(**entry) for entry in read_toml(LIST).get("broken", []))
+
+
+def written(found: Iterable[Broken]) -> str:
+    """Serialize the entries as the text of `breaking.toml`."""
+    lines = [
+        "# For each clause without a named defect: a mutant of the code that cites it, and the",
+        "# test that cites it and fails with that mutant. `malachi-model spec --break` writes it.",
+    ]
+    for each in found:
+        lines += ["", "[[broken]]", f'clause = "{each.clause}"', f'mutant = "{each.mutant}"']
+        lines += [f"change = {quoted(each.change)}", f"test = {quoted(each.test)}"]
+    return "\n".join(lines) + "\n"
+
+
+def quoted(text: str) -> str:
+    """Quote a string for TOML."""
+    return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
+
+
+@cache
+def by_defects() -> Mapping[str, tuple[str, ...]]:
+    """Return the names of the defects that break each clause, by clause id.
+
+    A defect counts for a clause if the invariant that catches it, or the defect's own docstring,
+    cites the clause.
+    """
+    found: defaultdict[str, list[str]] = defaultdict(list)
+    for defect in DEFECTS:
+        cited = [laws()[defect.caught_by].clause]
+        cited += [each for place in changes_of(defect) for each in ids_at(place)]
+        for each in dict.fromkeys(cited):
+            found[each].append(defect.name)
+    return {each: tuple(names) for each, names in found.items()}
+
+
+def ids_at(changed: Place) -> list[str]:
+    """Return the clause ids that the docstring of one of a defect's functions cites."""
+    found = ID.findall(changed.said)
+    page = ROOT / changed.file
+    known = citations(page, changed.file) if page.is_file() else ()
+    for place, ids in known:
+        if (place.function, place.line) == (changed.function, changed.line):
+            found += ids
+    return found
+
+
+def problems(root: Path = ROOT) -> Iterator[str]:
+    """Yield each stale entry of `breaking.toml` that can be found without running tests."""
+    mutants = {each.name: each for each in mutants_of(root / "reference")}
+    code, tests = by_code(root), by_tests(root)
+    for each in listed():
+        mutant = mutants.get(each.mutant)
+        if mutant is None or mutant.change != each.change:
+            yield f"{each.clause}: {each.mutant} is no mutant, or another by now"
+        elif not is_of(mutant, code.get(each.clause, ())):
+            yield f"{each.clause}: no code that cites it is changed by {each.mutant}"
+        if function_of(each.test) not in {named(p) for p in tests.get(each.clause, ())}:
+            yield f"{each.clause}: {each.test} does not cite it"
+
+
+def function_of(test: str) -> str:
+    """Return a pytest id without its parameters."""
+    return re.sub(r"\[.*", "", test, flags=re.DOTALL)
+
+
+def named(test: Place) -> str:
+    """Return the pytest id of a test function."""
+    return f"{test.file}::{test.function}"
+
+
+def is_of(mutant: Mutant, places: Iterable[Place]) -> bool:
+    """Whether a mutant changes one of these functions, or a method of one of these classes."""
+    words = mutant.name.split(":")[1].split(".")
+    page = f"reference/{mutant.page.name}.py"
+    return any(
+        place.file == page and (place.function in words or place.line == 1) for place in places
+    )
+
+
+def request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str, Any]:
+    """Return the request that asks a worker to run some tests against a mutant."""
+    return {
+        "name": name,
+        "module": mutant.page.name,
+        "source": mutant.source,
+        "tests": [(test, LIMIT_S) for test in tests],
+        "scopes": [],
+    }
+
+
+def noticed(chosen: Iterable[Broken], workers: int = 2) -> Iterator[tuple[Broken, bool]]:
+    """Rerun the mutants of `breaking.toml`; yield each with whether its test still catches it."""
+    kept = {each.clause: each for each in chosen}
+    mutants = {each.name: each for each in mutants_of(ROOT / "reference")}
+    pages = sorted({each.test.partition("::")[0] for each in kept.values()})
+    with Pool(ROOT, pages, workers) as pool:
+        requests = (
+            request(mutants[each.mutant], [each.test], each.clause)
+            for each in kept.values()
+            if each.mutant in mutants and each.test in pool.tests
+        )
+        seen = {asked["name"]: answer["verdict"] for asked, answer in pool.ask(requests)}
+    for each in kept.values():
+        yield each, seen.get(each.clause) == "killed"
+
+
+def look_for(wanted: Iterable[str]) -> Iterator[tuple[str, Broken | None]]:
+    """For each clause, look for a mutant of its code that one of the clause's tests catches.
+
+    Yield (clause id, result), where the result is None if no such mutant is found.
+    """
+    mutants, code, tests = mutants_of(ROOT / "reference"), by_code(), by_tests()
+    pages = sorted({place.file for each in wanted for place in tests.get(each, ())})
+    if not pages:
+        return
+    with Pool(ROOT, pages, 1) as pool:
+        for clause in wanted:
+            places = code.get(clause, ())
+            # Those of the first function first: it is the one that the clause is told of.
+            suited = [each for place in places for each in mutants if is_of(each, [place])]
+            names = {named(place) for place in tests.get(clause, ())}
+            chosen = [test for test in pool.tests if function_of(test) in names][:40]
+            yield clause, _first(pool, clause, spread(suited), chosen) if chosen else None
+
+
+def spread(mutants: list[Mutant]) -> list[Mutant]:
+    """Return at most `MOST` mutants, spread evenly over the list."""
+    step = max(1, len(mutants) // MOST)
+    return mutants[::step][:MOST]
+
+
+def _first(pool: Pool, clause: str, mutants: list[Mutant], tests: list[str]) -> Broken | None:
+    for mutant in mutants:
+        # One at a time: an answer that nobody waits for would be taken for the next one's.
+        ((_, answer),) = pool.ask([request(mutant, tests, mutant.name)])
+        if answer["verdict"] == "killed":
+            return Broken(clause, mutant.name, mutant.change, answer["by"])
+    return None
+
+
+STYLE = ":root{color-scheme:light dark}td,th{text-align:left;vertical-align:top}"
+HEAD = ("clause", "code", "tests", "laws", "broken by")
+
+
+def cells(row: Row) -> tuple[str, *tuple[tuple[str, ...], ...]]:
+    """Return the content of each column of a row in the traceability table."""
+    return (
+        f"{row.clause.id} {row.clause.title}",
+        tuple(place.text() for place in row.code),
+        tuple(f"{place.file}:{place.line}: {place.function}" for place in row.tests),
+        tuple(place.function for place in row.laws),
+        row.broken_by,
+    )
+
+
+def as_text(table: Sequence[Row], holes: Sequence[str]) -> str:
+    """Format the table for a terminal: each clause, followed by everything linked to it."""
+    lines: list[str] = []
+    for row in table:
+        title, *columns = cells(row)
+        lines.append(title)
+        for name, found in zip(HEAD[1:], columns, strict=True):
+            lines += [f"  {name:<10}{each}" for each in found] or [f"  {name:<10}-"]
+    return "\n".join([*lines, "", *holes, summary(table, holes)])
+
+
+def summary(table: Sequence[Row], holes: Sequence[str]) -> str:
+    """Return the last line of the traceability table, with its totals.
+
+    It counts the clauses, those that a defect or a mutant breaks, and the missing links.
+    """
+    defects = sum(bool(row.defects) for row in table)
+    word = "hole" if len(holes) == 1 else "holes"
+    return (
+        f"{counted(len(table), 'clause')}, {defects} broken by named defects, "
+        f"{sum(row.mutant is not None for row in table)} by mutants; {len(holes)} {word}"
+    )
+
+
+def as_markdown(table: Sequence[Row], holes: Sequence[str]) -> str:
+    """Format the traceability table as Markdown."""
+    lines = [f"| {' | '.join(HEAD)} |", f"|{' --- |' * len(HEAD)}"]
+    for row in table:
+        title, *columns = cells(row)
+        shown = ["<br>".join(f"`{each}`" for each in found) or "-" for found in columns]
+        lines.append(f"| {' | '.join([title, *shown])} |")
+    return "\n".join([*lines, "", *(f"- {hole}" for hole in holes), summary(table, holes)])
+
+
+def as_html(table: Sequence[Row], holes: Sequence[str]) -> str:
+    """Format the traceability table as a standalone HTML page."""
+    head = "".join(f'<th scope="col">{name}</th>' for name in HEAD)
+    body = []
+    for row in table:
+        title, *columns = cells(row)
+        shown = ["<br>".join(map(escape, found)) or "-" for found in columns]
+        data = "".join(f"<td>{each}</td>" for each in shown)
+        body.append(f'<tr id="{row.clause.id}"><th scope="row">{escape(title)}</th>{data}</tr>')
+    listed = "".join(f"<li>{escape(hole)}</li>" for hole in holes)
+    return "\n".join(
+        [
+            '<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>Traceability</title>',
+            f"<style>{STYLE}</style>",
+            f"<p>{escape(summary(table, holes))}</p><ul>{listed}</ul>",
+            f"<table><thead><tr>{head}</tr></thead><tbody>",
+            *body,
+            "</tbody></table></html>",
+        ]
+    )
+
+
+def as_json(table: Sequence[Row], holes: Sequence[str]) -> dict[str, object]:
+    """Return the traceability table as a JSON object."""
+    return {
+        "clauses": [
+            {
+                "id": row.clause.id,
+                "title": row.clause.title,
+                "code": [place_json(place) for place in row.code],
+                "tests": [place_json(place) for place in row.tests],
+                "laws": [place_json(place) for place in row.laws],
+                "defects": list(row.defects),
+                "mutant": None
+                if row.mutant is None
+                else {
+                    "name": row.mutant.mutant,
+                    "change": row.mutant.change,
+                    "test": row.mutant.test,
+                },
+            }
+            for row in table
+        ],
+        "holes": list(holes),
+    }
+
+
+def place_json(place: Place) -> dict[str, object]:
+    """Return a function's file, line and name as a JSON object."""
+    return {"file": place.file, "line": place.line, "function": place.function}
+
+
+Form = Literal["text", "json", "markdown", "html"]
+
+
+def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
+    """Print the traceability table for the named clauses, or all. A missing link fails the run."""
+    table = table_of(wanted)
+    missing = holes(table) if not wanted else tuple(h for row in table for h in row.holes())
+    match form:
+        case "text":
+            say(as_text(table, missing))
+        case "json":
+            write_json("trace", as_json(table, missing))
+        case "markdown":
+            say(as_markdown(table, missing))
+        case "html":
+            say(as_html(table, missing))
+    return Exit.BROKEN if missing else Exit.OK
+
+
+def table_of(wanted: Sequence[str]) -> tuple[Row, ...]:
+    """Return the rows for the named chapters, clauses or functions, or all rows."""
+    table = rows()
+    for name in wanted:
+        if not find(name).clauses:
+            said = f"{name} leads to no clause: name a chapter, a clause or a function"
+            raise CommandError(said, Exit.NOTHING)
+    ids = {each.id for name in wanted for each in find(name).clauses}
+    return tuple(row for row in table if not wanted or row.clause.id in ids)
+
+
+def break_clauses(wanted: Sequence[str]) -> Exit:
+    """Find a mutant for each clause that no defect and no listed mutant breaks yet.
+
+    One of the clause's own tests must kill the mutant. The results are written to `breaking.toml`.
+    """
+    needs_checkout("spec --break")
+    table = table_of(wanted)
+    stale = {problem.partition(":")[0] for problem in problems()}
+    broken = {r.clause.id for r in table if r.defects or (r.mutant and r.clause.id not in stale)}
+    lacking = [row.clause.id for row in table if row.clause.id not in broken]
+    kept = {each.clause: each for each in listed() if each.clause not in stale}
+    missed: list[str] = []
+    with progress_line() as show:
+        for clause, found in look_for(lacking):
+            if show is not None:
+                show(clause)
+            if found is None:
+                missed.append(clause)
+            else:
+                kept[clause] = found
+    LIST.write_text(written(kept[each] for each in sorted(kept)), "utf-8")
+    say(f"{counted(len(kept), 'mutant')} listed; none found for {', '.join(missed) or 'no clause'}")
+    return Exit.BROKEN if missed else Exit.OK

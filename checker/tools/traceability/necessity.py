@@ -1,0 +1,285 @@
+"""Shows that each invariant is needed, and that each can fail.
+
+For each invariant that a scope checks, `necessity.toml` lists a defect that only this invariant
+catches, or says why the invariant is kept without such a defect.
+
+The negation of each invariant must also fail in some state that meets the precondition. That shows
+that the invariant is really evaluated.
+"""
+
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+
+from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.defects.harms import HARMS, witness_of
+from malachi_model.checker.model.defects.seeding import Defect, judged_by, judging, names_of
+from malachi_model.checker.model.mechanisms.goals import kind_of
+from malachi_model.checker.model.scopes.naming import is_scripted, world_named
+from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.model.scopes.vacuity import may_be_idle, why_idle
+from malachi_model.checker.report.explanations import KnownLaw, laws
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Law, Parts, ProgressGoal, Step, StepLaw
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.inputs import shipped_toml
+
+PAGE = Path(__file__).with_name("necessity.toml")
+HEAD = """\
+# For each law that judges a world: a change of the machine that it alone notices, with all other
+# laws of that world in force, and how many states the world has without it; or why the law stays
+# although none is known. `malachi-model defects --only` tries each again, `--look` writes the list.
+"""
+MOST_STATES = 2_000_000
+"""The most states of one search. A search that reaches this limit proves nothing."""
+UNCOUNTED = -1
+"""The value of `Entry.states` for an invariant that `necessity.toml` does not list yet."""
+
+
+# A fault that one law alone notices
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """An entry of `necessity.toml`: an invariant, and a defect that only it catches."""
+
+    law: str
+    change: str = ""
+    """The name of the defect that no other invariant catches; empty if none is known."""
+    scope: str = ""
+    """The scope that the defect is seeded into."""
+    states: int = 0
+    """The scope's number of states when the defect is on and this invariant is not checked."""
+    stays: str = ""
+    """The reason for keeping an invariant for which no defect is known that only it catches."""
+
+
+@cache
+def entries() -> Mapping[str, Entry]:
+    """Read `necessity.toml`: map each invariant to a defect that no other invariant catches.
+
+    An invariant that is not listed gets the first defect that was seeded for it.
+    """
+    content = shipped_toml("malachi_model.checker.tools.mutants", PAGE.name)
+    found = [Entry(**each) for each in content.get("law", [])]
+    assert len({each.law for each in found}) == len(found), "an invariant is listed once"
+    listed = {each.law: each for each in found}
+    seeded = {each.caught_by: each for each in reversed(tuple(FAULTS.values()))}
+    new = (law.name for law in to_list() if law.name in seeded.keys() - listed.keys())
+    return listed | {law: Entry(law, seeded[law].name, seeded[law].scope, UNCOUNTED) for law in new}
+
+
+def to_list() -> tuple[KnownLaw, ...]:
+    """Return the invariants that `necessity.toml` must list, in the order of their clauses.
+
+    These are all that some scope of the broker checks. Left out are the invariants of FenceCore,
+    which is a benchmark, and those marked `@tempting`: plausible but false ones, which exist only
+    to show a finding.
+    """
+
+    def order(law: KnownLaw) -> tuple[str, int, str]:
+        chapter, _, number = law.clause.partition("-")
+        return chapter, int(number), law.name
+
+    return tuple(
+        sorted((law for law in laws().values() if any(map(is_ours, law.scopes))), key=order)
+    )
+
+
+def is_ours(scope: str) -> bool:
+    """Return whether a scope models the broker, and is not a FenceCore benchmark."""
+    return not scope.startswith("fencecore")
+
+
+def written(found: Iterable[Entry]) -> str:
+    """Return the text of `necessity.toml` for these entries, each an invariant with its defect."""
+    lines = [HEAD.rstrip()]
+    for each in found:
+        lines += ["", "[[law]]", f'law = "{each.law}"']
+        if each.stays:
+            lines.append(f"stays = {json.dumps(each.stays, ensure_ascii=False)}")
+        else:
+            lines += [f'change = "{each.change}"', f'scope = "{each.scope}"']
+            lines.append(f"states = {each.states}")
+    return "\n".join(lines) + "\n"
+
+
+def problems() -> Iterator[str]:
+    """Yield each inconsistency in `necessity.toml` that can be found without a search."""
+    known = {each.name for each in to_list()}
+    for law in sorted(known - entries().keys()):
+        yield f"{law} is not listed"
+    for law in sorted(entries().keys() - known):
+        yield f"{law} is listed, and judges no world"
+    for each in entries().values():
+        if bool(each.change) == bool(each.stays):
+            yield f"{each.law}: either a change or a reason is listed"
+        elif each.change and each.change not in FAULTS:
+            yield f"{each.law}: {each.change} is no change"
+        elif each.change and scope_named(each.scope) is None:
+            yield f"{each.law}: {each.scope} is no world"
+
+
+@dataclass(frozen=True, slots=True)
+class Tried:
+    """The result of checking that a defect is caught by one invariant, and by no other."""
+
+    entry: Entry
+    falls: bool
+    """Whether the invariant breaks in the scope with the defect."""
+    others: str | None
+    """Another invariant that the defect also breaks; None if all others hold."""
+    states: int
+    is_whole: bool
+
+    def problems(self) -> Iterator[str]:
+        """Yield a message for each way in which the searches contradict `necessity.toml`."""
+        entry = self.entry
+        where = f"{entry.law}: {entry.change} in {entry.scope}"
+        if not self.falls:
+            yield f"{where} is not noticed any more"
+        if self.others is not None:
+            yield f"{where} is noticed by {self.others} too"
+        elif not self.is_whole:
+            yield f"{where} has more than {MOST_STATES:,} states"
+        elif entry.states not in {self.states, UNCOUNTED}:
+            yield f"{where} has {self.states:,} states, and {entry.states:,} are listed"
+
+
+def tried(entry: Entry) -> Tried:
+    """Check by two searches that a defect in `necessity.toml` is caught only by its invariant.
+
+    One search checks only that invariant, and the other checks all the rest.
+    """
+    model = FAULTS[entry.change].put_into(entry.scope)
+    alone = search(judged_by(model, {entry.law}), max_states=MOST_STATES)
+    rest = search(judged_by(model, names_of(model) - {entry.law}), max_states=MOST_STATES)
+    return Tried(
+        entry,
+        falls=alone.trace is not None,
+        others=None if rest.trace is None else rest.trace.law.name,
+        states=rest.states,
+        is_whole=rest.stopped_by is None,
+    )
+
+
+def found(fault: Defect, scope: str) -> Entry | None:
+    """Return a `necessity.toml` entry if exactly one invariant catches a defect in a scope.
+
+    Return None if no invariant catches the defect, or if several do.
+    """
+    model = fault.put_into(scope)
+    every = names_of(model)
+    first = search(judged_by(model, every), max_states=MOST_STATES).trace
+    if first is None:
+        return None
+    law = first.law.name
+    rest = search(judged_by(model, every - {law}), max_states=MOST_STATES)
+    if rest.trace is not None or rest.stopped_by is not None:
+        return None
+    return Entry(law, fault.name, scope, rest.states)
+
+
+def worlds_of(fault: Defect) -> Iterator[str]:
+    """Yield the scopes in which to try a defect: its own, then small scopes of the same kind."""
+    own = world_named(fault.scope)
+    assert own is not None, f"{fault.scope} names a world"
+    yield fault.scope
+    for scope in SCOPES:
+        world = world_named(scope.name)
+        is_alike = world is not None and kind_of(world) == kind_of(own)
+        if scope.name != fault.scope and scope.is_small and is_alike:
+            yield scope.name
+
+
+def first_of_each(entries: Sequence[Entry]) -> Mapping[str, Entry]:
+    """Choose one defect for each invariant, among the defects that no other invariant catches.
+
+    A defect with an id such as `D09` is preferred, and then the one whose scope has the fewest
+    states.
+    """
+    chosen: dict[str, Entry] = {}
+    for each in sorted(
+        entries, key=lambda one: (not one.change[1:].isdigit(), one.states, one.change)
+    ):
+        chosen.setdefault(each.law, each)
+    return chosen
+
+
+# Laws that are negated
+
+
+@dataclass(frozen=True, slots=True)
+class Negated:
+    """An invariant, and the scope in which its negation is searched."""
+
+    law: str
+    scope: Scope
+
+    def search(self) -> Report:
+        """Search the scope, checking only the negation of the invariant."""
+        model = self.scope.build()
+        bare = replace(judged_by(model, ()), accepting=None, own_search=None)
+        (law,) = (each for each in judging(model) if each.name == self.law)
+        match law:
+            case Law():
+                return search(replace(bare, laws=(opposite_of(law),)))
+            case StepLaw():
+                return search(replace(bare, step_laws=(opposite_of_steps(law),)))
+            case ProgressGoal():
+                never = replace(law, reached=lambda *_: False)
+                return search(replace(bare, progress=(never,)))
+
+
+def to_negate() -> Iterator[Negated]:
+    """Yield each invariant of the default check, with the scope in which to test its negation.
+
+    That is the smallest scope in which its precondition is met. If the invariant declares that its
+    precondition may never be met, the scope of a defect that breaks it is used instead.
+    """
+    found: dict[str, Scope] = {}
+    for fault in FAULTS.values():
+        scope = scope_named(fault.scope)
+        if may_be_idle(fault.caught_by) and scope is not None:
+            found.setdefault(fault.caught_by, scope)
+    for scope in SCOPES:
+        if scope.level is not Level.QUICK or is_scripted(scope.name):
+            continue
+        for law in judging(scope.build()):
+            known = found.get(law.name)
+            if not (why_idle(scope.name, law.name) or may_be_idle(law.name)) and (
+                known is None or states_of(scope) < states_of(known)
+            ):
+                found[law.name] = scope
+    found |= {law: it for law in HARMS if (it := scope_named(witness_of(law)[1]))}
+    return (Negated(law, scope) for law, scope in sorted(found.items()))
+
+
+def opposite_of(law: Law) -> Law:
+    """Return the negation of a state invariant: under its precondition, it must not hold."""
+    speaks = law.speaks
+    assert speaks is not None, f"the invariant {law.name} does not say when it speaks"
+
+    def holds(*parts: object) -> bool:
+        return not (speaks(*parts) and law.holds(*parts))
+
+    return replace(law, holds=holds, is_of_each=False)
+
+
+def opposite_of_steps(law: StepLaw) -> StepLaw:
+    """Return the negation of a step invariant: under its precondition, it must not hold."""
+    speaks = law.speaks
+    assert speaks is not None, f"the invariant {law.name} does not say when it speaks"
+
+    def holds(step: Step, before: Parts, after: Parts) -> bool:
+        return not (speaks(step, before, after) and law.holds(step, before, after))
+
+    return replace(law, holds=holds, together=None)
+
+
+def states_of(scope: Scope) -> int:
+    """Return the recorded number of states of a scope, or 0 if it has none."""
+    return 0 if scope.size is None else scope.size.states

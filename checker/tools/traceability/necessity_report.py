@@ -1,0 +1,228 @@
+"""Runs and reports the checks that each invariant is needed, and that each can fail."""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import asdict, dataclass
+
+from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.defects.seeding import Defect
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.prove.obligations import law_names
+from malachi_model.checker.report.citations import is_checkout, laws_written
+from malachi_model.checker.report.explanations import KnownLaw, laws
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
+from malachi_model.checker.support.output import complain, on_two_cores, say, write_json
+from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.traceability.necessity import (
+    PAGE,
+    Entry,
+    Negated,
+    Tried,
+    entries,
+    first_of_each,
+    found,
+    is_ours,
+    problems,
+    to_list,
+    to_negate,
+    tried,
+    worlds_of,
+    written,
+)
+
+TEMPTING = "it only looks true: the unchanged machine breaks it, so no change is needed to show it"
+PROVED = "the prover alone asks it, of every integer and in no world that is searched"
+MEASURE = (
+    "it is an invariant of FenceCore, the measure of other checkers, which has a defect of its own"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Apart:
+    """An invariant that need not have a defect which no other invariant catches."""
+
+    law: str
+    why: str
+    """The reason for the exemption."""
+    see: str
+    """A command that shows that the invariant is still useful."""
+
+
+def apart(names: Sequence[str] = ()) -> Iterator[Apart]:
+    """Yield each invariant that is exempt from `necessity.toml`, or only the named ones."""
+    listed = {law.name for law in to_list()}
+    broken = {finding.law: finding.name for finding in reversed(FINDINGS)}
+    for name in sorted((laws().keys() | set(laws_written())) - listed):
+        known = laws().get(name)
+        if names and name not in names:
+            continue
+        if known is None:
+            assert name in law_names(), f"nobody judges by {name}"
+            yield Apart(name, PROVED, f"malachi-model prove {name}")
+        elif not known.scopes:
+            yield Apart(name, TEMPTING, f"malachi-model findings {broken[name]}")
+        else:
+            assert not any(map(is_ours, known.scopes)), f"{name} judges a world and is not listed"
+            yield Apart(name, MEASURE, "python -m pytest tests/model/mechanisms/test_fencecore.py")
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """One invariant in the report of `defects --only`, with the defect that only it catches."""
+
+    law: KnownLaw
+    entry: Entry | None
+    tried: Tried | None
+    """The result of searching again with the invariant's defect.
+
+    It is None if the invariant has no defect, or if no search was run.
+    """
+
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """The ways in which this invariant contradicts `necessity.toml`."""
+        if self.entry is None:
+            return (f"{self.law.name} is not listed",)
+        return () if self.tried is None else tuple(self.tried.problems())
+
+    @property
+    def words(self) -> str:
+        """A line that names the defect that only this invariant catches, or says why not."""
+        if self.entry is None:
+            return "NOT LISTED"
+        if self.entry.stays:
+            return f"stays: {self.entry.stays}"
+        return f"{self.entry.change} in {self.entry.scope}: {FAULTS[self.entry.change].change}"
+
+    def as_json(self) -> dict[str, object]:
+        """Return the row as a JSON object."""
+        entry = self.entry or Entry(self.law.name)
+        return {
+            "law": self.law.name,
+            "clause": self.law.clause,
+            "change": entry.change or None,
+            "scope": entry.scope or None,
+            "states": entry.states or None,
+            "stays": entry.stays or None,
+            "problems": list(self.problems),
+        }
+
+
+def show_only(names: Sequence[str], form: str) -> Exit:
+    """Recheck that each named invariant is the only one to catch its defect, and print a report.
+
+    The defects are those of `necessity.toml`. With no names, all invariants are checked.
+    """
+    known, standing = {law.name: law for law in to_list()}, tuple(apart(names))
+    refuse_unknown(names, {*known, *(each.law for each in standing)}, "--only")
+    chosen = [known[name] for name in dict.fromkeys(names or known) if name in known]
+    listed = entries()
+    to_try = [each for law in chosen if (each := listed.get(law.name)) is not None and each.change]
+    came, unsearched = on_two_cores(tried, to_try, lambda entry: entry.law)
+    by_law = {one.entry.law: one for one in came.values()}
+    rows = [Row(law, listed.get(law.name), by_law.get(law.name)) for law in chosen]
+    wrong = [*(each for row in rows for each in row.problems), *(() if names else problems())]
+    if form == "json":
+        only = {"only": [row.as_json() for row in rows], "apart": [asdict(one) for one in standing]}
+        write_json("defects", {"defects": [], "survivors": [], "unsearched": unsearched, **only})
+    else:
+        for line in only_lines(rows, wrong, standing):
+            say(line)
+    if wrong:
+        return Exit.BROKEN
+    if unsearched:
+        return Exit.UNFINISHED
+    return Exit.OK if came else Exit.NOTHING
+
+
+def only_lines(
+    rows: Sequence[Row], wrong: Sequence[str], standing: Sequence[Apart]
+) -> Iterator[str]:
+    """Yield the lines of the text report of `defects --only`."""
+    for row in rows:
+        yield f"[{row.law.clause}] {row.law.name}"
+        yield f"  {row.words}"
+    yield from (f"  {each}" for each in wrong)
+    for why in dict.fromkeys(each.why for each in standing):
+        yield f"apart, for {why}:"
+        yield from (f"  {one.law}: {one.see}" for one in standing if one.why == why)
+    alone = sum(row.tried is not None and not row.problems for row in rows)
+    staying = sum(row.entry is not None and bool(row.entry.stays) for row in rows)
+    said = f"{alone} notice a change alone, {staying} stay for a reason"
+    others = f", and {counted(len(standing), 'other')} apart" if standing else ""
+    yield f"{counted(len(rows), 'invariant')}: {said}{others}"
+
+
+def look() -> Exit:
+    """For each invariant, look for a defect that no other catches; rewrite `necessity.toml`."""
+    if not is_checkout():
+        raise CommandError("--look rewrites necessity.toml, so it needs a checkout")
+    tasks = [(each, scope) for each in FAULTS.values() for scope in worlds_of(each)]
+    came, left = on_two_cores(_found, tasks, lambda task: f"{task[0].name} in {task[1]}")
+    if left:
+        complain("interrupted: nothing is written")
+        return Exit.UNFINISHED
+    chosen = first_of_each([each for (each,) in came.values() if each is not None])
+    kept = [chosen.get(law.name) or entries().get(law.name) for law in to_list()]
+    PAGE.write_text(written([each for each in kept if each is not None]), "utf-8")
+    missing = sum(each is None for each in kept)
+    say(f"{counted(len(kept), 'invariant')}, {missing} without a defect or a reason")
+    return Exit.BROKEN if missing else Exit.OK
+
+
+def _found(task: tuple[Defect, str]) -> tuple[Entry | None]:
+    return (found(*task),)
+
+
+@dataclass(frozen=True, slots=True)
+class Fell:
+    """The result of searching for a violation of one negated invariant."""
+
+    law: str
+    scope: str
+    steps: int | None
+    """The length of the counterexample to the negation; None if there is none."""
+    states: int
+
+    @property
+    def words(self) -> str:
+        """The result as a phrase for the text report."""
+        if self.steps is None:
+            return f"NOT CAUGHT in {self.scope}"
+        return f"{counted(self.steps, 'step')}, {counted(self.states, 'state')} in {self.scope}"
+
+
+def show_negated(names: Sequence[str], form: str) -> Exit:
+    """Check that the negation of each named invariant fails in some state, and print a report.
+
+    That shows that the invariant is really evaluated. With no names, all invariants of the default
+    check are tried.
+    """
+    known = {each.law: each for each in to_negate()}
+    refuse_unknown(names, known, "--negated")
+    chosen = [known[name] for name in dict.fromkeys(names or known)]
+    came, unsearched = on_two_cores(_fell, chosen, lambda each: each.law)
+    fallen = sorted(came.values(), key=lambda each: each.law)
+    standing = [each.law for each in fallen if each.steps is None]
+    if form == "json":
+        content = {"defects": [], "survivors": standing, "unsearched": sorted(unsearched)}
+        write_json("defects", content | {"negated": [asdict(each) for each in fallen]})
+    else:
+        for each in fallen:
+            say(f"{each.law}: {each.words}")
+        say(f"{counted(len(fallen), 'invariant')} negated, {len(standing)} of them not broken")
+    if standing:
+        return Exit.BROKEN
+    return Exit.UNFINISHED if unsearched else Exit.OK
+
+
+def _fell(negated: Negated) -> Fell:
+    report = negated.search()
+    steps = None if report.trace is None else len(report.trace.moves)
+    return Fell(negated.law, negated.scope.name, steps, report.states)
+
+
+def refuse_unknown(names: Sequence[str], known: Collection[str], option: str) -> None:
+    """Raise an error for a name that is not among the `known` invariants."""
+    for name in names:
+        if name not in known:
+            raise unknown_name("invariant", name, sorted(known), f"malachi-model defects {option}")

@@ -1,0 +1,138 @@
+"""Lists the invariants, liveness goals and tests that check each property in `properties.md`.
+
+The properties are the specification's high-level guarantees, with ids such as `S6`.
+"""
+
+import ast
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
+from typing import Literal
+
+from malachi_model.checker.model.defects.seeding import judging
+from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.report.citations import ROOT, needs_checkout, pages_of
+from malachi_model.checker.report.spec_lookup import properties
+from malachi_model.checker.search.model import Law, ProgressGoal
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.output import say
+from malachi_model.spec.clauses import clauses
+
+Kind = Literal["always", "step", "possible", "inevitable", "pinned"]
+KINDS: tuple[Kind, ...] = ("always", "step", "possible", "inevitable", "pinned")
+"""The kinds of checks that can cover a property of the specification.
+
+In order: a state invariant, a step invariant, a goal that stays reachable, a goal that is always
+reached in the end, and a test.
+"""
+NAMED = re.compile(r"\b[SP]\d+\b")
+
+
+@dataclass(frozen=True, slots=True)
+class Kept:
+    """A property of the specification, with the checks that cover it."""
+
+    name: str
+    """The property's id, such as `S6`."""
+    sentence: str
+    by: Mapping[Kind, tuple[str, ...]] = field(default_factory=dict)
+    """The names of the invariants, goals or tests that check the property, by kind of check."""
+
+    @property
+    def kinds(self) -> tuple[Kind, ...]:
+        """The kinds of checks that cover this property, in the order of `KINDS`."""
+        return tuple(kind for kind in KINDS if self.by.get(kind))
+
+    def holes(self) -> Iterator[str]:
+        """Yield a message if the property has no check, or is about liveness and only tested."""
+        if not self.kinds:
+            yield f"{self.name}: nothing checks it"
+        elif self.name.startswith("P") and self.kinds == ("pinned",):
+            yield f"{self.name}: no invariant and no goal looks at a run, and only tests pin it"
+
+
+def table(root: Path = ROOT) -> tuple[Kept, ...]:
+    """Return each property with its checks. Raises `NoCheckoutError` if the tests are missing."""
+    needs_checkout("spec --properties", root)
+    pinned = by_tests(pages_of(root, "tests"))
+    return tuple(
+        Kept(name, sentence, {**by_laws().get(name, {}), "pinned": pinned.get(name, ())})
+        for name, sentence in properties().items()
+    )
+
+
+@cache
+def by_laws() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
+    """Return, for each property of the specification, the invariants and goals that check it.
+
+    An invariant checks the properties whose ids, such as `S6`, its description cites. If it cites
+    none, it checks those that its clause cites.
+    """
+    follows = {each.id: each.properties for each in clauses()}
+    found: defaultdict[str, defaultdict[Kind, list[str]]] = defaultdict(lambda: defaultdict(list))
+    for scope in SCOPES:
+        for law in judging(scope.build()):
+            for name in NAMED.findall(law.sentence) or follows.get(law.clause, ()):
+                known = found[name][kind_of(law)]
+                known += [] if law.name in known else [law.name]
+    return {
+        name: {kind: tuple(sorted(laws)) for kind, laws in kinds.items()}
+        for name, kinds in found.items()
+    }
+
+
+def kind_of(law: object) -> Kind:
+    """Return the kind of check that an invariant or a progress goal is."""
+    if isinstance(law, ProgressGoal):
+        return law.kind
+    return "always" if isinstance(law, Law) else "step"
+
+
+def by_tests(pages: Iterable[Path]) -> Mapping[str, tuple[str, ...]]:
+    """Return, for each property, the tests whose docstrings name it."""
+    found: defaultdict[str, list[str]] = defaultdict(list)
+    for page in pages:
+        source = page.read_text("utf-8")
+        for node in ast.walk(ast.parse(source)) if NAMED.search(source) else ():
+            if isinstance(node, ast.FunctionDef) and node.name.startswith("test_"):
+                for name in dict.fromkeys(NAMED.findall(ast.get_docstring(node) or "")):
+                    found[name].append(f"{page.name}::{node.name}")
+    return {name: tuple(tests) for name, tests in found.items()}
+
+
+def as_text(kept: Iterable[Kept]) -> str:
+    """Format the properties for a terminal, each followed by the checks that cover it."""
+    lines: list[str] = []
+    for each in kept:
+        lines.append(f"{each.name} {each.sentence}")
+        lines += [f"  {kind:<11}{name}" for kind in each.kinds for name in shown(each, kind)]
+    return "\n".join(lines)
+
+
+def shown(kept: Kept, kind: Kind) -> tuple[str, ...]:
+    """Return a property's checks of one kind, for display.
+
+    Of several tests, only the first is named, and the others are counted.
+    """
+    checks = kept.by[kind]
+    if kind != "pinned" or len(checks) == 1:
+        return checks
+    return (f"{checks[0]} and {len(checks) - 1} more",)
+
+
+def keep_properties(wanted: Sequence[str], form: str) -> Exit:
+    """Print what checks each named property, or each property; fail if one has no check."""
+    if form != "text":
+        raise CommandError("--properties has only the format text")
+    kept = table()
+    names = {name.upper() for name in wanted}
+    unknown = sorted(names - {each.name for each in kept})
+    if unknown:
+        raise CommandError(f"{unknown[0]} is not a property: they are S1 to S38 and P1 to P10")
+    chosen = [each for each in kept if not names or each.name in names]
+    missing = [hole for each in chosen for hole in each.holes()]
+    say("\n".join([as_text(chosen), *missing]))
+    return Exit.BROKEN if missing else Exit.OK

@@ -1,0 +1,292 @@
+"""`check` after a rule was changed, in a copy of the checkout with a cache of its own."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from dataclasses import replace
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from bench.cache import result
+from bench.checkouts import Checkout, commit_all
+from malachi_model.checker.commands.core import check_report, check_run
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.tools.compare import changed_sizes
+from malachi_model.checker.tools.compare.changed_sizes import Reachable
+from tests.support.search_models import below, counters
+
+WRITING, REFRESHING = "moves", "overlap"
+ROLLING, SCOPES = "reference/rolling.py", "checker/model/scopes/scopes.toml"
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("git"), reason="git is not installed"),
+]
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    made = Checkout(tmp_path_factory.mktemp("changes"))
+    commit_all(made.root)
+    assert made.run("check", WRITING, REFRESHING, "--workers", "2").returncode == Exit.OK
+    return made
+
+
+def cached(done):
+    return re.findall(r"^(\S+): .*, cached$", done.stdout, re.MULTILINE)
+
+
+def test_only_the_scopes_that_ran_a_changed_rule_are_searched_again(copy):
+    both = WRITING, REFRESHING
+    with copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", "end_offset += 1")):
+        changed = copy.run("check", *both)
+        stored, fresh = result(copy, *both), result(copy, *both, "--no-cache", "--workers", "1")
+
+    assert (changed.returncode, cached(changed)) == (Exit.BROKEN, [REFRESHING])
+    assert stored == fresh
+    assert cached(copy.run("check", *both)) == [*both]
+
+
+def test_verdicts_are_shared_whichever_laws_a_command_imports_first(copy):
+    program = "import spec.laws.supporting, checker.commands.entry as entry; entry.main()"
+    command = [sys.executable, "-c", program, "check", REFRESHING]
+
+    done = subprocess.run(
+        command,
+        cwd=copy.root,
+        env=os.environ | copy.variables,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+
+    assert cached(done) == [REFRESHING]
+
+
+READS = {
+    "variable": ("import os", "int(os.environ['SLACK'])"),
+    "new folder": ("from malachi_model.shared import tuning", "tuning.SLACK"),
+    "file": (
+        "import functools\n@functools.cache\ndef slack(): return int(open('slack').read())",
+        "slack()",
+    ),
+}
+
+
+@pytest.mark.parametrize("kind", READS)
+def test_a_rule_that_something_outside_it_breaks_is_not_cached_as_holding(
+    copy, kind, monkeypatch, golden
+):
+    top, slack = READS[kind]
+    text = copy.with_first_line(ROLLING, "record_seal", f"end_offset += {slack}") + top
+    (copy.root / "shared").mkdir(exist_ok=True)
+
+    def given(value):
+        monkeypatch.setenv("SLACK", value)
+        (copy.root / "slack").write_text(value)
+        (copy.root / "shared/tuning.py").write_text(f"SLACK = {value}")
+        return copy.run("check", WRITING)
+
+    with copy.edited(ROLLING, text):
+        right, broken = given("0"), given("1")
+
+    assert (right.returncode, broken.returncode) == (Exit.OK, Exit.BROKEN)
+    assert bool(right.stderr) == (kind == "variable")
+    golden("check", right.stderr)
+
+
+def test_every_shipped_model_has_a_key_and_leaves_no_state_behind(copy):
+    """In a process of its own, as pytest rewrites the assertions of what it imports."""
+    program = """
+from checker.report.expectations import expected_records, record_of
+from checker.search.explore import search
+from checker.model.findings.assumptions import ASSUMPTIONS
+from checker.model.scopes.scopes import SCOPES
+from checker.model.scopes.parallel_searches import Job, Searches
+jobs = [Job(each.build) for each in (*SCOPES, *expected_records(), *map(record_of, ASSUMPTIONS))]
+with Searches() as searches:
+    print(sum(searches.cached(job) is not None for job in jobs))
+    for job in jobs[::12]:
+        searches.searched(job, lambda model: search(model, max_states=1))
+"""
+    every = os.environ | copy.variables
+
+    said = subprocess.check_output(
+        [sys.executable, "-c", program], env=every, text=True, stderr=subprocess.STDOUT
+    )
+
+    assert said == "2\n"
+
+
+def test_a_proof_is_cached_until_anything_that_its_rules_read_changes(copy):
+    program = (
+        "from malachi_model.checker.prove.proof_run import *; asked, name = Asked(1), 'initially'\n"
+        "print(Proofs(asked, REFERENCE).kept(name) is not None)\n"
+        "run_all([name], asked, None, 1, lambda result: print(result.get(UNCACHED)))"
+    )
+
+    def proved(**variables):
+        every = os.environ | copy.variables | variables
+        return subprocess.check_output([sys.executable, "-c", program], env=every, text=True)
+
+    text = copy.with_first_line(ROLLING, "record_seal", "end_offset += SLACK")
+    with copy.edited(ROLLING, f"{text}SLACK = int(__import__('os').environ['SLACK'])"):
+        said = [proved(SLACK=each) for each in "001"]
+    with copy.edited(ROLLING, text.replace("+= SLACK", "+= time.time() < 0") + "import time"):
+        with_clock = proved()
+
+    assert said == ["False\nNone\n", "True\nNone\n", "False\nNone\n"]
+    assert with_clock.startswith("False\nreference.rolling.time depends on time")
+
+
+def test_another_size_is_changed_and_shows_the_first_new_and_lost_state_until_recorded(
+    copy, golden
+):
+    line = "sealed_at += len(front.heads) + 1"
+    with (
+        copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", line)),
+        copy.edited(SCOPES, (copy.root / SCOPES).read_text()),
+    ):
+        changed = copy.run("check", WRITING)
+        copy.run("check", WRITING, "--record")
+        recorded = copy.run("check", WRITING)
+
+    assert changed.returncode == Exit.BROKEN
+    assert changed.stdout.startswith(f"{WRITING}: changed, ")
+    golden("check", " ".join(changed.stdout.split()))
+    steps = re.search(r"new states, the first after (\d+) steps:\n((?: +\d.*\n)+)", changed.stdout)
+    assert len(steps[2].splitlines()) == int(steps[1])
+    assert "records that s0 ends" in steps[2].splitlines()[-1]
+    assert "sealed_at" in changed.stdout
+    golden("check", changed.stdout)
+    assert changed.stdout.splitlines()[-1].startswith("changed: ")
+    assert (recorded.returncode, cached(recorded)) == (Exit.OK, [WRITING])
+
+
+def test_a_cached_verdict_is_compared_with_the_counts_on_record(copy, golden):
+    name, path = "overlap-raft", "checker/model/scopes/counts.txt"
+    text = (copy.root / path).read_text()
+    assert copy.run("check", name).returncode == Exit.OK
+
+    with copy.edited(path, f"{text}\nnever_judged\n  {name} 7 7\n"):
+        changed = copy.run("check", name)
+
+    assert (changed.returncode, cached(changed)) == (Exit.BROKEN, [name])
+    assert "never_judged" in changed.stdout
+    golden("check", changed.stdout)
+
+
+def test_without_shows_the_invariant_that_another_one_hides(monkeypatch, capsys):
+    laws = replace(below(2), name="own"), replace(below(4), name="hidden")
+    scope = Scope("counters", "", lambda: counters(5, laws=laws), level=Level.QUICK)
+    monkeypatch.setattr(check_run, "SCOPES", (scope,))
+
+    assert run(["check", "-v", "--without", "own"]) == Exit.BROKEN
+    said = capsys.readouterr().out
+    assert "\nbroken: hidden " in said
+    assert "malachi-model check counters --without own\n" in said
+    assert re.search(r"^counters .* broken: hidden$", said, re.MULTILINE)
+    assert run(["check", "--without", "own", "--without", "hidden"]) == Exit.UNDETERMINED
+    assert "not judged: hidden\n" in capsys.readouterr().out
+    assert run(["check", "--without", "hidd_en"]) == Exit.USAGE
+    assert "did you mean hidden" in capsys.readouterr().err
+
+
+def test_a_rule_that_allows_less_only_loses_states(golden):
+    old, new = (Reachable(Scope("", "", partial(counters, most))) for most in (3, 2))
+
+    count, trace = old.beyond(new)
+
+    assert (count, len(trace.moves)) == (4 * 4 - 3 * 3, 3)
+    golden("check", list(new.lines("new", *new.beyond(old))))
+
+
+def default_check(monkeypatch, *options, **worlds):
+    """Check these worlds alone; each is on record with a wrong size, the last as the largest."""
+    scopes = [
+        Scope(name, "", build, Size(at, 0, 0), Level.QUICK)
+        for at, (name, build) in enumerate(worlds.items())
+    ]
+    monkeypatch.setattr(check_run, "SCOPES", scopes)
+    monkeypatch.setattr("malachi_model.checker.report.expectations.expected_records", list)
+    monkeypatch.setattr(REQUEST, "is_made", False)
+    monkeypatch.setattr(changed_sizes, "_commits", list)
+    return run(["check", "--workers", "1", *options])
+
+
+def test_an_invariant_of_harm_is_shown_rather_than_a_shorter_counterexample(monkeypatch, capsys):
+    own, lost = replace(below(2), name="own"), replace(below(4), name="lost")
+    harm = SimpleNamespace(__module__="malachi_model.spec.laws.harm")
+    monkeypatch.setattr(check_report, "laws_read", lambda: {"lost": harm})
+
+    default_check(
+        monkeypatch, a=lambda: counters(5, laws=(own,)), b=lambda: counters(5, laws=(lost,))
+    )
+
+    assert "\nbroken: lost " in capsys.readouterr().out
+
+
+def test_without_the_old_rules_a_changed_size_says_why_no_state_is_shown(
+    monkeypatch, capsys, golden
+):
+    code = default_check(monkeypatch, a=lambda: counters(3))
+
+    said = capsys.readouterr().out
+    assert code == Exit.BROKEN
+    assert said.startswith("changed: a: 16 states")
+    golden("check", said)
+
+
+def test_an_interrupt_keeps_the_scopes_that_finished_out_of_order(monkeypatch, capsys):
+    def interrupted():
+        REQUEST.is_made = True
+        return counters(3)
+
+    default_check(monkeypatch, "-v", a=interrupted, b=lambda: counters(3, laws=(below(9),)))
+
+    said = capsys.readouterr()
+    assert re.search(r"(?ms)^b +16 states.*^a: not searched$", said.out)
+    assert said.err == "malachi-model: interrupted before a\n"
+
+
+def test_the_audit_has_no_complaint_about_real_scopes():
+    assert run(["check", "overlap", "read-overrun", "client-forgotten", "--audit"]) == 0
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "end_offset = end_ofset",
+        "end_offset = (",
+        "pass\nLIMIT = limit\ndef unused():",
+    ],
+)
+def test_a_slip_in_a_rule_is_told_by_its_line(copy, line, golden):
+    text = copy.with_first_line(ROLLING, "record_seal", line)
+    at = text[: text.index(f"    {line}")].count("\n") + 1 + ("LIMIT" in line)
+
+    with copy.edited(ROLLING, text):
+        done = copy.run("check", WRITING, REFRESHING, "--workers", "2")
+
+    (told,) = done.stderr.splitlines()
+    assert done.returncode == Exit.USAGE
+    golden("check", told, ROLLING, at)
+
+
+def test_a_checkout_whose_rules_are_not_those_that_run_is_warned_of(
+    copy, monkeypatch, capsys, golden
+):
+    monkeypatch.chdir(copy.root / "reference")
+    command = ["check", "fencecore-1-1-1"]
+    assert (run(command), capsys.readouterr().err) == (Exit.OK, "")
+
+    with copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", "end_offset += 1")):
+        run(command)
+
+    golden("check", capsys.readouterr().err, copy.root / ROLLING)

@@ -1,0 +1,503 @@
+"""The command line: what it prints, what it answers to bad input, its exit codes and schemas."""
+
+import json
+import re
+import subprocess
+import sys
+from dataclasses import fields, replace
+from pathlib import Path
+from types import ModuleType
+
+import jsonschema_rs
+import pytest
+from junitparser import JUnitXml
+
+from malachi_model.checker.commands.core import check_run as check_command
+from malachi_model.checker.commands.core import defects as defects_command
+from malachi_model.checker.commands.core import findings as findings_command
+from malachi_model.checker.commands.core.spec import schema_names, schema_text
+from malachi_model.checker.commands.main import COMMANDS, run
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.defects.seeding import Defect
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.scope_types import Size
+from malachi_model.checker.model.scopes.scopes import fencecore_scope, scope_named
+from malachi_model.checker.report import expectations as expected_command
+from malachi_model.checker.report.severity import PROPERTIES
+from malachi_model.checker.report.spec_lookup import properties
+from malachi_model.checker.search import explore
+from malachi_model.checker.search.breadth_first import search
+from malachi_model.checker.search.checkpoints import VERSION
+from malachi_model.checker.support import output
+from malachi_model.checker.support.errors import InternalError
+from malachi_model.checker.support.exits import Exit, explained, worst
+from tests.support.schemas import validator
+
+SMALL = "fencecore-2-1-1"
+RECORDINGS = Path(__file__).parents[1] / "data" / "traces"
+
+
+def one_line(text: str) -> str:
+    """The only line of a text."""
+    (line,) = text.splitlines()
+    return line
+
+
+def test_check_says_that_a_scope_holds_and_how_large_it_is(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    code = run(["check", SMALL])
+
+    said = capsys.readouterr()
+    assert code == Exit.OK
+    assert f"{SMALL}: holds, 2,857 states, 12,612 transitions" in said.out
+    assert said.out.endswith("holds: 1 scope, 2,857 states, 3 invariants\n")
+    assert not said.err
+
+
+def test_check_writes_one_json_object_that_keeps_to_its_schema(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    code = run(["check", SMALL, "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    validator("check").validate(report)
+    assert code == Exit.OK
+    assert (report["verdict"], report["scopes"][0]["states"]) == ("holds", 2857)
+
+
+@pytest.mark.slow
+def test_a_search_that_counts_otherwise_than_the_scope_pins_fails(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
+) -> None:
+    moved = fencecore_scope(2, 1, 1, Size(2_858, 12_612, 20))
+    monkeypatch.setattr(check_command, "scope_named", lambda _: moved)
+
+    code = run(["check", SMALL])
+
+    assert code == Exit.BROKEN
+    golden("check", capsys.readouterr().out, "2,858")
+
+
+def test_goals_and_dead_rules_fail_only_a_scope_of_pinned_size(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
+) -> None:
+    name = "age:batches=1+0,refreshes=0+0,faults=0"
+    free = scope_named(name)
+    assert free is not None
+
+    assert run(["check", name]) == Exit.OK
+    assert "1 goal not reached, 1 rule never fired" in capsys.readouterr().out
+    assert run(["check", name, "-v"]) == Exit.OK
+    said = capsys.readouterr().out
+    assert f"{name}: holds, " in said
+    golden("check", said, "every_segment_is_opened", " plan ")
+    report = search(free.build())
+    pinned = replace(free, size=Size(report.states, report.transitions, report.depth))
+    monkeypatch.setattr(check_command, "scope_named", lambda _: pinned)
+    assert run(["check", name]) == Exit.BROKEN
+
+
+def test_a_search_that_a_limit_stops_is_unfinished(capsys: pytest.CaptureFixture[str]) -> None:
+    code = run(["check", SMALL, "--max-states", "100"])
+
+    said = capsys.readouterr().out
+    assert code == Exit.UNFINISHED
+    assert said.endswith("unfinished: 1 scope, 143 states, 2 invariants\n")
+
+
+def test_an_interrupt_keeps_what_was_found_before_it(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    real = explore.search
+    searched: list[str] = []
+
+    def search(model: object, **limits: object) -> object:
+        searched.append("one")
+        if len(searched) > 1:
+            raise KeyboardInterrupt
+        return real(model, **limits)  # type: ignore[arg-type] # the limits are passed on
+
+    monkeypatch.setattr(check_command, "search", search)
+
+    code = run(["check", SMALL, "fencecore-1-1-1", "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    assert code == Exit.UNFINISHED
+    assert [scope["name"] for scope in report["scopes"]] == [SMALL]
+    assert report["unsearched"] == ["fencecore-1-1-1"]
+    assert report["verdict"] == "unfinished"
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ["check", "rol"],
+        ["check", "fencecore-2-2"],
+        ["check", "--max-states", "0"],
+        ["check", "--format", "xml"],
+        ["cheek"],
+        ["check", "--no-such-option"],
+        ["replay"],
+        ["replay", "no/such/file.jsonl"],
+        ["defects", "D00"],
+        ["findings", "roll"],
+        ["schema", "cheek"],
+    ],
+)
+def test_bad_arguments_get_one_line_and_exit_2(
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run(arguments)
+
+    assert code == Exit.USAGE
+    golden(arguments, one_line(capsys.readouterr().err))
+
+
+def test_a_contradiction_of_the_checker_itself_exits_70(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
+) -> None:
+    def search(*_: object, **__: object) -> None:
+        raise InternalError("the replay of the trace ends elsewhere")
+
+    monkeypatch.setattr(check_command, "search", search)
+
+    code = run(["check", SMALL])
+
+    assert code == Exit.INTERNAL
+    golden("check", one_line(capsys.readouterr().err))
+
+
+def test_whatever_else_goes_wrong_shows_no_traceback(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("MALACHI_MODEL_DEBUG", raising=False)
+
+    def search(*_: object, **__: object) -> None:
+        raise KeyError("lost\nin two lines")
+
+    monkeypatch.setattr(check_command, "search", search)
+
+    code = run(["check", SMALL])
+
+    assert code == Exit.INTERNAL
+    assert "internal error: KeyError" in one_line(capsys.readouterr().err)
+
+
+def test_a_package_that_is_not_installed_is_named(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
+) -> None:
+    def search(*_: object, **__: object) -> None:
+        raise ModuleNotFoundError("No module named 'networkx'", name="networkx")
+
+    monkeypatch.setattr(check_command, "search", search)
+
+    code = run(["check", SMALL])
+
+    said = one_line(capsys.readouterr().err)
+    assert code == Exit.INTERNAL
+    golden("check", said)
+
+
+@pytest.mark.slow
+def test_a_bare_check_searches_scopes_defects_and_findings(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(check_command, "SCOPES", (scope_named("overlap-raft"),))
+    monkeypatch.setattr(expected_command, "DEFECTS", DEFECTS[:1])
+    monkeypatch.setattr(expected_command, "FINDINGS", FINDINGS[2:3])
+
+    code = run(["check", "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    validator("check").validate(report)
+    assert code == Exit.OK
+    assert [each["name"] for each in report["defects"]] == [DEFECTS[0].name]
+    assert [each["name"] for each in report["findings"]] == [FINDINGS[2].name]
+
+
+def test_a_check_in_ci_marks_a_broken_invariant_at_the_function_that_should_keep_it(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fault = next(each for each in DEFECTS if each.name == "D02")
+    broken = replace(scope_named(fault.scope), build=fault.build)
+    monkeypatch.setattr(check_command, "scope_named", lambda _: broken)
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    junit, page = tmp_path / "check.xml", tmp_path / "check.md"
+
+    code = run(["check", "roll", "--junit", str(junit), "--markdown", str(page)])
+
+    marked = r"^::error file=(reference/rolling.py),line=(\d+),title=ROL-3%3A a_sealed"
+    place = re.search(marked, capsys.readouterr().out, re.MULTILINE)
+    assert code == Exit.BROKEN
+    assert place
+    source = (Path(__file__).parents[2] / place[1]).read_text("utf-8").splitlines()
+    assert "def record_seal(" in source[int(place[2]) - 1]
+    suites = JUnitXml.fromfile(str(junit))
+    failed = [case.name for suite in suites for case in suite if case.is_failure]
+    assert failed == ["a_sealed_length_is_what_closing_answered [ROL-3]"]
+    assert "3. f1 records that s0 ends at 1" in page.read_text("utf-8")
+
+
+def test_every_property_has_one_kind_of_harm_at_most() -> None:
+    listed = [each for names in PROPERTIES.values() for each in names]
+
+    assert len(listed) == len(set(listed))
+    assert set(listed) <= set(properties())
+
+
+class Unnoticed(Defect):
+    """A fault that changes nothing."""
+
+    def build(self):
+        """A world in which all laws hold."""
+        return fencecore(1, 1, 1)
+
+
+def unnoticed() -> Defect:
+    """The first fault, which nobody notices now."""
+    first = DEFECTS[0]
+    return Unnoticed(**{each.name: getattr(first, each.name) for each in fields(first)})
+
+
+def test_a_survivor_fails_a_bare_check(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
+) -> None:
+    survivor = unnoticed()
+    monkeypatch.setattr(check_command, "SCOPES", ())
+    monkeypatch.setattr(expected_command, "DEFECTS", (survivor,))
+    monkeypatch.setattr(expected_command, "FINDINGS", ())
+
+    code = run(["check"])
+
+    said = capsys.readouterr().out
+    assert code == Exit.BROKEN
+    assert survivor.name in said
+    golden("check", said)
+    assert said.splitlines()[-1].startswith("changed: ")
+
+
+def test_scopes_lists_the_names_that_check_takes(capsys: pytest.CaptureFixture[str]) -> None:
+    code = run(["scopes", "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    validator("scopes").validate(report)
+    assert code == Exit.OK
+    assert SMALL in [scope["name"] for scope in report["scopes"]]
+
+
+@pytest.mark.parametrize(("command", "name"), [("defects", "D09"), ("findings", "F5")])
+def test_what_is_pinned_is_reported_as_json(
+    command: str, name: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    code = run([command, name.lower(), name, "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    validator(command).validate(report)
+    assert code == Exit.OK
+    assert [(each["name"], each["problem"]) for each in report[command]] == [(name, None)]
+
+
+@pytest.mark.parametrize(
+    ("command", "table", "entry"),
+    [("defects", defects_command, "DEFECTS"), ("findings", findings_command, "FINDINGS")],
+)
+def test_a_trace_of_another_length_than_is_pinned_fails(
+    command: str,
+    table: ModuleType,
+    entry: str,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    golden,
+) -> None:
+    pinned = min(getattr(table, entry), key=lambda each: int(each.steps))
+    monkeypatch.setattr(table, entry, (replace(pinned, steps=pinned.steps + 1),))
+
+    code = run([command])
+
+    assert code == Exit.BROKEN
+    golden(command, capsys.readouterr().out, f"{pinned.steps + 1} steps")
+
+
+def test_a_defect_that_no_law_notices_fails(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(defects_command, "DEFECTS", (unnoticed(),))
+
+    code = run(["defects"])
+
+    said = capsys.readouterr().out
+    assert code == Exit.BROKEN
+    assert "NOT CAUGHT" in said
+    assert said.endswith("1 defect, 1 survivor\n")
+
+
+def test_replay_reports_recordings_as_json(capsys: pytest.CaptureFixture[str]) -> None:
+    recording = min((RECORDINGS / "scenarios").glob("*.jsonl"))
+
+    code = run(["replay", str(recording), "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    validator("replay").validate(report)
+    assert code == Exit.OK
+    assert (report["files"], report["unexplained"]) == (1, 0)
+
+
+def test_replay_judges_the_other_files_when_one_is_malformed(
+    capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
+    recording = min((RECORDINGS / "scenarios").glob("*.jsonl"))
+    broken = tmp_path / "broken.jsonl"
+    broken.write_text("{", "utf-8")
+
+    code = run(["replay", str(broken), str(recording)])
+
+    said = capsys.readouterr()
+    assert code == Exit.USAGE
+    assert f"{broken}:1" in one_line(said.err)
+    assert "2 files, 6 calls, 6 agree" in said.out
+
+
+@pytest.mark.parametrize("name", schema_names())
+def test_each_published_schema_is_a_schema_that_names_itself(name: str) -> None:
+    schema = json.loads(schema_text(name))
+
+    jsonschema_rs.meta.validate(schema)
+
+    foreign = {
+        "case": ("format", "malachi-case/1"),
+        "events": ("format", "malachi-events/1"),
+        "history": ("format", "malachi-history/1"),
+        "itf": ("#meta", None),
+    }
+    if name == "recording":
+        header = schema["$defs"]["header"]
+        assert header["properties"]["format"] == {"const": "malachi-trace/1"}
+        return
+    key, title = foreign.get(name, ("schema", f"malachi-model/{name}/1"))
+    if name == "protocol":
+        # One of many messages; who answers says which protocol it speaks.
+        assert schema["$defs"]["Message.welcome"]["properties"]["protocol"] == {"const": 1}
+        return
+    # What is lines says with the first of them what they are.
+    named = schema["oneOf"][0] if "oneOf" in schema and name != "case" else schema
+    assert named["properties"][key].get("const") == title
+
+
+def test_of_several_exit_codes_the_severest_counts() -> None:
+    assert worst([]) is Exit.OK
+    assert worst([Exit.NOTHING, Exit.UNFINISHED]) is Exit.UNFINISHED
+    assert worst([Exit.UNFINISHED, Exit.USAGE, Exit.BROKEN]) is Exit.BROKEN
+    assert worst([Exit.BROKEN, Exit.INTERNAL]) is Exit.INTERNAL
+
+
+@pytest.mark.slow
+def test_a_reader_that_goes_away_sees_no_traceback_and_is_no_success() -> None:
+    command = f"{sys.executable} -m malachi_model.checker scopes | true; exit ${{PIPESTATUS[0]}}"
+
+    done = subprocess.run(["bash", "-c", command], capture_output=True, check=False)  # noqa: S607 # the shell of the machine
+
+    assert (done.returncode, done.stderr) == (Exit.UNFINISHED, b"")
+
+
+@pytest.mark.slow
+def test_a_small_check_loads_no_heavy_library() -> None:
+    probe = (
+        "import sys; from malachi_model.checker.commands.main import run;"
+        "run(['check', 'fencecore-1-1-1']);"
+        "sys.exit(sorted({'llvmlite', 'numpy', 'networkx', 'rich'} & set(sys.modules)) or 0)"
+    )
+
+    done = subprocess.run([sys.executable, "-c", probe], capture_output=True, check=False)
+
+    assert (done.returncode, done.stderr) == (0, b"")
+
+
+def test_a_search_up_to_symmetry_is_not_held_to_the_size_of_the_whole(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    code = run(["check", SMALL, "--symmetry"])
+
+    assert code == Exit.OK
+    assert "holds, 1,458 states" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ["--memory", "much"],
+        ["--resume"],
+        ["--workers", "0"],
+        ["--symmetry", "--reduction"],
+        ["roll", "--symmetry"],
+    ],
+)
+def test_options_of_a_search_that_make_no_sense_are_refused(
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run(["check", SMALL, *arguments])
+
+    assert code == Exit.USAGE
+    golden("check", capsys.readouterr().err)
+
+
+def test_a_checkpoint_of_other_rules_is_one_line_and_no_internal_error(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    folder = tmp_path / "fencecore-2-1-1"
+    folder.mkdir()
+    (folder / "state.json").write_text(f'{{"version": {VERSION}, "rules": "others"}}', "utf-8")
+
+    code = run(["check", SMALL, "--checkpoint", str(tmp_path), "--resume"])
+
+    assert code == Exit.USAGE
+    golden("check", capsys.readouterr().err)
+
+
+@pytest.mark.parametrize("name", sorted(COMMANDS))
+def test_every_command_stands_where_it_is_said_to_and_has_help(
+    name: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run([name, "--help"]) == Exit.OK
+    assert f"malachi-model {name}" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_a_check_loads_no_other_command() -> None:
+    probe = (
+        "import sys; from malachi_model.checker.commands.main import run;"
+        "run(['check', 'fencecore-1-1-1']);"
+        "names = [f'malachi_model.checker.commands.{each}' for each in ('replay', 'prove')];"
+        "sys.exit(any(name in sys.modules for name in names))"
+    )
+
+    done = subprocess.run([sys.executable, "-c", probe], capture_output=True, check=False)
+
+    assert (done.returncode, done.stderr) == (0, b"")
+
+
+def test_in_a_log_long_work_says_now_and_then_how_far_it_is(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now = iter([0, 30, 61, 61, 90])
+    monkeypatch.setattr(output, "monotonic", lambda: next(now))
+
+    with output.progress_line() as show:
+        for count in range(3):
+            show(f"{count} of 9 searched")
+
+    assert one_line(capsys.readouterr().err) == "malachi-model: 1 of 9 searched"
+
+
+@pytest.mark.parametrize(
+    ("missing", "said"),
+    [("click", "install malachi-model again"), ("malachi_model.checker.gone", "internal error")],
+)
+def test_a_missing_package_of_others_is_told_from_a_fault_of_our_own(
+    missing: str, said: str
+) -> None:
+    line, code = explained(ModuleNotFoundError(f"No module named {missing!r}", name=missing))
+
+    assert said in line
+    assert code == Exit.INTERNAL

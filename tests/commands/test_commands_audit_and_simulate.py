@@ -1,0 +1,192 @@
+"""`simulate`, and what `check` looks at more closely: the audit, all shortest traces, progress."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.commands.core import check_run as check_command
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.model import Model, Outcome, Step
+from malachi_model.checker.support.exits import Exit
+from tests.support.schemas import validator
+from tests.support.search_models import below, counters
+from tests.support.toy_models import diners, locked_box, relay
+
+
+def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:
+    """Let every scope name stand for one model."""
+    scope = Scope("toy", "a toy", lambda: model)
+    monkeypatch.setattr(check_command, "scope_named", lambda _: scope)
+
+
+def said_as_json(command: str, capsys: pytest.CaptureFixture[str]) -> dict[str, object]:
+    """What a command has written, if it keeps to its schema."""
+    written = json.loads(capsys.readouterr().out)
+    validator(command).validate(written)
+    assert isinstance(written, dict)
+    return written
+
+
+@pytest.mark.parametrize(
+    "model",
+    [
+        relay(losses=None),
+        replace(relay(1), fair=frozenset()),
+        locked_box(),
+        diners(),
+    ],
+    ids=["lasso", "unfair", "lost", "stuck"],
+)
+def test_what_is_not_reached_as_the_model_says_exits_1(
+    model: Model, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
+) -> None:
+    stands_for(monkeypatch, model)
+
+    code = run(["check", "toy"])
+
+    assert code == Exit.BROKEN
+    golden("check", capsys.readouterr().out)
+
+
+def test_a_lasso_is_shown_in_the_json_with_the_place_where_it_begins(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stands_for(monkeypatch, relay(losses=None))
+
+    code = run(["check", "toy", "--format", "json"])
+
+    report = said_as_json("check", capsys)
+    assert code == Exit.BROKEN
+    assert report["scopes"][0]["trace"]["loop"] == 0  # type: ignore[index] # the schema has it
+
+
+@pytest.mark.slow
+def test_an_audit_that_finds_nothing_says_so(capsys: pytest.CaptureFixture[str], golden) -> None:
+    code = run(["check", "fencecore-2-1-1", "--audit"])
+
+    assert code == Exit.OK
+    golden("check", capsys.readouterr().out)
+
+
+def counting_model() -> Model:
+    """Answer a model one rule of which assigns outside of itself, and yet answers the same."""
+    calls = 0
+
+    def rule(left: int) -> list[Outcome]:
+        nonlocal calls
+        calls += 1
+        return [Outcome("as before", (left,))]
+
+    return counters(steps=(*counters().steps, Step("s", "r", ("left",), ("left",), rule)))
+
+
+@pytest.mark.parametrize("form", ["text", "json"])
+def test_a_complaint_of_the_audit_exits_1(
+    form: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
+) -> None:
+    stands_for(monkeypatch, counting_model())
+
+    code = run(["check", "toy", "--audit", "--format", form])
+
+    said = capsys.readouterr().out
+    assert code == Exit.BROKEN
+    golden("check", said, "calls")
+    if form == "json":
+        validator("check").validate(json.loads(said))
+
+
+def test_all_shortest_counterexamples_are_told_where_they_are_asked_for(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
+) -> None:
+    law = replace(below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2)
+    stands_for(monkeypatch, counters(laws=(law,)))
+
+    text_code = run(["check", "toy", "--all-shortest", "3"])
+    text = capsys.readouterr().out
+    run(["check", "toy", "--all-shortest", "9", "--format", "json"])
+    report = said_as_json("check", capsys)
+
+    assert text_code == Exit.BROKEN
+    golden("check", text)
+    assert text.count("This breaks below_9") == 3
+    assert len(report["scopes"][0]["traces"]) == 4  # type: ignore[index] # the schema has it
+
+
+def test_walks_that_break_nothing_say_that_this_proves_nothing(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run(["simulate", "roll", "--walks", "3", "--steps", "20"])
+
+    said = capsys.readouterr()
+    assert code == Exit.OK
+    assert "roll: unbroken, 3 walks, " in said.out
+    golden("simulate", said.out)
+    assert not said.err
+
+
+def test_a_walk_that_breaks_a_law_exits_1_and_says_how_to_walk_it_again(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stands_for(monkeypatch, fencecore(2, 2, 2, has_defect=True))
+
+    code = run(["simulate", "toy", "--seed", "7"])
+
+    said = capsys.readouterr().out
+    assert code == Exit.BROKEN
+    assert "toy: broken" in said
+    assert said.endswith("malachi-model simulate toy --walks 100 --steps 1000 --seed 7\n")
+
+
+@pytest.mark.parametrize("model", [counters(most=9, laws=(below(5),)), counters()])
+def test_walks_write_one_json_object_that_keeps_to_its_schema(
+    model: Model, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stands_for(monkeypatch, model)
+
+    code = run(["simulate", "toy", "--walks", "9", "--format", "json"])
+
+    report = said_as_json("simulate", capsys)
+    assert (code == Exit.BROKEN) == (report["verdict"] == "broken") == ("trace" in report)
+
+
+def test_walks_that_the_clock_stops_are_unfinished(capsys: pytest.CaptureFixture[str]) -> None:
+    code = run(["simulate", "fencecore-2-1-1", "--walks", "1000000", "--max-seconds", "0.05"])
+
+    assert code == Exit.UNFINISHED
+    assert "stopped by max_seconds" in capsys.readouterr().out
+
+
+def test_a_scope_that_nobody_knows_cannot_be_walked(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run(["simulate", "rol"])
+
+    assert code == Exit.USAGE
+    golden("simulate", capsys.readouterr().err, "'rol'")
+
+
+@pytest.mark.parametrize(
+    ("scope", "holes"),
+    [
+        ("open-split-repaired", set()),
+        (
+            "open-split-repaired:without=keep-latch",
+            {it.name for it in CAUSES if "keep-latch" in it.repairs},
+        ),
+        ("open-split", {it.name for it in CAUSES}),
+    ],
+    ids=["all repairs", "all but one", "none"],
+)
+@pytest.mark.slow
+def test_walks_excuse_only_the_holes_that_the_repairs_leave_open(scope, holes, capsys):
+    code = run(["simulate", scope, "--walks", "3"])
+
+    verdict = capsys.readouterr().out.splitlines()[-1].partition(". This proves")[0]
+    excused = verdict.partition(", but for any of ")[2]
+    assert code == Exit.OK
+    assert verdict.startswith("No walk broke an invariant")
+    assert {*filter(None, excused.split(", "))} == holes

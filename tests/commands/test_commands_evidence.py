@@ -1,0 +1,175 @@
+"""Exit code 0 of `check` and `prove` needs something that was judged."""
+
+import json
+from dataclasses import replace
+
+import pytest
+from junitparser import JUnitXml
+
+from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.proofs import prove as proving
+from malachi_model.checker.model.defects.defects import defect_named
+from malachi_model.checker.model.scopes.parallel_searches import Job
+from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
+from malachi_model.checker.prove.proving import work
+from malachi_model.checker.prove.start_states import TAKEN_OUT
+from malachi_model.checker.report import expectations
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.processes import REQUEST
+from tests.support.schemas import validator
+from tests.support.search_models import below, counters
+
+NEVER = replace(below(9), name="never", speaks=lambda *_: False)
+
+
+def offer(monkeypatch, *models, size=None):
+    scopes = [
+        Scope(f"s{at}", "", lambda model=model: model, size, Level.DEEP)
+        for at, model in enumerate(models)
+    ]
+    monkeypatch.setattr(check_run, "SCOPES", scopes)
+    monkeypatch.setattr(expectations, "expected_records", list)
+
+
+@pytest.mark.parametrize(
+    "model",
+    [
+        counters(2),
+        counters(2, laws=(NEVER,)),
+        counters(0, laws=(below(9),)),
+    ],
+)
+def test_a_scope_in_which_nothing_is_judged_is_undetermined(
+    model, monkeypatch, capsys, tmp_path, golden
+):
+    offer(monkeypatch, counters(2, laws=(below(9),)), model)
+
+    code = run(["check", "--deep", "--format", "json", "--junit", str(tmp_path / "junit.xml")])
+
+    out, err = capsys.readouterr()
+    validator("check").validate(report := json.loads(out))
+    assert (code, report["verdict"]) == (Exit.UNDETERMINED, "undetermined")
+    assert [each["verdict"] for each in report["scopes"]] == ["holds", "undetermined"]
+    golden("check", err)
+    assert (tmp_path / "junit.xml").read_text().count("<skipped") == len(model.laws)
+
+
+@pytest.mark.parametrize("scopes", [1, 2])
+def test_every_report_names_what_an_interrupt_left_unsearched(
+    scopes, monkeypatch, capsys, tmp_path
+):
+    def stopped(self, scope):
+        monkeypatch.setattr(REQUEST, "is_made", scope.name == f"s{scopes - 1}")
+        return go(self, scope)
+
+    go, record = check_run.Run.go, expectations.record_of(defect_named("D01"))
+    offer(monkeypatch, *[counters(2, laws=(below(9),))] * scopes)
+    monkeypatch.setattr(expectations, "expected_records", lambda: [record])
+    monkeypatch.setattr(check_run.Run, "look_ahead", lambda *_: None)
+    monkeypatch.setattr(check_run.Run, "go", stopped)
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    files = ["--junit", str(tmp_path / "junit"), "--markdown", str(tmp_path / "page")]
+    lines = [f"scopes not searched: s{scopes - 1}", "defects not searched: D01"]
+
+    assert run(["check", "--deep", "--format", "json"]) == Exit.UNFINISHED
+    assert json.loads(capsys.readouterr().out)["unsearched"] == [f"s{scopes - 1}", "D01"]
+    assert run(["check", "--deep", *files]) == Exit.UNFINISHED
+    out = capsys.readouterr().out.splitlines()
+    assert {*lines, *(f"::warning title=Without a verdict::{each}" for each in lines)} <= {*out}
+    assert {f"- {each}" for each in lines} <= {*(tmp_path / "page").read_text().splitlines()}
+    assert skipped_in(tmp_path / "junit") == [f"s{scopes - 1}", "D01"]
+
+
+def skipped_in(path):
+    suites = JUnitXml.fromfile(str(path))
+    return [case.name for suite in suites for case in suite if case.is_skipped]
+
+
+def test_a_search_that_stops_at_a_limit_passes_no_junit_test(monkeypatch, tmp_path):
+    offer(monkeypatch, counters(5, laws=(below(9),)))
+
+    code = run(["check", "--deep", "--max-states", "2", "--junit", str(tmp_path / "junit")])
+
+    assert code == Exit.UNFINISHED
+    assert len(skipped_in(tmp_path / "junit")) == (tmp_path / "junit").read_text().count(
+        "<testcase"
+    )
+
+
+def test_a_check_that_cannot_start_replaces_the_junit_file_of_an_earlier_run(tmp_path):
+    (tmp_path / "junit").write_text("<testsuites />")
+
+    code = run(["check", "roll", "--scheduler", " ", "--junit", str(tmp_path / "junit")])
+
+    assert (code, skipped_in(tmp_path / "junit")) == (Exit.USAGE, ["roll"])
+
+
+def test_the_summary_counts_only_the_invariants_that_applied(monkeypatch, capsys):
+    offer(monkeypatch, counters(2, laws=(below(9), NEVER)))
+
+    assert run(["check", "--deep"]) == Exit.OK
+    assert "\nholds: 1 scope, 9 states, 1 invariant\n" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("more", [[], ["--deep", "--data", "symbolic"]])
+def test_a_check_of_no_scope_does_not_pass(more, monkeypatch):
+    offer(monkeypatch, counters(2, laws=(below(9),)))
+
+    assert run(["check", *more]) == Exit.NOTHING
+
+
+@pytest.mark.parametrize("command", ["check", "simulate"])
+def test_a_world_without_any_batch_is_no_scope(command, capsys, golden):
+    assert run([command, "roll:batches=0+0"]) == Exit.USAGE
+    golden(command, capsys.readouterr().err)
+
+
+@pytest.mark.slow
+def test_defects_count_though_a_scope_had_to_be_searched_a_second_time(monkeypatch, capsys, golden):
+    model, search = counters(2, laws=(below(9),)), Job.search
+    offer(monkeypatch, model, model, size=Size(9, 12, 4))
+    wrong = replace(expectations.record_of(defect_named("D02")), steps=1)
+    monkeypatch.setattr(expectations, "expected_records", lambda: [wrong])
+    monkeypatch.setattr(
+        Job,
+        "search",
+        lambda job, of: replace(search(job, of), stopped_by="memory" if of is model else None),
+    )
+
+    assert run(["check", "--deep", "--workers", "1"]) == Exit.BROKEN
+    golden("check", capsys.readouterr().out, "D02")
+
+
+def test_a_step_that_no_state_takes_is_not_proved(golden):
+    golden("check", work("it", lambda _: ()).unknown)
+
+
+def test_an_invariant_that_judged_no_step_is_not_proved(monkeypatch, capsys):
+    law = {"law": "a_requested_roll_is_owed", "clause": "ROL-15", "verdict": "proved"}
+    laws = [law | {"paths": 1, "seconds": 0, "unknown": None, "refuted": None}]
+    result = {"step": "it", "shapes": 1, "drawing": 0, "unknown": None, "laws": laws}
+    monkeypatch.setattr(proving, "worked", lambda *_, **__: [result])
+
+    assert run(["prove", law["law"]]) == Exit.OK
+    assert run(["prove"]) == Exit.UNDETERMINED
+    assert "UNKNOWN a_sealed_length_is_what_closing_answered: no step" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("verdict", ["refuted", "unknown"])
+def test_an_invariant_is_not_proved_while_one_that_it_assumes_is_not(monkeypatch, capsys, verdict):
+    asked = "a_sealed_length_is_what_closing_answered"
+    assumed = "an_answered_fence_tells_the_latch_of_its_primary"
+    law = {"clause": "ROL-3", "paths": 1, "seconds": 0, "unknown": None, "refuted": None}
+    laws = [law | {"law": asked, "verdict": "proved"}, law | {"law": assumed, "verdict": verdict}]
+    result = {"step": "it", "shapes": 1, "drawing": 0, "unknown": None, "laws": laws}
+    monkeypatch.setattr(proving, "worked", lambda *_, **__: [result])
+
+    assert run(["prove", asked]) == Exit.UNDETERMINED
+    assert f"{assumed} is {verdict}" in capsys.readouterr().out
+
+
+def test_an_invariant_cannot_be_asked_for_and_left_out():
+    name = next(iter(TAKEN_OUT)).__name__
+
+    assert run(["prove", "a_requested_roll_is_owed", name, "--without", name]) == Exit.USAGE

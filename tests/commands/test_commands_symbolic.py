@@ -1,0 +1,116 @@
+"""`malachi-model check --data symbolic`: what it prints, what it refuses, how it exits."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.commands.core import check_run as check_command
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.mechanisms.formatting import of_one_range
+from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.support.exits import Exit
+from tests.support.schemas import validator
+
+SMALL = "recovery:faults=0,refreshes=0+0,segments=1"
+SYMBOLIC = ["check", "--data", "symbolic"]
+
+
+def test_a_scope_holds_for_all_integers_and_says_how_many_states_stand_for_them(
+    capsys: pytest.CaptureFixture[str],
+    golden,
+) -> None:
+    code = run([*SYMBOLIC, SMALL])
+
+    said = capsys.readouterr().out
+    assert code == Exit.OK
+    golden("check", said, SMALL, "segments: ", "f1.1, f2.1")
+
+
+def test_the_json_keeps_to_the_schema_of_check(capsys: pytest.CaptureFixture[str]) -> None:
+    code = run([*SYMBOLIC, SMALL, "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    validator("check").validate(report)
+    assert code == Exit.OK
+    assert report["data"] == "symbolic"
+    assert report["scopes"][0]["engine"] == "symbolic"
+    assert report["scopes"][0]["symbolic"]["shapes"] > 0
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "settling",
+        "read",
+        "split",
+        "journal",
+        "fencecore-2-1-1",
+    ],
+)
+def test_a_scope_that_is_not_offered_is_refused_with_its_reason(
+    name: str, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run([*SYMBOLIC, name])
+
+    said = capsys.readouterr().err
+    assert code == Exit.USAGE
+    assert said.count("\n") == 1
+    golden("check", said, name, "--data")
+
+
+def test_a_bare_search_takes_what_is_offered_and_lists_the_others(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    found = [scope_named(name) for name in (SMALL, "settling", "split", "merge")]
+    scopes = tuple(replace(each, level=Level.QUICK) for each in found if each is not None)
+    monkeypatch.setattr(check_command, "SCOPES", scopes)
+
+    code = run(SYMBOLIC)
+
+    said = capsys.readouterr().out
+    assert code == Exit.OK
+    golden("check", said)
+    assert "holds: 1 scope" in said
+
+
+def test_a_broken_law_comes_with_numbers_and_a_story(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    """[PRD-23] The defect D19, told with the least numbers that show it."""
+    build = FAULTS["D19"].build
+    scope = Scope("batches", "with a defect", build, show=of_one_range)
+    monkeypatch.setattr(check_command, "scope_named", lambda _: scope)
+
+    code = run([*SYMBOLIC, "batches", "--format", "text"])
+
+    said = capsys.readouterr().out
+    assert code == Exit.BROKEN
+    assert "with f1.1.bytes = 55, f1.1.records = 1, f1.2.bytes = 55," in said
+    assert "s0 at its primary: nothing -> f1.1 (1 record) from 0" in said
+    assert "This breaks an_answer_only_raises_the_counter [PRD-23]" in said
+    golden("check", said, "--data")
+
+
+@pytest.mark.parametrize("budget", [["--max-states", "50"], ["--memory", "1M"]])
+def test_a_budget_that_is_used_up_exits_4(
+    budget: list[str], capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run([*SYMBOLIC, SMALL, *budget])
+
+    assert code == Exit.UNFINISHED
+    golden("check", capsys.readouterr().out, budget[0][2:].replace("-", "_") + ":")
+
+
+@pytest.mark.parametrize(
+    "option", [["--audit"], ["--symmetry"], ["--reduction"], ["--all-shortest", "2"]]
+)
+def test_an_option_that_means_nothing_here_is_refused(
+    option: list[str], capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run([*SYMBOLIC, SMALL, *option])
+
+    assert code == Exit.USAGE
+    golden("check", capsys.readouterr().err, option[0], "--data")

@@ -1,0 +1,45 @@
+"""Words for people: recorded terms are told as phrases, and not as JSON."""
+
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.wording import in_brief
+
+CASE = Path(__file__).parents[1] / "data" / "cases" / "calls" / "other-offset-is-adopted.toml"
+
+
+@pytest.mark.parametrize(
+    ("term", "said"),
+    [
+        ("(absent)", "nothing"),
+        (None, "none"),
+        (False, "no"),
+        (["t", 0], "t.0"),
+        ([["t", 0], 3], "t.0.3"),
+        ([["t", 0], [6, 7]], "t.0: 6, 7"),
+        (["seal_segment", [["t", 0], 0], 1, None], "seal_segment(t.0.0, 1, none)"),
+        ({"ok": ["t", 0]}, "ok, t.0"),
+        ({"error": "timeout"}, "error timeout"),
+        ({"offsets": [], "journal": None, "topics": {}}, "empty"),
+        ({"start_offset": 0, "replica_set": ["b1", "b2"]}, "start offset 0, replica set (b1, b2)"),
+    ],
+)
+def test_a_recorded_term_is_told_as_a_phrase(term, said):
+    assert in_brief(term) == said
+
+
+def test_a_long_term_is_cut_and_says_how_long_it_is():
+    assert in_brief(["x"] * 99, 9) == "x, x, x, ... (295 characters)"
+
+
+def test_the_story_of_a_case_has_phrases_and_no_json(capsys):
+    code = run(["run", str(CASE), "--story"])
+
+    told = capsys.readouterr().out
+    assert code == Exit.OK
+    assert "2. a calls create_topic: ok, t.0\n" in told
+    assert "a.segments[t.0]: nothing -> id t.0.0, start offset 0, bytes 80, replica set p" in told
+    assert not set(told) & set('{}"')

@@ -1,0 +1,156 @@
+"""A broker that reads the source another way passes; one with a mismatch is named."""
+
+import tomllib
+
+import pytest
+
+from malachi_model.checker.conform.scenarios import of_text
+from malachi_model.checker.model.calls.operations import operation_with
+from malachi_model.checker.model.cases import machine
+from malachi_model.checker.model.cases.recordings import Trace
+from malachi_model.checker.model.cases.replaying import replay_paths
+from malachi_model.checker.model.defects.reading import empty_seal_hides_a_loss, unknown_end_served
+from malachi_model.checker.model.findings.freedoms import READINGS, together
+from tests.conform.test_conform_freedoms import judged
+from tests.support.recordings import path_of, written
+
+RANGE = 'range = ["t", 0]'
+S0, S1 = '[["t", 0], 0]', '[["t", 0], 1]'
+RECORD = 'topic = "t", records = [{key = "", value = "v"}]'
+SEAL = f'["seal_segment", {S0}, 1, 40, 7]'
+SWEPT = (
+    f'segments = [{{id = {S0}, range_id = ["t", 0], state = "active", start_offset = 0,'
+    ' replica_set = ["b1"]}]'
+)
+
+
+def told(*commands):
+    return [f"authority_command command = {each}" for each in commands]
+
+
+def successor(replicas='["b1"]'):
+    return f'["register_segment", ["t", 0], {S1}, {replicas}, 1]'
+
+
+def consume(seq):
+    return f'read_consume range = ["t", {seq}], cursor = "start", max = 5'
+
+
+WRITTEN = [
+    'open brokers = ["b1"], segment_max_bytes = 40',
+    'create_topic name = "t", bits = 2',
+    f"produce {RECORD}",
+]
+"""How every run begins: s0 holds a record, and its roll is owed."""
+DELETE, SPLIT = f'["delete_segment", {S0}]', '["split_range", ["t", 0]]'
+MUTE = f"seed_unrecovered_range {RANGE}, min_seq = 1"
+SWEEPING = ["restart", f"request_rolls {SWEPT}"]
+AHEAD = [*SWEEPING, *told(SEAL, successor()), "put_cache", f"produce {RECORD}"]
+EXPIRED = [*told(SEAL, successor(), DELETE), "refresh"]
+KEYS = ("a", "", "a")
+"""After the first record, one of the other child, one of its own, and one of the other again."""
+RUNS = {
+    "guess_is_an_end": ["restart", f"produce_plan {RECORD}", MUTE],
+    "counter_set_under_a_head": [*AHEAD, f"forget_sealed {RANGE}, segment = {S0}, end_offset = 1"],
+    "counter_healed_under_a_head": [*AHEAD, f"apply_heal commands = [{SEAL}]"],
+    "heal_leaving_what_was_refused": [
+        *told(SEAL, DELETE),
+        f'apply_heal commands = [["set_segment_replicas", {S0}, ["b2"]]]',
+    ],
+    "sweep_believed": [*told(SEAL), *SWEEPING],
+    "sealed_head_named": [*told(SEAL), "put_cache", f"active_roll {RANGE}"],
+    "refusal_left_to_the_caller": [f"store_fence segment = {S0}", f"produce {RECORD}"],
+    "retired_head_kept": [*told('["seal_topic", "t"]'), "refresh"],
+    "unlisted_head_kept": EXPIRED,
+    "unlisted_head_kept cached_roll_kept": EXPIRED,
+    "no_head_without_replicas": [*SWEEPING, *told(SEAL, successor("[]"), DELETE), "refresh"],
+    "heads_follow_the_listing": [*told(f'["set_segment_replicas", {S0}, ["b2"]]'), "refresh"],
+    "whole_pages_asked": [
+        *(f'produce topic = "t", records = [{{key = "{key}", value = "v"}}]' for key in KEYS),
+        *told(f'["seal_segment", {S0}, 4, 160, 7]', SPLIT),
+        "refresh",
+        'read_consume range = ["t", 1], cursor = "start", max = 2',
+    ],
+    "expired_start_listed": [
+        *told(SEAL, successor(), f'["seal_segment", {S1}, 1, 40, 8]', SPLIT, DELETE),
+        "restart",
+        consume(1),
+    ],
+    "cursor_left": [*EXPIRED, consume(0)],
+    "waiting_for_ancestors": [*told(SEAL, SPLIT, DELETE), "restart", MUTE, consume(1)],
+}
+"""For each reading a run whose last call it changes."""
+BY_NAME = {each.function.__name__: each for each in READINGS}
+
+
+def case_of(steps):
+    text = 'format = "malachi-case/1"\nname = "own"\n[plane]\nmode = "raft"\n'
+    for call, _, args in (each.partition(" ") for each in (*WRITTEN, *steps)):
+        text += f'[[steps]]\nfrontend = "a"\ncall = "{call}"\nargs = {{{args}}}\n'
+    return text
+
+
+def recorded(case, other=None):
+    """The lines of a recording in the mode raft, whose last call is made with another function."""
+    header = Trace(path_of("006")).header()
+    caller, make = machine.Caller(header), machine.make
+    *first, last = tomllib.loads(case)["steps"]
+    for step in first:
+        caller.call("a", step["call"], step["args"])
+    with pytest.MonkeyPatch.context() as patch:
+        way = other and machine.run_with(last["call"], other)
+        patch.setattr(machine, "make", lambda *given: make(*given, way))
+        caller.call("a", last["call"], last["args"])
+    return machine.written(header, caller.called)
+
+
+def test_every_reading_has_a_run_and_a_freedom_that_names_its_calls():
+    assert {name for each in RUNS for name in each.split()} == BY_NAME.keys()
+    assert all(each.freedom.calls.issuperset(each.calls) for each in READINGS)
+
+
+@pytest.mark.parametrize("names", RUNS)
+def test_another_reading_passes_over_the_wire_and_in_a_recording(names, tmp_path):
+    chosen = [BY_NAME[each] for each in names.split()]
+    functions, case = tuple(each.function for each in chosen), case_of(RUNS[names])
+    runs = {op: operation_with(op, together(functions)).run for op in chosen[0].calls}
+
+    lines = recorded(case, together(functions))
+    replayed = replay_paths([written(tmp_path, lines, "own")])
+
+    assert lines != recorded(case, together(functions[:-1]))
+    assert replayed.agree == len(WRITTEN) + len(RUNS[names])
+    assert judged(of_text("own", case), **runs) is None
+
+
+@pytest.mark.parametrize(
+    ("deviation", "fault", "steps"),
+    [
+        (
+            "an-empty-segment-hides-a-loss",
+            empty_seal_hides_a_loss,
+            [
+                *told(SEAL, successor(), f'["seal_segment", {S1}, 0, 0, 8]', SPLIT, DELETE),
+                "refresh",
+            ],
+        ),
+        (
+            "passes-an-unrecovered-ancestor",
+            unknown_end_served,
+            [*told(SEAL, SPLIT), "restart", MUTE],
+        ),
+    ],
+)
+def test_a_departure_fails_over_the_wire_and_is_named_in_a_recording(
+    deviation, fault, steps, tmp_path
+):
+    """[RDG-20, RDG-41]"""
+    case = case_of([*steps, consume(1)])
+    lines = recorded(case, fault)
+    stranger = [lines[0] | {"implementation": "another"}, *lines[1:]]
+
+    assert [each.deviation for each in replay_paths([written(tmp_path, lines, "own")]).known] == [
+        deviation
+    ]
+    assert replay_paths([written(tmp_path, stranger, "other")]).unexplained == 1
+    assert judged(of_text("own", case), read_consume=operation_with("read_consume", fault).run)

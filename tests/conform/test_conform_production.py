@@ -1,0 +1,138 @@
+"""A broker like the one in production passes where it is right, and fails where it does harm."""
+
+from datetime import date
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.channel import InProcess
+from malachi_model.checker.conform.diagnosis import diagnosed
+from malachi_model.checker.conform.known_failures import weigh
+from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.reports.summary import grouped
+from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
+from malachi_model.checker.conform.suite_run import Bench, Played, Result
+from malachi_model.checker.conform.walks import walks
+from malachi_model.checker.conform.ways import remedied
+from malachi_model.checker.model.calls.calls import PROFILES
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.findings.findings import finding_named
+from malachi_model.checker.support.exits import Exit
+from tests.support.production_broker import newest
+
+FAULTS = {
+    "core-a-read-without-replicas-fails": "RDG-36",
+    "history-without-replicas-nothing-is-an-end": "RDG-36",
+    "heal-a-segment-without-a-replica-takes-nothing": "PRD-30",
+    "cross-a-skip-of-unknown-size": "RDG-23",
+    "history-a-hole-before-an-empty-segment-stops-nobody": "RDG-5",
+    "history-an-ancestor-goes-on-behind-an-empty-segment": "RDG-5",
+    "history-an-empty-segment-behind-an-expired-one": "RDG-11",
+    "roll-an-answer-for-a-segment-that-is-gone": "ROL-28",
+}
+"""Where its real faults show, and the clauses that they break."""
+
+
+def bench_of(adapter: ReferenceAdapter) -> Bench:
+    """The broker in this process."""
+    return Bench(lambda: InProcess(adapter), Limits())
+
+
+@pytest.fixture(scope="module")
+def played() -> dict[str, Played]:
+    """The default run."""
+    bench = bench_of(newest())
+    scenarios = [*shipped(), *walks(PROFILES, 3, 0)]
+    return {each.id: bench.play(each, each.steps, "L3") for each in scenarios}
+
+
+@pytest.mark.slow
+def test_it_fails_where_it_harms_and_nowhere_else(played) -> None:
+    failed = {
+        name: each.finding.clause for name, each in played.items() if each.finding is not None
+    }
+
+    assert failed == FAULTS
+
+
+@pytest.mark.slow
+def test_each_of_its_faults_is_told_once(played, golden) -> None:
+    results = [
+        Result(
+            scenario, "pass" if one.finding is None else one.finding.outcome, "L3", 0, one.finding
+        )
+        for scenario in shipped()
+        if (one := played[scenario.id])
+    ]
+    weighed = [weigh(each, {}, date(2027, 1, 1)) for each in results]
+
+    causes = grouped(weighed, diagnosed(results, "L3"))
+
+    assert sorted(len(each.shown) for each in causes) == [1, 1, 3, 3]
+    golden("conform run", [f"{each.title}: {len(each.shown)}" for each in causes])
+
+
+def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
+    findings = [each.finding for each in played.values() if each.finding is not None]
+
+    assert findings
+    assert not [each for each in findings if each.cause.path == "effect.max"]
+
+
+def test_a_hole_that_it_closed_is_told_as_closed_and_the_others_as_open(played) -> None:
+    holes = {name: is_closed for each in played.values() for name, is_closed in each.holes.items()}
+
+    assert {name for name, is_closed in holes.items() if is_closed} == {"F23"}
+    assert {"F6", "F49"} <= holes.keys()
+
+
+@pytest.mark.parametrize("level", ["L1", "L2", "L3"])
+@pytest.mark.parametrize(
+    ("name", "scenario"),
+    [
+        ("F12", "history-a-merged-range-reads-each-ancestor-once"),
+        ("F23", "heal-a-refused-move-still-moves-the-head"),
+        ("F28", "cross-acknowledged-records-are-read-back"),
+        ("F49", "roll-a-second-seal-behind-an-open-head"),
+        ("F50", "cross-a-refused-frontend-tries-again"),
+        ("F53", "cache-a-replayed-commit-moves-nobody-back"),
+    ],
+)
+def test_a_finding_is_accepted_as_documented_and_with_its_remedy(
+    name: str, scenario: str, level: str
+) -> None:
+    calls = {
+        op: each.operation
+        for op, several in remedied().items()
+        for each in several
+        if name in each.findings
+    }
+    mended = reference_adapter({**OPERATIONS, **calls})
+    played_run = next(each for each in shipped() if each.id == scenario)
+
+    before = bench_of(reference_adapter()).play(played_run, played_run.steps, level)
+    after = bench_of(mended).play(played_run, played_run.steps, level)
+
+    assert (before.finding, before.holes[name]) == (None, False)
+    assert (after.finding, after.holes[name]) == (None, True)
+
+
+def test_what_a_frontend_can_close_are_findings_with_a_remedy() -> None:
+    closable = {
+        name for several in remedied().values() for each in several for name in each.findings
+    }
+    assert closable >= {"F1", "F2", "F6", "F12", "F22", "F23", "F28", "F49"}
+    for name in closable:
+        found = finding_named(name)
+        assert found is not None
+        assert found.remedy is not None
+
+
+@pytest.mark.slow
+def test_a_run_tells_of_open_holes_and_does_not_fail_for_them(capsys, golden) -> None:
+    code = run(["conform", "run", "--reference", "--profile", "plan", "--walks", "0"])
+
+    said = capsys.readouterr().out
+    assert code == Exit.OK
+    golden("conform run", said)

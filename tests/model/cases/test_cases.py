@@ -1,0 +1,422 @@
+"""Cases: they run as they say, and say where they do not."""
+
+import json
+import re
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.core.spec import schema_text
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform import suites
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.cases import case_files as parsing
+from malachi_model.checker.model.cases.call_cases import run_case
+from malachi_model.checker.model.cases.case_files import load, parse, written
+from malachi_model.checker.model.cases.case_types import World as NamedWorld
+from malachi_model.checker.model.cases.case_types import WorldCase
+from malachi_model.checker.model.cases.machine import CALLS
+from malachi_model.checker.model.cases.replaying import replay_paths
+from malachi_model.checker.model.cases.request_faults import SHAPES, WORDS
+from malachi_model.checker.model.cases.scope_cases import Stage, case_of, run_world
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.inputs import FILE_BYTES
+from tests.support.recorded_cases import case_expecting
+from tests.support.schemas import validator
+from tests.support.toy_models import diners, locked_box, relay
+
+DATA = Path(__file__).parents[2] / "data" / "cases"
+STORED = sorted(DATA.rglob("*.toml"))
+WORLDS = [path for path in STORED if path.parent.name != "calls"]
+RECORDINGS = sorted((DATA.parent / "traces").rglob("*.jsonl"))
+MADE_UP = {
+    "048-record-seal--success--above-and-below-the-counter--error--unexpected-reply--memory": [
+        (12, "a_sealed_length_is_what_closing_answered")
+    ],
+    "131-a-replayed-commit-never-moves-a-group-backwards--authoritative": [
+        (13, "a_group_resumes_where_it_committed")
+    ],
+}
+"""The recordings in which a caller records an end that no fence has answered, or installs a view
+that is older than a commit."""
+DOCS = Path(__file__).parents[3] / "docs"
+PAGE = "".join(
+    (DOCS / each).read_text("utf-8")
+    for each in ("guides/reproduce-an-incident.md", "reference/cases.md", "reference/calls.md")
+)
+EXAMPLES = re.findall(r"```toml\n(format.*?)```", PAGE, re.DOTALL)
+
+
+def name_of(path: Path) -> str:
+    """What a failing test calls a case."""
+    return f"{path.parent.name}/{path.stem}"
+
+
+@pytest.mark.parametrize("path", STORED, ids=name_of)
+def test_a_stored_case_runs_as_it_says(path: Path) -> None:
+    result = run_case(load(path))
+
+    hint = f"; after a change of a world: malachi-model {path.parent.name} --out {path.parent}"
+    departures = [each.text() for each in result.departures]
+    assert (result.verdict, departures) == ("as expected", []), hint
+
+
+@pytest.mark.slow_except(every=4)
+@pytest.mark.parametrize("path", RECORDINGS[::16], ids=name_of)
+def test_a_recording_is_a_case_that_departs_only_where_the_recorded_broker_does(path: Path) -> None:
+    known = {each.n for each in replay_paths([path]).known}
+
+    case = case_expecting(path)
+
+    assert parse(written(case)) == case
+    result = run_case(case)
+    assert {departure.step - 1 for departure in result.departures} == known
+    assert [(each.step, each.law) for each in result.broken] == MADE_UP.get(path.stem, [])
+
+
+@pytest.mark.parametrize("text", EXAMPLES)
+def test_the_cases_on_the_page_run_as_they_say(text: str) -> None:
+    is_incident = text == EXAMPLES[0]
+    assert run_case(parse(text)).verdict == ("broken" if is_incident else "as expected")
+
+
+def test_the_page_names_every_call_key_and_answer() -> None:
+    keys = {
+        *parsing.CASE,
+        *parsing.WORLD,
+        *parsing.PLANE,
+        *parsing.WORLD_STEP,
+        *parsing.CALL_STEP,
+        *parsing.MESSAGE_STEP,
+        *parsing.REPLICA_STEP,
+    }
+    named = set(re.findall(r"\w+", " ".join(re.findall(r"`[^`\n]+`", PAGE))))
+
+    assert {*keys, *CALLS, *WORDS, *SHAPES} - named == set()
+
+
+@pytest.mark.parametrize("path", STORED, ids=name_of)
+def test_a_case_that_is_written_reads_back_as_itself(path: Path) -> None:
+    case = load(path)
+
+    assert parse(written(case)) == case
+
+
+@pytest.mark.parametrize("path", WORLDS, ids=name_of)
+def test_a_counterexample_is_stored_as_it_is_written(path: Path) -> None:
+    assert written(load(path)) == path.read_text("utf-8")
+
+
+@pytest.mark.parametrize(
+    "text", [*(path.read_text("utf-8") for path in STORED), *EXAMPLES], ids=lambda _: ""
+)
+def test_the_parsed_form_keeps_to_its_schema(text: str) -> None:
+    validator("case").validate(tomllib.loads(text))
+
+
+def test_parser_and_schema_know_the_same_keys() -> None:
+    world, calls = json.loads(schema_text("case"))["oneOf"]
+    call, message, replica = calls["properties"]["steps"]["items"]["anyOf"]
+
+    assert set(parsing.CASE) == {*world["properties"], *calls["properties"]}
+    assert set(parsing.WORLD) == set(world["properties"]["world"]["properties"])
+    assert set(parsing.PLANE) == set(calls["properties"]["plane"]["properties"])
+    assert set(parsing.BREAKS) == set(world["properties"]["breaks"]["properties"])
+    assert set(parsing.WORLD_STEP) == set(world["properties"]["steps"]["items"]["properties"])
+    assert set(parsing.CALL_STEP) == set(call["properties"])
+    assert set(parsing.MESSAGE_STEP) == set(message["properties"])
+    assert set(parsing.REPLICA_STEP) == set(replica["properties"])
+
+
+@pytest.mark.parametrize(
+    "model", [relay(losses=None), locked_box(), diners()], ids=["lasso", "lost", "stuck"]
+)
+def test_what_never_comes_about_runs_as_a_case_too(model: Model) -> None:
+    trace = search(model).trace
+    assert trace is not None
+
+    case = case_of(trace, NamedWorld("toy"), dict, "toy")
+
+    assert parse(written(case)) == case
+    result = run_world(case, Stage(model, dict))
+    assert (result.verdict, len(result.taken)) == ("as expected", len(trace.moves))
+
+
+def test_a_run_that_comes_to_its_goal_after_all_is_not_broken() -> None:
+    trace = search(relay(losses=None)).trace
+    assert trace is not None
+    case = case_of(trace, NamedWorld("toy"), dict, "toy")
+
+    assert run_world(case, Stage(relay(losses=1), dict)).verdict == "unbroken"
+
+
+def changed(path: str, old: str, new: str, folder: Path) -> str:
+    """A stored case with something else in it."""
+    text = (DATA / path).read_text("utf-8")
+    assert old in text
+    file = folder / "case.toml"
+    file.write_text(text.replace(old, new, 1), "utf-8")
+    return str(file)
+
+
+D09 = "defects/D09.toml"
+SEATS = "calls/refusal-seats-the-frontend.toml"
+SEAL = "calls/seal-answered-to-nobody.toml"
+
+
+@pytest.mark.parametrize(
+    ("path", "old", "new"),
+    [
+        (D09, '"f1 counter" = 1', '"f1 counter" = 2'),
+        (D09, "closes s0 at 0", "closes s0 at 5"),
+        (D09, "step = 4", "step = 3"),
+        (D09, 'defect = "D09"', ""),
+        (D09, "a_recorded_seal_sets_the_counter_to_the_edge", "a_range_has_at_most_one_head"),
+        (SEATS, '"offsets[t.0]" = 2', '"offsets[t.0]" = 3'),
+        (SEATS, '"offsets[t.0]" = 2', '"offsets[t.1]" = 2'),
+        (SEATS, "reply = {ok = 0}", "reply = {ok = 1}"),
+        (SEATS, "effects = []", 'effects = [{kind = "read"}]'),
+        (SEATS, 'reply = "ok"}]', 'reply = "no"}]'),
+        (SEATS, '"[t.0.0].fence" = [1, 42]', '"[t.0.0].end" = 2'),
+        ("calls/start-above-nothing.toml", "step = 3", "step = 2"),
+    ],
+)
+def test_a_run_that_is_not_as_its_case_says_exits_1_and_says_where(
+    path: str, old: str, new: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run(["run", changed(path, old, new, tmp_path)])
+
+    shown = capsys.readouterr()
+    assert code == Exit.BROKEN
+    golden("run", shown.out)
+    assert not shown.err
+
+
+@pytest.mark.parametrize(
+    ("path", "old", "new"),
+    [
+        (D09, "malachi-case/1", "malachi-case/2"),
+        (D09, "[world]", "[word]"),
+        (D09, "scope =", "scop ="),
+        (D09, '"roll"', '"rol"'),
+        (D09, '"D09"', '"D8"'),
+        (D09, 'defect = "D09"', 'finding = "FX"'),
+        (D09, '"roll"', '"read"'),
+        (D09, 'defect = "D09"', 'defect = "D09"\nfinding = "F1"'),
+        (D09, "ROL-6", "ROLL-6"),
+        (D09, "law = ", "lax = "),
+        (D09, "a_recorded_seal", "a_recorded_zeal"),
+        (D09, "step = 4", "step = 5"),
+        (D09, "step = 4", "step = 4\nloop = 9"),
+        (D09, "step = 4", "step = 4\nloop = 1"),
+        (D09, '"roll"', '"roll:faults=12"'),
+        (D09, '"roll"', '"settling:faults=1"'),
+        (D09, "outcome", "outcom"),
+        (D09, "f1 fences s0", "f1 fence s0"),
+        (D09, "f1 fences s0", "f2 fences s0"),
+        (D09, '"f1 counter"', '"f1 county"'),
+        (D09, "= 1\n", "= 1.5\n"),
+        (D09, "[world]", "[world"),
+        (SEATS, '"authoritative"', '"quorum"'),
+        (SEATS, '"produce_plan"', '"produce_plans"'),
+        (SEATS, "bits = 1", "bit = 1"),
+        (SEATS, ", bits = 1", ""),
+        (SEATS, 'frontend = "b"', 'frontend = "c"'),
+        (SEATS, 'deliver = "first"', 'deliver = "fist"'),
+        (SEATS, 'deliver = "first"', 'hear = "first"'),
+        (SEATS, 'deliver = "first"', 'deliver = "first"\nitem = 1'),
+        (SEATS, 'deliver = "first"', 'lose = "first"\nhear = "first"'),
+        (SEATS, '"offsets[t.0]"', '"offset[t.0]"'),
+        (SEATS, 'frontend = "b"', 'frontend = "plane"'),
+        (D09, 'defect = "D09"', 'remedy = "F0"'),
+        (SEATS, 'keep = "second"', 'keep = "first"'),
+        (SEAL, '"unanswered"', '"unanswerd"'),
+        (SEAL, "answers = {command", "answers = {comnd"),
+        (SEAL, 'from = "fences"', 'from = "fence"'),
+        (SEAL, 'at = "[0]"', 'at = "[1]"'),
+        (D09, "f1's fence closes s0 at 0", "nonsense"),
+        (D09, "step = 4", "step = 0"),
+        (SEATS, "reply = {ok = 0}", 'reply = {error = "timeoot"}'),
+        (SEAL, '"unanswered"', "{done = true}"),
+    ],
+)
+def test_what_cannot_be_run_gets_one_line_with_the_file_and_exit_2(
+    path: str, old: str, new: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    file = changed(path, old, new, tmp_path)
+
+    code = run(["run", file])
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert code == Exit.USAGE
+    golden("run", line, file)
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        None,
+        b"\xff",
+        b"x = " + b"[" * 3000,
+        b"x = 1" + b"0" * 5000,
+        b"#" * (FILE_BYTES + 1),
+        b'format = "malachi-case/1"',
+        b'format = "malachi-case/1"\nname = "x"\n[world]\n',
+        b'format = "malachi-case/1"\nname = "x"\nsteps = []\n[world]\nscope = "roll"',
+    ],
+)
+def test_a_file_that_is_no_case_gets_one_line(
+    content: bytes | None, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    file = tmp_path / "no case.toml"
+    if content is not None:
+        file.write_bytes(content)
+
+    code = run(["run", str(file)])
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert code == Exit.USAGE
+    golden("run", line)
+
+
+def test_the_worst_of_several_cases_counts_and_the_others_are_run(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    good, bad = str(DATA / D09), changed(D09, "step = 4", "step = 3", tmp_path)
+
+    code = run(["run", "no/case.toml", bad, good, "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    validator("run").validate(report)
+    assert code == Exit.BROKEN
+    assert [file["verdict"] for file in report["files"]] == ["broken", "as expected"]
+    assert len(report["unreadable"]) == 1
+
+
+@pytest.mark.slow
+def test_the_scenarios_that_ship_run_as_they_say(capsys: pytest.CaptureFixture[str]) -> None:
+    """A scenario that breaks a law on purpose says which, and where, under `[breaks]`."""
+    code = run(["run", str(Path(suites.__file__).parent)])
+
+    assert code == Exit.OK, "run `malachi-model run` on the scenario, and add what it breaks"
+    assert capsys.readouterr().out.splitlines()[-1].startswith("as expected: ")
+
+
+@pytest.mark.parametrize("brokers", ['"p"', "5"])
+def test_an_open_without_a_list_of_brokers_has_to_say_what_comes_of_it(
+    brokers: str, golden
+) -> None:
+    """[PLC-15] A slip of the pen is no refused open, unless its case says so."""
+    case = (DATA / SEAL).read_text("utf-8").split('\n[[steps]]\nfrontend = "a"\ncall = "create')[0]
+    case = case.replace('["p"]', brokers)
+
+    with golden.raises("run", MalformedError):
+        parse(case)
+    said = 'reply = {raise = "ArgumentError"}'
+    assert run_case(parse(case + said)).verdict == "as expected"
+
+
+def test_an_error_that_a_case_has_an_effect_answer_may_be_expected(golden) -> None:
+    """[PRD-28] A reason of an effect's own is none that is misspelt."""
+    text = (DATA / SEAL).read_text("utf-8").replace('"unanswered"', '{error = "odd"}')
+    text = text.replace('reply = "ok"', 'reply = {error = "odd"}')
+
+    assert run_case(parse(text)).verdict == "departs"
+    with golden.raises("run", MalformedError, "'odder'"):
+        run_case(parse(text.replace('reply = {error = "odd"}', 'reply = {error = "odder"}')))
+
+
+def test_a_folder_without_a_case_is_nothing_selected(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run(["run", str(tmp_path)])
+
+    assert code == Exit.NOTHING
+    golden("run", capsys.readouterr().err)
+
+
+def test_a_step_that_can_end_in_two_ways_needs_an_outcome(golden) -> None:
+    text = """
+        format = "malachi-case/1"
+        name = "a seal that nobody hears"
+        world = {scope = "faults"}
+        steps = [
+            {step = "f1.1 opens a segment"},
+            {step = "f1 fences s0"},
+            {step = "f1/s0 closes"},
+            {step = "f1/s0 is unheard"},
+        ]
+    """
+
+    with golden.raises("run", MalformedError):
+        run_case(parse(text))
+
+
+def test_a_finding_does_not_come_about_where_its_remedy_is(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    code = run(["run", changed("findings/F11.toml", "finding =", "remedy =", tmp_path)])
+
+    assert code == Exit.BROKEN
+    assert "unbroken, 4 of 7 steps" in capsys.readouterr().out
+
+
+def test_the_story_of_a_case_shows_what_each_step_changed(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    code = run(["run", str(DATA / D09), str(DATA / SEATS), "--story"])
+
+    said = capsys.readouterr().out
+    assert code == Exit.OK
+    assert "3. f1's fence closes s0 at 0\n     s0 at its primary: nothing -> no record" in said
+    assert "10. deliver fence: a calls store_fence" in said
+    assert "store[t.0.0].fence: none -> 1, 42" in said
+
+
+@pytest.mark.parametrize(
+    ("command", "name"), [("defects", "D09"), ("findings", "F6")], ids=["defect", "finding"]
+)
+def test_a_counterexample_that_was_kept_runs_as_its_case_says(
+    command: str, name: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    run([command, name, "--out", str(tmp_path / "kept")])
+
+    code = run(["run", str(tmp_path / "kept" / f"{name}.toml")])
+
+    assert code == Exit.OK
+    assert "as expected: 1 case" in capsys.readouterr().out
+
+
+def test_what_cannot_be_kept_is_one_line(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    (tmp_path / "file").write_text("in the way", "utf-8")
+
+    code = run(["defects", "D41", "--out", str(tmp_path / "file" / "below")])
+
+    assert code == Exit.USAGE
+    golden("defects", capsys.readouterr().err)
+
+
+def test_an_expected_step_and_a_stored_case_stay_apart() -> None:
+    case = load(DATA / D09)
+
+    assert isinstance(case, WorldCase)
+    assert case.breaks is not None
+    assert case.breaks.step == len(case.steps)
+
+
+def test_a_walk_that_breaks_no_law_is_kept_as_a_case_that_runs_again(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    walked = run(["simulate", "roll", "--walks", "3", "--steps", "20", "--out", str(tmp_path)])
+    case = load(tmp_path / "roll.toml")
+    code = run(["run", str(tmp_path)])
+
+    assert (walked, code) == (Exit.OK, Exit.OK)
+    assert len(case.steps) > 1
+    assert case.breaks is None
+    assert "\nas expected: 1 case (20 steps, " in capsys.readouterr().out

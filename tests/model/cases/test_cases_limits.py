@@ -1,0 +1,118 @@
+"""Long cases, deep files, and what a run says about how it ends."""
+
+import json
+import sys
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform import configuration
+from malachi_model.checker.model.cases.case_files import written
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.inputs import UnreadableError, toml_of
+from tests.model.cases.test_cases_invariants import (
+    SEGMENT,
+    call,
+    consume,
+    plan,
+    produce,
+    rolled,
+    told,
+)
+from tests.support.schemas import validator
+
+ROUNDS = {
+    "different values": lambda n: [produce(f"v{n}", f"k{n}")],
+    "one value": lambda _: [produce("v")],
+    "messages": lambda n: [plan("v", f"p{n}"), f'deliver = "p{n}"', f'hear = "p{n}"'],
+    "a consumer": lambda n: [produce(f"v{n}"), consume(f"[0, {n}]")],
+    "expectations": lambda n: [produce("v", more=f'state = {{"offsets[t.0]" = {n + 1}}}')],
+    "no answers": lambda _: [produce("v"), produce("v", more='answers.replicate = "unanswered"')],
+}
+
+
+def lines_run(steps):
+    """Return how many lines of the checker it takes to run a case."""
+    count = 0
+
+    def trace(frame, _event, _argument):
+        nonlocal count
+        count += 1
+        return trace if "checker" in frame.f_code.co_filename else None
+
+    before = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        assert told(*steps).verdict == "as expected"
+    finally:
+        sys.settrace(before)
+    return count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ROUNDS)
+def test_the_work_for_a_step_does_not_grow_with_the_records_before_it(kind):
+    def work(rounds):
+        return lines_run([step for n in range(rounds) for step in ROUNDS[kind](n)])
+
+    work(1)  # fills the caches
+    short, middle, long = map(work, (5, 45, 85))
+
+    assert long - middle < 1.01 * (middle - short)
+
+
+def test_the_story_of_a_step_names_the_position_of_each_new_key():
+    assert told(produce("v"), produce("v"), produce("v", "third")).taken[-1].changes[-2:] == (
+        "store[t.0.0].end: 2 -> 3",
+        "store[t.0.0].keys[2]: nothing -> third",
+    )
+
+
+@pytest.mark.parametrize("mode", ["raft", "authoritative", "memory"])
+def test_a_range_that_refuses_every_write_at_the_end_is_reported(mode, tmp_path, capsys, golden):
+    fence = call("store_fence", f"segment = {SEGMENT}")
+    path = tmp_path / "case.toml"
+    path.write_text(written(told(produce("v"), fence, produce("w"), produce("x"), mode=mode).case))
+
+    assert run(["run", str(path)]) == Exit.OK
+    said = capsys.readouterr().out
+    golden("run", said)
+    assert "1 of 3 writes succeeded" in said
+    run(["run", "--format", "json", str(path)])
+    report = json.loads(capsys.readouterr().out)
+    validator("run").validate(report)
+    assert len(report["files"][0]["notes"]) == 2
+
+
+def test_a_range_that_writes_again_gets_no_note():
+    refused = produce("w", more='answers.replicate = {error = "no_quorum"}')
+
+    assert told(produce("v"), refused, *rolled(), produce("x")).outcome.notes == ()
+    assert len(told(produce("v"), refused).outcome.notes) == 1
+    assert len(told(produce("v"), *rolled()[:2]).outcome.notes) == 1
+
+
+@pytest.mark.parametrize("depth", [70, 990, 5_000])
+@pytest.mark.parametrize(
+    "nested",
+    [
+        lambda n: "a." * n + "a = 1",
+        lambda n: f"[{'a.' * n}a]",
+        lambda n: f"[[{'a.' * n}a]]",
+        lambda n: f"a = {'[' * n}{']' * n}",
+        lambda n: f"a = {'{a.a = ' * n}1{'}' * n}",
+    ],
+)
+def test_toml_that_is_nested_too_deep_is_refused_however_it_is_written(nested, depth, golden):
+    assert toml_of(nested(20))
+    with golden.raises("run", UnreadableError):
+        toml_of(nested(depth))
+
+
+@pytest.mark.parametrize("key", configuration.EXAMPLES)
+def test_one_string_in_a_configuration_is_a_list_of_one(key, tmp_path):
+    one, listed = tmp_path / "one.toml", tmp_path / "listed.toml"
+    one.write_text(f'{key} = "core"')
+    listed.write_text(f'{key} = ["core"]')
+
+    assert configuration.read(one) == configuration.read(listed)

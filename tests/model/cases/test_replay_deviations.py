@@ -1,0 +1,225 @@
+"""A known deviation explains what the broker does by its rule, in any recording, and no more."""
+
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.calls.terms import MalformedError, fields, items
+from malachi_model.checker.model.cases import deviations
+from malachi_model.checker.model.cases.deviations import (
+    Deviation,
+    Deviations,
+    known_deviations,
+    load,
+)
+from malachi_model.checker.model.cases.replaying import ReplayResult, replay_paths
+from tests.support.recordings import TRACES, lines_of, path_of, put, written
+
+KINDS = tuple(each for each in known_deviations().kinds if not each.seen_in)
+"""Those that the recordings show."""
+BUDGET, RAISES = "random-019", "066"
+"""Recordings that show a page over its budget, and a head without replicas."""
+
+
+def with_kinds(*kinds: Deviation) -> Deviations:
+    """The table with other kinds in it."""
+    return replace(known_deviations(), kinds=kinds)
+
+
+def replayed(table: Deviations, *numbers: str) -> ReplayResult:
+    """What comes of some recordings under a table."""
+    return replay_paths([path_of(number) for number in numbers], deviations=table)
+
+
+def table_of(field: str) -> str:
+    """A table as text, sound but for one field, which comes first or besides."""
+    table = {"implementation": '"x"', "recordings": "{}", "deviations": "[]"}
+    fields = [f'"{key}": {value}' for key, value in table.items() if f'"{key}"' not in field]
+    return f"{{{', '.join([field, *fields])}}}"
+
+
+def kinds_of(*changes: dict[str, str], **change: str) -> str:
+    """Kinds as text, sound but for what is changed."""
+    sound: dict[str, object] = {
+        name: getattr(KINDS[0], name) for name in Deviation.__slots__ if getattr(KINDS[0], name)
+    }
+    return f'"deviations": {json.dumps([sound | one for one in changes or (change,)])}'
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("gone", KINDS, ids=lambda kind: kind.name)
+def test_removing_any_kind_turns_replay_red(gone: Deviation) -> None:
+    shown = {one.file for one in replay_paths([TRACES]).known if one.deviation == gone.name}
+    rest = with_kinds(*(kind for kind in KINDS if kind != gone))
+
+    result = replay_paths(shown, deviations=rest)
+
+    assert (result.verdict, result.exit_code) == ("differs", 1)
+    assert {one.clause for one in result.differences} == {gone.clause}
+
+
+@pytest.mark.parametrize("number", [BUDGET, RAISES, "106"])
+def test_a_new_recording_of_a_later_version_agrees_at_once(tmp_path: Path, number: str) -> None:
+    lines = lines_of(number)
+    put("implementation", "malachi broker (production), 2031-01")(lines[0])
+
+    result = replay_paths([written(tmp_path, lines, "new")])
+
+    assert (result.verdict, result.unexplained) == ("agrees", 0)
+    assert result.known_deviations == replayed(known_deviations(), number).known_deviations > 0
+
+
+@pytest.mark.slow_except(every=2)
+@pytest.mark.parametrize(
+    ("number", "place", "value"),
+    [
+        (RAISES, "reply", {"raise": "ArithmeticError"}),
+        (RAISES, "state.unrecovered", [["t", 0]]),
+        (BUDGET, "effects.0.request.offset", 77),
+        (BUDGET, "effects.1.request.max", 9999),
+        (BUDGET, "reply.ok.1", [0, 0]),
+        (BUDGET, "reply.ok.0", []),
+        ("106", "reply.ok.1", [0, 1]),
+    ],
+)
+def test_a_call_that_is_wrong_in_another_way_too_is_unexplained(
+    tmp_path: Path, number: str, place: str, value: object
+) -> None:
+    n = replayed(known_deviations(), number).known[0].n
+    lines = lines_of(number)
+    put(place, value)(lines[n + 1])
+
+    result = replay_paths([written(tmp_path, lines, path_of(number).stem)])
+
+    assert n in {one.n for one in result.differences}
+
+
+def test_a_crash_elsewhere_is_not_taken_for_that_of_a_head_without_replicas(
+    tmp_path: Path,
+) -> None:
+    lines = lines_of(RAISES)
+    known = {one.n for one in replayed(known_deviations(), RAISES).known}
+    other = next(
+        line["n"] for line in lines[1:] if line["call"] == "active_roll" and line["n"] not in known
+    )
+    put("reply", {"raise": "FunctionClauseError"})(lines[other + 1])
+
+    result = replay_paths([written(tmp_path, lines, path_of(RAISES).stem)])
+
+    assert [one.n for one in result.differences] == [other]
+
+
+def test_an_entry_of_another_clause_or_path_explains_nothing() -> None:
+    (kind,) = (each for each in KINDS if each.call == "active_roll")
+
+    for entry in (replace(kind, clause="ROL-23"), replace(kind, path="state")):
+        assert replayed(with_kinds(entry), RAISES).unexplained == 1
+
+
+def test_a_deviation_that_no_recording_shows_is_stale_once_all_are_judged(golden) -> None:
+    stem = path_of("188").stem
+    table = replace(known_deviations(), recordings={stem: known_deviations().recordings[stem]})
+
+    result = replayed(table, "188")
+
+    assert (result.verdict, result.unexplained) == ("differs", 0)
+    assert [one.file for one in result.stale] == [kind.name for kind in KINDS]
+    golden("replay", sorted({one.reason for one in result.stale}))
+
+
+def test_an_entry_for_a_recording_that_was_not_replayed_is_not_stale() -> None:
+    result = replayed(known_deviations(), "188")
+
+    assert (result.verdict, result.stale) == ("agrees", ())
+
+
+@pytest.mark.parametrize("left", [0, 1, 5])
+def test_a_known_recording_that_ends_at_an_earlier_line_is_malformed(
+    tmp_path: Path, left: int, golden
+) -> None:
+    lines = lines_of("066")
+
+    result = replay_paths([written(tmp_path, lines[: left + 1], path_of("066").stem)])
+
+    assert (result.verdict, result.exit_code, result.stale) == ("malformed", 2, ())
+    [complaint] = result.malformed
+    golden("replay", complaint.reason, left, len(lines) - 1)
+
+
+def test_a_known_recording_that_is_longer_than_known_is_malformed(tmp_path: Path, golden) -> None:
+    lines = lines_of("066")
+    calls = len(lines) - 1
+    again = {**lines[-1], "n": calls, "call": "metadata", "args": {}, "effects": []}
+    again["reply"] = again["state"]["metadata"]
+
+    result = replay_paths([written(tmp_path, [*lines, again], path_of("066").stem)])
+
+    [complaint] = result.malformed
+    golden("replay", complaint.reason, calls + 1)
+
+
+def test_the_table_is_not_about_another_implementation(tmp_path: Path) -> None:
+    lines = lines_of("066")
+    put("implementation", "another broker")(lines[0])
+
+    result = replay_paths([written(tmp_path, lines, path_of("066").stem)])
+
+    assert (result.unexplained, result.stale) == (1, ())
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        "",
+        "no",
+        "[]",
+        "{}",
+        '{"implementation": 1, "recordings": {}, "deviations": []}',
+        table_of('"recordings": {"a": -1}'),
+        table_of('"recordings": {"a": 1.5}'),
+        table_of('"recordings": {"a": 1, "a": 1}'),
+        table_of('"deviations": [{}]'),
+        table_of('"more": 1'),
+        table_of(kinds_of(name="")),
+        table_of(kinds_of(reason=" ")),
+        table_of(kinds_of(clause="ROL-nought")),
+        table_of(kinds_of({}, {})),
+        table_of(kinds_of(rule="so")),
+    ],
+)
+def test_a_table_of_another_shape_is_refused(document: str, golden) -> None:
+    with golden.raises("replay", MalformedError):
+        load(document.encode())
+
+
+def test_a_damaged_table_is_one_line_that_names_its_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    known_deviations.cache_clear()
+    monkeypatch.setattr(deviations, "files", lambda _: tmp_path)
+
+    codes = [run(["replay", str(path_of("066"))])]
+    (tmp_path / "deviations.json").write_text("{")
+    codes.append(run(["replay", str(path_of("066"))]))
+
+    missing, damaged = capsys.readouterr().err.splitlines()
+    assert codes == [2, 2]
+    golden("replay", missing, tmp_path / "deviations.json")
+    assert f"{tmp_path / 'deviations.json'}: not JSON: " in damaged
+
+
+def test_a_report_is_one_object_of_json() -> None:
+    report = replayed(with_kinds(), "066").as_json()
+
+    assert json.loads(json.dumps(report)) == report
+    differs = fields(items(report["differences"], "differences", 1)[0], "the difference")
+    assert (differs["path"], differs["clause"]) == ("reply", "ROL-24")
+    assert {key: report[key] for key in ("files", "calls", "known_deviations", "unexplained")} == {
+        "files": 1,
+        "calls": len(lines_of("066")) - 1,
+        "known_deviations": 0,
+        "unexplained": 1,
+    }

@@ -1,0 +1,91 @@
+"""Findings are told by their causes, the most important first."""
+
+import json
+from typing import get_args
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.defects.seeding import judged_by, world_with
+from malachi_model.checker.model.findings.findings import FINDINGS, finding_named
+from malachi_model.checker.model.findings.holes import ASSUMED, CAUSES, FOREMOST, Likelihood
+from malachi_model.checker.model.findings.today import HOLES
+from malachi_model.checker.report.hole_overview import assumed, in_short, overview
+from malachi_model.checker.search.breadth_first import search
+
+
+def text_of(*, is_whole):
+    return " ".join(" ".join(overview(is_whole=is_whole)).split())
+
+
+def test_every_finding_has_one_line_in_causes_toml():
+    placed = [*ASSUMED, *(name for cause in CAUSES for name in cause.variants)]
+
+    assert sorted(placed) == sorted(each.name for each in FINDINGS)
+    assert all(each.variants and each.likelihood in get_args(Likelihood) for each in CAUSES)
+
+
+@pytest.mark.slow_except(every=6)
+@pytest.mark.parametrize(
+    "cause",
+    [each for each in CAUSES if each.likelihood != "not in production"],
+    ids=lambda cause: cause.name,
+)
+def test_a_cause_that_is_told_of_production_shows_in_its_mode(cause):
+    first = finding_named(next(iter(cause.variants)))
+    model = world_with(first.scope, {}, tempting=first.law, is_raft=True)
+
+    assert len(search(judged_by(model, {first.law})).trace.moves) <= first.steps
+
+
+def test_what_rests_on_an_assumption_breaks_the_same_invariant_as_giving_it_up():
+    assert [name for name, each in assumed().items() if finding_named(name).law != each.law] == []
+
+
+def test_the_overview_tells_the_foremost_causes_in_full_and_names_every_finding(golden):
+    short, whole = text_of(is_whole=False), text_of(is_whole=True)
+
+    assert {cause.name for cause in HOLES if cause.way in short} == {
+        each.name for each in HOLES[:FOREMOST]
+    }
+    assert all(cause.closed_by in short for cause in HOLES[:FOREMOST])
+    assert all(whole.count(cause.way) == 1 and cause.closed_by in whole for cause in CAUSES)
+    assert {each.name for each in FINDINGS} <= {word.strip("(,)") for word in short.split()}
+    golden("findings", short)
+
+
+@pytest.mark.slow
+def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
+    assert run(["findings", "F22", "F35"]) == 0
+    said = capsys.readouterr().out
+    assert run(["findings", "F22", "F35", "--format", "json"]) == 0
+    report = json.loads(capsys.readouterr().out)
+
+    (cause,) = report["causes"]
+    assert (cause["name"], report["assumed"]) == ("refused-command", {"F35": "A6"})
+    assert f"cause: {cause['title']}" in said
+    assert "malachi-model assumptions A6" in said
+
+
+@pytest.mark.slow
+def test_the_name_of_a_hole_is_shown_and_selects_its_findings(capsys):
+    assert all(f"({each.name})" in text_of(is_whole=False) for each in HOLES)
+
+    assert run(["findings", "closed-head", "F50", "--format", "json"]) == 0
+
+    report = json.loads(capsys.readouterr().out)
+    assert sorted(each["name"] for each in report["findings"]) == ["F50", "F52"]
+
+
+def test_a_corrected_finding_names_the_defect_that_it_became(capsys):
+    assert run(["findings", "F13"]) == 2
+    assert "malachi-model defects D150" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("cause", CAUSES, ids=lambda cause: cause.name)
+def test_the_short_text_of_every_hole_names_a_repair(cause):
+    named = " ".join(in_short(cause)).partition("Repair: ")[2].replace(",", " ").split()
+
+    assert named
+    assert {*named} <= REPAIRS.keys()

@@ -1,0 +1,279 @@
+"""When laws speak: their premises, where nothing meets them, and laws that are turned round."""
+
+import ast
+import json
+import sys
+from collections.abc import Callable
+from dataclasses import replace
+from functools import cache
+from importlib.resources import files
+from types import FrameType
+
+import pytest
+
+from malachi_model.checker.commands.core.check_report import law_lines, problem_of
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.defects.seeding import judging
+from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.model.scopes.vacuity import idle_problems, may_be_idle, reasons, why_idle
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Law, StepLaw
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.explain.by_name import explanation_of
+from malachi_model.checker.tools.traceability.necessity import Negated, to_negate
+from malachi_model.spec.premises import premise_of, premises
+from tests.support.law_cases_whole import CASES
+from tests.support.search_models import counters
+
+
+@cache
+def progress_of(scope: str) -> set[str]:
+    """The progress goals of a world."""
+    return {goal.name for goal in scope_named(scope).build().progress}
+
+
+DEFAULT = [scope for scope in SCOPES if scope.level is Level.QUICK]
+SIZEABLE = 1_000
+"""A progress goal takes the whole graph of a world: in larger ones, only the command turns it."""
+TURNED = [
+    each
+    for each in to_negate()
+    if each.scope.size is None
+    or each.scope.size.states < SIZEABLE
+    or each.law not in progress_of(each.scope.name)
+]
+
+
+def even(right: int) -> bool:
+    """Whether a counter is even."""
+    return right % 2 == 0
+
+
+def found(scope: Scope) -> Report:
+    """What a search says of a scope."""
+    return search(scope.build())
+
+
+def test_a_search_counts_the_cases_that_meet_a_premise() -> None:
+    """Of the values that a law reads, those of which it speaks."""
+    law = Law("low", "T-1", "Low.", ("right",), lambda right: right < 9, even)
+
+    (report,) = search(counters(laws=(law,))).laws
+
+    assert report.cases is not None
+    assert report.met == (report.cases + 1) // 2
+    assert report.is_all
+
+
+def test_a_law_that_is_broken_where_it_does_not_speak_is_a_fault_of_its_premise(golden) -> None:
+    """A premise that is too narrow would let a law pass for idle."""
+    law = Law("low", "T-1", "Low.", ("right",), lambda right: right < 1, lambda right: right > 5)
+    step_law = StepLaw("s", "T-1", "S.", frozenset(), lambda *_: False, lambda *_: False)
+
+    with golden.raises("check", ModelError):
+        search(counters(laws=(law,)))
+    with golden.raises("check", ModelError):
+        search(counters(step_laws=(step_law,)))
+
+
+@pytest.mark.slow
+def test_every_law_says_when_it_speaks() -> None:
+    """In words and as a function; a law that says nothing cannot be bound to a world."""
+    with pytest.raises(AssertionError, match="does not say when it speaks"):
+        premise_of(lambda: True)
+    silent = [
+        *(law.name for scope in DEFAULT for law in scope.build().laws if law.speaks is None),
+        *(law.name for scope in DEFAULT for law in scope.build().step_laws if law.speaks is None),
+    ]
+    assert silent == []
+    assert premises()["an_owed_roll_is_kept"].words == "a roll was owed before"
+
+
+@pytest.mark.slow
+def test_what_is_listed_as_idle_judges_that_world() -> None:
+    """Each pair of a scope and a law, so that no reason outlives what it explains."""
+    laws = {scope.name: {law.name for law in judging(scope.build())} for scope in SCOPES}
+
+    assert [pair for pair in reasons() if pair[1] not in laws.get(pair[0], ())] == []
+
+
+@pytest.mark.slow_except(every=5)
+@pytest.mark.parametrize(
+    "name", ["quiet", "moves-raft", "split-again-raft", "overlap-raft", "read-overrun-raft"]
+)
+def test_the_laws_that_are_idle_in_a_world_are_those_listed(name: str, golden) -> None:
+    """`malachi-model check` holds the larger default worlds to the same."""
+    scope = scope_named(name)
+    assert scope is not None
+
+    report = found(scope)
+
+    assert list(idle_problems(scope, report)) == []
+    idle = [law.name for law in report.laws if law.met == 0 and not may_be_idle(law.name)]
+    assert idle == [law.name for law in report.laws if why_idle(name, law.name)] != []
+    golden("check", list(law_lines(scope, report)), why_idle(name, idle[0]))
+
+
+def test_a_law_that_is_idle_without_a_reason_fails_the_check(golden) -> None:
+    """So does one that is listed as idle and speaks."""
+    scope = scope_named("overlap-raft")
+    assert scope is not None
+    report = found(scope)
+    law = next(law for law in report.laws if law.met)
+    idle = next(law for law in report.laws if law.met == 0)
+
+    unlisted = replace(report, laws=(replace(law, met=0),))
+    woken = replace(report, laws=(replace(idle, met=3),))
+
+    assert problem_of(scope, report) is None
+    golden("check", problem_of(scope, unlisted) or "", law.name)
+    golden("check", problem_of(scope, woken) or "", idle.name)
+
+
+def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further(golden) -> None:
+    """What is printed says that there are so many at least."""
+    scope = SCOPES[0]
+    law = Law("low", "T-1", "Low.", ("left", "right"), lambda *_: True, lambda *_: True)
+
+    report = search(counters(30, laws=(law,)))
+
+    assert (report.laws[0].cases, report.laws[0].met, report.laws[0].is_all) == (961, 512, False)
+    golden("check", next(law_lines(scope, report)), "961", "512")
+
+
+@pytest.mark.slow
+def test_every_law_speaks_in_some_default_world() -> None:
+    """Where it is turned round; there it is listed as idle nowhere."""
+    laws = {law.name for scope in DEFAULT for law in judging(scope.build())}
+
+    assert {each.law for each in to_negate()} == laws
+
+
+@pytest.mark.slow_except(every=12)
+@pytest.mark.parametrize("negated", TURNED, ids=lambda each: f"{each.law}-{each.scope.name}")
+def test_a_law_that_is_negated_falls_at_once(negated: Negated) -> None:
+    """Its conclusion is denied where its premise is met; it falls on a shortest way there."""
+    report = negated.search()
+
+    assert report.verdict == "broken"
+    assert report.trace is not None
+    assert report.trace.law.name == negated.law
+
+
+@pytest.mark.slow
+def test_the_command_turns_the_laws_round_that_are_named(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    """In text and in JSON."""
+    assert run(["defects", "--negated", "an_owed_roll_is_kept"]) == 0
+    golden("defects", capsys.readouterr().out)
+
+    assert run(["defects", "--negated", "an_owed_roll_is_kept", "--format", "json"]) == 0
+    (row,) = json.loads(capsys.readouterr().out)["negated"]
+    assert (row["law"], row["steps"]) == ("an_owed_roll_is_kept", 2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ["a_law_of_nobody"],
+        ["--only"],
+        ["--strength"],
+    ],
+)
+def test_the_command_turns_round_what_is_a_law_and_nothing_beside(
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    """One clear line, and exit 2."""
+    assert run(["defects", "--negated", *arguments]) == Exit.USAGE
+    golden("defects", capsys.readouterr().err)
+
+
+def test_an_explanation_says_when_a_law_speaks_and_where_it_is_idle() -> None:
+    """In the words that stand beside it, and those of the list."""
+    found, always = (
+        explanation_of("an_owed_roll_is_kept"),
+        explanation_of("a_requested_roll_is_owed"),
+    )
+    assert found is not None
+    assert always is not None
+
+    facts = dict(found.facts)
+
+    assert facts["it applies"] == "where a roll was owed before"
+    assert facts["but not in"].endswith(": " + why_idle("roll", "an_owed_roll_is_kept"))
+    assert dict(always.facts)["it applies"] == "always"
+
+
+def silent_returns() -> set[tuple[str, int]]:
+    """Where a law says yes because it does not speak: its name and the line."""
+    return {
+        (law.name, line.lineno)
+        for page in files("malachi_model.spec.laws").iterdir()
+        if page.name.endswith(".py")
+        for law in ast.parse(page.read_text("utf-8")).body
+        if isinstance(law, ast.FunctionDef)
+        for line in ast.walk(law)
+        if isinstance(line, ast.Return)
+        and isinstance(line.value, ast.Constant)
+        and line.value.value is True
+        and line is not law.body[-1]
+    }
+
+
+def silently_judged(judge: Callable[[], object]) -> tuple[set[str], set[str], set[str]]:
+    """Of the laws with guards those that were asked, and those that a guard let hold.
+
+    And of these last the ones whose premise was met all the same.
+    """
+    silent, known = silent_returns(), premises()
+    guarded = {name for name, _ in silent}
+    asked, spared, wrong = set[str](), set[str](), set[str]()
+
+    def look(frame: FrameType, event: str, _answer: object) -> None:
+        name, code = frame.f_code.co_name, frame.f_code
+        if event != "return" or name not in guarded or name not in known:
+            return
+        count = code.co_argcount
+        given = [frame.f_locals[each] for each in code.co_varnames[:count]]
+        asked.add(name)
+        if (name, frame.f_lineno) in silent:
+            spared.add(name)
+            if known[name](*given):
+                wrong.add(name)
+
+    sys.setprofile(look)
+    try:
+        judge()
+    finally:
+        sys.setprofile(None)
+    return asked, spared, wrong
+
+
+@pytest.mark.slow
+def test_a_law_that_says_no_more_than_yes_does_not_speak() -> None:
+    """The guards in a law and the premise above it are one and the same."""
+    models = [scope_named(name) for name in ("moves", "healing", "settling")]
+    built = [scope.build() for scope in models if scope is not None]
+
+    asked, _, wrong = silently_judged(lambda: [search(model, max_states=1_500) for model in built])
+
+    assert len(asked) > len({name for name, _ in silent_returns()}) / 2
+    assert wrong == set()
+
+
+@pytest.mark.slow
+def test_a_guard_of_any_law_lets_hold_only_what_its_premise_leaves_out() -> None:
+    """[RDG-21] Also of the laws that the proof alone asks: on the cases made by hand for each."""
+    guarded = {name for name, _ in silent_returns()} & set(premises())
+
+    asked, spared, wrong = silently_judged(lambda: [case.holds(case.law) for case in CASES])
+
+    assert asked == guarded
+    assert guarded - spared == set()
+    assert "a_skip_counts_each_offset_that_is_gone_once" in spared
+    assert wrong == set()

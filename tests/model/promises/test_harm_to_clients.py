@@ -1,0 +1,181 @@
+"""The worlds with clients, and what the seeded faults do to these clients."""
+
+import json
+import random
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.cluster.cluster import PHRASES
+from malachi_model.checker.model.cluster.open_search import ACT, START
+from malachi_model.checker.model.cluster.scripts import actors_of, task_of
+from malachi_model.checker.model.cluster.state import record_named
+from malachi_model.checker.model.cluster.stepping import UNMET
+from malachi_model.checker.model.defects.defects import DEFECTS, FAULTS, defect_named
+from malachi_model.checker.model.defects.harms import (
+    CLIENT_SCOPES,
+    HARMS,
+    harm_of,
+    why_harmless,
+    witness_of,
+)
+from malachi_model.checker.model.defects.seeding import judged_by
+from malachi_model.checker.model.promises.facts import size_of
+from malachi_model.checker.model.scopes.naming import world_named
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.report.sequence_diagrams import scene_of
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.producing import encoded_size
+from tests.support.schemas import validator
+
+DOCS = Path(__file__).parents[3] / "docs"
+MANUAL = "".join(
+    (DOCS / each).read_text("utf-8") for each in ("scripts.md", "reference/promises.md")
+)
+HARMFUL = [each for each in DEFECTS if not why_harmless(each)]
+
+
+def tasks_in(scope):
+    return [task for tasks in actors_of(world_named(scope).script).values() for task in tasks]
+
+
+def searched_with_labels(scope):
+    model, labels = scope_named(scope).build(), set()
+
+    def noting(step):
+        def rule(*values):
+            outcomes = step.rule(*values)
+            labels.update(each.label for each in outcomes)
+            return outcomes
+
+        return replace(step, rule=rule)
+
+    report = search(model)
+    search(replace(model, steps=tuple(map(noting, model.steps)), laws=(), step_laws=()))
+    return report, labels
+
+
+@pytest.mark.slow
+def test_the_reference_harms_nobody_though_each_fault_happens_and_each_invariant_speaks():
+    speaking = set()
+    for scope in CLIENT_SCOPES:
+        report, labels = searched_with_labels(scope)
+        speaking |= {law.name for law in report.laws if law.met}
+        happened = {each.partition(":")[0] for each in labels if UNMET not in each}
+
+        assert (report.verdict, report.states) == ("holds", scope_named(scope).size.states)
+        assert {task.words for task in tasks_in(scope)} <= happened, scope
+    assert speaking >= HARMS
+
+
+@pytest.mark.slow_except(every=22)
+@pytest.mark.parametrize("defect", HARMFUL, ids=lambda defect: defect.name)
+def test_a_seeded_fault_harms_users_unless_the_list_says_why_not(defect):
+    assert harm_of(defect) is not None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("defect", [*filter(why_harmless, DEFECTS)], ids=lambda defect: defect.name)
+def test_a_fault_that_is_listed_as_harmless_harms_nobody(defect):
+    assert harm_of(defect) is None
+
+
+def test_the_command_fails_if_a_harmful_fault_is_listed_as_harmless(monkeypatch, capsys):
+    monkeypatch.setattr(
+        "malachi_model.checker.commands.core.defects.why_harmless", lambda _: "a guess"
+    )
+
+    assert run(["defects", "D132", "--harm"]) == Exit.BROKEN
+    assert "D132 harms clients, but harms.toml lists it as harmless" in capsys.readouterr().err
+
+
+@pytest.mark.slow_except(every=2)
+@pytest.mark.parametrize("law", sorted(HARMS))
+def test_a_seeded_fault_breaks_each_invariant_of_harm(law):
+    fault, scope = witness_of(law)
+
+    assert search(judged_by(FAULTS[fault].put_into(scope), {law})).trace is not None
+
+
+def test_nine_seeded_faults_in_ten_do_harm():
+    assert len(HARMFUL) >= 0.9 * len(DEFECTS)
+
+
+def test_a_refusal_that_ends_the_wait_for_a_fence_fails_a_produce():
+    """[ROL-20]"""
+    _, trace = harm_of(defect_named("D132"))
+
+    assert trace.law.name == "no_request_fails_without_a_cause"
+    assert trace.moves[-1].label.endswith("fails with sealed")
+
+
+@pytest.mark.slow
+def test_the_command_tells_harm_and_its_absence_and_saves_the_run(tmp_path, capsys):
+    code = run(["defects", "D132", "D27", "--harm", "--format", "json", "--out", str(tmp_path)])
+    report = json.loads(capsys.readouterr().out)
+
+    validator("defects").validate(report)
+    assert code == Exit.OK
+    assert ([row["name"] for row in report["defects"]], [*report["harmless"]]) == (
+        ["D132"],
+        ["D27"],
+    )
+    assert run(["run", str(tmp_path)]) == Exit.OK
+
+
+def begun_in(scope):
+    """The acts that an open scope offers first."""
+    space = scope_named(scope).build().steps[0].rule.space
+    state = space.first
+    while started := space.moves(state, START):
+        state = started[0][1]
+    return {move[3].work.task.name for move in space.moves(state, ACT)}
+
+
+def test_every_act_is_searched_and_stands_in_the_manual():
+    rows = [
+        line.split("|")[1]
+        for line in MANUAL.partition("| act |")[2].partition("\n\n")[0].splitlines()[2:]
+    ]
+    shown = {task_of(each, is_whole=True).name for each in re.findall("`(.+?)`", "".join(rows))}
+
+    written = {task.name for scope in CLIENT_SCOPES for task in tasks_in(scope)}
+
+    assert (
+        written | begun_in("open-replicated") | begun_in("open-operated") == set(PHRASES) == shown
+    )
+    assert [each for each in HARMS if each not in MANUAL] == []
+
+
+@pytest.mark.slow
+def test_a_line_is_one_act_or_is_refused_by_its_words():
+    draw = random.Random(17)
+    lines = sorted({task.words for scope in CLIENT_SCOPES for task in tasks_in(scope)})
+    for _ in range(2000):
+        words = re.split(", but| in vain", draw.choice(lines))[0].split()
+        words[draw.randrange(len(words))] = draw.choice([*words, "f2", "f3", "r1", "", "("])
+        line = " ".join(filter(None, words))
+        fitting = [name for name, phrase in PHRASES.items() if re.fullmatch(phrase, line)]
+        if fitting:
+            assert [task_of(line, is_whole=False).name] == fitting
+        else:
+            with pytest.raises(ValueError, match=re.escape(repr(line))):
+                task_of(line, is_whole=False)
+
+
+@pytest.mark.parametrize("name", ["a0", "a_", "a-"])
+def test_the_observer_counts_bytes_as_the_reference_does(name):
+    assert size_of((record_named(name),)) == encoded_size(record_named(name))
+
+
+def test_a_diagram_of_a_script_shows_who_acts():
+    model = scope_named("client-two-primaries").build()
+
+    events = scene_of(model, search(model).trace).events
+
+    arrows = [(each.sender, each.receiver) for (each,) in events[:3]]
+    assert arrows == [("f2", "f2"), ("f1", "disks"), ("f2", "disks")]

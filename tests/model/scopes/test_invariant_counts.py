@@ -1,0 +1,113 @@
+"""`check` holds each default scope to the record of how often each invariant is judged there."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.defects.seeding import built_without
+from malachi_model.checker.model.scopes import counts, sizes
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.support.exits import Exit
+
+NAME = "overlap-raft"
+SCOPE = scope_named(NAME)
+RECORD = counts.recorded_counts()
+LAW = next(name for name, each in RECORD[NAME].items() if each.met not in {"0", "-"})
+
+
+@pytest.fixture
+def record(tmp_path, monkeypatch):
+    """A copy of the record, which `check` reads and writes in place of the checkout's."""
+    for name in ("counts.txt", "scopes.toml", "layers.txt"):
+        (tmp_path / name).write_bytes((sizes.FOLDER / name).read_bytes())
+    monkeypatch.setattr(counts, "PATH", tmp_path / "counts.txt")
+    monkeypatch.setattr(sizes, "FOLDER", tmp_path)
+    counts.recorded_counts.cache_clear()
+    yield counts.PATH
+    counts.recorded_counts.cache_clear()
+
+
+def test_every_default_scope_and_no_other_is_on_record():
+    assert RECORD.keys() == {each.name for each in SCOPES if each.level is Level.QUICK}
+
+
+@pytest.mark.slow_except("client-late")
+@pytest.mark.parametrize("name", ["race", "split-again-raft", "client-late"])
+def test_the_counts_depend_on_neither_engine_nor_workers(name):
+    ways = Options("plain"), *(Options("compiled", n, plain_states=7) for n in (1, 3))
+
+    for options in ways:
+        report = search(scope_named(name).build(), options=options)
+        assert {law.name: counts.counts_of(law) for law in report.laws} == RECORD[name]
+
+
+def test_an_invariant_that_is_dropped_fails_the_check_until_it_is_recorded(
+    record, monkeypatch, capsys, golden
+):
+    weaker = replace(SCOPE, build=lambda: built_without(SCOPE.build, [LAW]))
+    monkeypatch.setattr(check_run, "scope_named", lambda _: weaker)
+    before = record.read_text().splitlines()
+
+    assert run(["check", NAME]) == Exit.BROKEN
+    assert capsys.readouterr().out.startswith(f"{NAME}: changed, ")
+    assert run(["check", NAME, "--format", "json"]) == Exit.BROKEN
+    (scope,) = json.loads(capsys.readouterr().out)["scopes"]
+    golden("check", scope["problem"], LAW)
+
+    assert run(["check", NAME, "--record"]) == Exit.OK
+    assert run(["check", NAME]) == Exit.OK
+    assert len(record.read_text().splitlines()) < len(before)
+    fewer = {name: each for name, each in RECORD[NAME].items() if name != LAW}
+    assert counts.recorded_counts() == RECORD | {NAME: fewer}
+
+
+@pytest.mark.parametrize("more", [[], ["--without", LAW], ["--max-states", "1"]])
+def test_recording_an_unchanged_or_partial_search_changes_no_byte(record, more):
+    before = record.read_bytes()
+
+    code = run(["check", NAME, "--record", *more])
+
+    assert code == (Exit.UNFINISHED if "--max-states" in more else Exit.OK)
+    assert record.read_bytes() == before
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_lost"),
+    [
+        ({"cases": 99_999}, False),
+        ({"met": 511}, False),
+        ({"but_for": ("F999",)}, False),
+        ({"cases": 0}, True),
+        ({"met": 0}, True),
+        ({"name": "another"}, True),
+    ],
+)
+def test_each_difference_is_named_and_a_loss_also_where_the_size_differs(changes, is_lost, golden):
+    report = search(SCOPE.build())
+    laws = tuple(replace(law, **changes) if law.name == LAW else law for law in report.laws)
+    changed = replace(report, laws=laws)
+
+    assert counts.count_problem(SCOPE, report, is_resized=False) is None
+    problem = counts.count_problem(SCOPE, changed, is_resized=False)
+    resized = counts.count_problem(SCOPE, changed, is_resized=True) or ""
+    assert (LAW in resized) == is_lost
+    golden("check", [problem, resized], LAW)
+
+
+def test_a_missing_record_fails_the_check(record, capsys, golden):
+    record.unlink()
+
+    assert run(["check", NAME]) == Exit.BROKEN
+    golden("check", capsys.readouterr().out)
+
+
+def test_a_merge_conflict_in_the_record_is_reported_with_its_line(record, capsys):
+    record.write_text(f"{LAW}\n<<<<<<< HEAD\n")
+
+    assert run(["check", NAME]) == Exit.USAGE
+    assert "counts.txt:2: " in capsys.readouterr().err

@@ -1,0 +1,134 @@
+"""Production's mode is the default, and a known finding hides no other breach."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from bench.faults_in_raft import defaults_for
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.defects.seeding import judged_by, names_of, world_with
+from malachi_model.checker.model.scopes.naming import mode_of, model_named, parsed, rules_of
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.model.scopes.vacuity import idle_problems
+from malachi_model.checker.search.breadth_first import search
+from tests.support.releases import released
+from tests.support.written_cases import verdict_of
+
+DEFAULT = [scope for scope in SCOPES if scope.level is Level.QUICK]
+SHOWS_F6 = "age-raft:batches=1+1,refreshes=0+0,faults=0"
+BELOW_THE_EDGE = "acknowledged_records_lie_below_the_edge"
+
+
+def test_every_world_of_the_released_default_is_searched_in_raft_and_no_fewer_states():
+    old = [row for row in released("b3ba119", "scopes")["scopes"] if row["default"]]
+    today = [scope for scope in DEFAULT if scope.mode == "raft"]
+
+    assert {parsed(row["name"]).world for row in old} <= {parsed(each.name).world for each in today}
+    assert sum(each.size.states for each in today) >= sum(row["states"] for row in old)
+
+
+@pytest.mark.slow
+def test_only_the_invariants_of_the_other_mode_are_left_out_in_raft():
+    left_out = set()
+    for scope in DEFAULT:
+        other = scope_named(scope.name.replace("-raft", "-authoritative"))
+        left_out |= names_of(other.build()) - names_of(scope.build())
+
+    assert left_out == {
+        "a_command_brings_the_control_planes_own_view",
+        "a_command_changes_the_view_only_by_its_answer",
+    }
+
+
+def test_a_released_name_keeps_its_mode_and_a_new_one_means_raft():
+    assert scope_named("race-authoritative") is scope_named("race")
+    assert scope_named("read-group-authoritative").mode == mode_of("race") == "authoritative"
+    assert mode_of("a-new-world:faults=2") == "raft"
+    assert rules_of("expire-remembered-raft").is_raft
+    assert rules_of("expire-remembered-raft").command is rules_of("expire-remembered").command
+
+
+@pytest.mark.parametrize(
+    "name", ["roll-raft-raft", "twins-raft-authoritative", "-raft", "fencecore-2-1-1-raft"]
+)
+def test_a_name_has_one_world_and_one_mode(name):
+    assert scope_named(name) is None
+
+
+@pytest.mark.slow_except(every=5)
+@pytest.mark.parametrize(
+    ("scope", "finding"),
+    [
+        (SHOWS_F6, "F6"),
+        ("roll-raft:batches=0+1,segments=2", "F8"),
+        ("roll-raft:batches=0+2,segments=2", "F7"),
+        ("quiet-raft:faults=3", "F36"),
+        ("failover-raft:batches=1+0,cuts=1", "F39"),
+    ],
+)
+def test_a_finding_passes_by_its_own_signature_alone(scope, finding):
+    every = {"F6", "F7", "F8", "F36", "F39"}
+
+    listed = search(world_with(scope, {}, findings=every), max_states=25_000)
+    unlisted = search(world_with(scope, {}, findings=every - {finding}))
+
+    assert listed.trace is None
+    assert finding in listed.but_for
+    assert unlisted.trace is not None
+
+
+@pytest.mark.slow_except(every=2)
+@pytest.mark.parametrize(
+    ("fault", "scope", "law"),
+    [
+        ("D02", "recovery-raft", BELOW_THE_EDGE),
+        ("D02", "recovery-raft", "no_two_acknowledged_batches_share_an_offset"),
+        ("D09", "roll-raft", "a_recorded_seal_sets_the_counter_to_the_edge"),
+        ("cut_and_leave_open", "doubts-raft:cuts=1", "a_cut_copy_ends_at_the_edge"),
+        (
+            "orphan_sealed_too_high",
+            "doubts-raft:cuts=1",
+            "a_sealed_length_is_what_closing_answered",
+        ),
+    ],
+)
+def test_another_breach_of_the_same_invariant_fails(fault, scope, law):
+    model = judged_by(FAULTS[fault].put_into(scope), {law})
+
+    assert all(each.but_for for each in (*model.laws, *model.step_laws))
+    assert search(model).trace.law.name == law
+
+
+def test_a_listed_finding_that_does_not_occur_fails(golden):
+    scope = replace(scope_named("overlap-raft"), findings=("F6",))
+
+    problems = list(idle_problems(scope, search(scope.build())))
+
+    golden("check", problems, "F6")
+
+
+@pytest.mark.parametrize("name", ["D40", "D115"])
+def test_the_default_notices_the_faults_of_the_other_mode(name):
+    fault = FAULTS[name]
+
+    scope = next(each for each in defaults_for(fault) if each.mode == "authoritative")
+
+    assert search(judged_by(fault.put_into(scope.name), {fault.caught_by})).trace is not None
+
+
+def test_the_report_names_the_mode_and_the_finding(capsys):
+    assert run(["check", SHOWS_F6, "--format", "json"]) == 0
+
+    (row,) = json.loads(capsys.readouterr().out)["scopes"]
+    laws = {law["name"]: law.get("but_for") for law in row["laws"]}
+    assert (row["mode"], row["but_for"], laws[BELOW_THE_EDGE]) == ("raft", ["F6"], ["F6"])
+
+
+def test_a_saved_case_that_expects_the_breach_still_sees_it():
+    trace = search(model_named(SHOWS_F6)).trace
+
+    assert verdict_of(trace, World(SHOWS_F6)) == "as expected"

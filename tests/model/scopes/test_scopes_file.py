@@ -1,0 +1,46 @@
+"""Mistakes in the settings of `scopes.toml`. Those in scripts are in `test_scripts.py`."""
+
+from functools import cache
+
+import pytest
+
+from malachi_model.checker.model.scopes import naming, scopes, scopes_file
+from malachi_model.checker.support.wording import MistakeError
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "size = [1, 2]",
+        "beyond.faults = []",
+        "needs.faults = 1",
+        'world.faults = "1"',
+        "world.faults = -1",
+        'world.is_sure = "false"',
+        "world.batches = [1, 1]",
+        "world.segments = 0",
+        "world.refreshes = [1, 1, 1]",
+        'world.sweepers = ["f3"]',
+        "world.restarts.f2 = true",
+        "world.future.roll = 1",
+        'world.like = "rol"',
+        'world.settles = "write"',
+        '[other]\nsentence = "none"',
+        '["mine:fault=2"]\nsentence = "none"',
+    ],
+)
+def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, golden):
+    file = tmp_path / "scopes.toml"
+    file.write_text(f'[mine]\nsentence = "first"\nworld.bits = 1\n{line}\n', "utf-8")
+    monkeypatch.setattr(scopes_file, "_file", lambda: file)
+    monkeypatch.setattr(naming, "worlds", cache(naming.worlds.__wrapped__))
+    monkeypatch.setattr(naming, "_unsized", scopes_file.read_entries)
+    for module in (naming, scopes):
+        monkeypatch.setattr(module, "listed", scopes_file.read_entries)
+
+    with golden.raises("check", MistakeError, "scopes.toml:4"):
+        [each.build() for each in scopes.listed_scopes()]
+
+
+def test_a_scope_is_not_left_out_of_the_check_for_lack_of_a_sentence():
+    assert "`sentence`" in next(scopes_file.mistakes_in({"level": "quick"}))[1]

@@ -1,0 +1,200 @@
+"""The codec gives the bytes and the values of Malachi's own frames."""
+
+from contextlib import suppress
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from malachi_model.checker.observe.live import frames, positions
+from malachi_model.checker.observe.live.frames import Key
+from tests.support.live_clusters import WIRE, recorded
+
+CONVERSATIONS = sorted(each.name.split(".")[0] for each in WIRE.glob("0*"))
+LAYOUTS = [frames.PUSH, frames.ERROR, *(each for pair in frames.LAYOUTS.values() for each in pair)]
+
+
+def in_vectors(layout, value):  # noqa: PLR0911 - one for each kind of layout
+    """A value as newest-frames spells it."""
+    match layout:
+        case _ if value is None:
+            return None
+        case frames.Maybe():
+            return in_vectors(layout.inner, value)
+        case frames.Row():
+            return {name: in_vectors(each, value[name]) for name, each in layout.fields.items()}
+        case frames.Kinds():
+            return {"kind": value["kind"], **in_vectors(layout.rows[value["kind"]], value)}
+        case frames.List():
+            return [in_vectors(layout.item, each) for each in value]
+        case frames.Batch():
+            size = sum(len(layout.entry.write(each)) for each in value)
+            entries = [in_vectors(layout.entry, each) for each in value]
+            return {
+                "codec": 0,
+                "count": len(value),
+                "size_inflated": size,
+                "size": size,
+                "entries": entries,
+            }
+        case frames.Bytes() if layout is frames.TOKEN:
+            return value.hex()
+        case frames.Bytes() | frames.Text():
+            data = value if isinstance(value, bytes) else value.encode(errors="surrogateescape")
+            with suppress(UnicodeDecodeError):
+                return data.decode()
+            return {"hex": data.hex()}
+        case _:
+            return value
+
+
+def read(frame, *, is_request, layout):
+    """The header and the fields of a frame, which has to be written again byte for byte."""
+    assert int.from_bytes(frame[:4]) == len(frame) - 4
+    if is_request:
+        key, correlation, payload = frames.split(frames.REQUEST, frame[4:])
+        layout = frames.LAYOUTS[key][0]
+        fields = frames.decoded(layout, payload)
+        assert frames.request(key, correlation, fields) == frame
+        return {"api_key": key, "correlation": correlation}, layout, fields
+    correlation, code, payload = frames.split(frames.RESPONSE, frame[4:])
+    layout = frames.ERROR if code else layout
+    fields = frames.decoded(layout, payload)
+    again = (
+        frames.error(correlation, **fields) if code else frames.success(layout, correlation, fields)
+    )
+    assert again == frame
+    return {"correlation": correlation, "code": code}, layout, fields
+
+
+def test_every_frame_of_the_newest_encoder_is_read_and_written():
+    lines = recorded("newest-frames")
+    for line in lines:
+        answer = frames.LAYOUTS.get(line["api_key"], (None, None))[1]
+        head, layout, fields = read(
+            bytes.fromhex(line["hex"]),
+            is_request=line["direction"] == "request",
+            layout=frames.PUSH if line["direction"] == "push" else answer,
+        )
+        assert head | in_vectors(layout, fields) == line["decoded"], line["what"]
+    assert len(lines) == 165
+
+
+def in_conversations(fields):
+    """Fields as the conversations spell them."""
+
+    def text(data):
+        return None if data is None else data.decode(errors="backslashreplace")
+
+    said = {"error" if name == "reason" else name: each for name, each in fields.items()}
+    if "records" in fields:
+        said["records"] = [
+            {
+                "key": text(each["key"]),
+                "value": text(each["value"]),
+                "ts": each["timestamp"],
+                "headers": [[text(one["name"]), text(one["value"])] for one in each["headers"]],
+            }
+            for each in fields["records"]
+        ]
+    return said
+
+
+def test_every_frame_of_a_real_node_is_read_and_written_or_refused_as_the_node_refuses_it():
+    keys, checked, refused, foreign = {}, 0, [], set()
+    for line in (each for name in CONVERSATIONS for each in recorded(name)):
+        if "hex" not in line or not isinstance(wanted := line.get("decoded"), dict):
+            continue
+        frame, place = bytes.fromhex(line["hex"]), (line["conn"], wanted["correlation"])
+        if line["dir"] == ">":
+            keys[place] = wanted["api_key"]
+            if wanted["api_key"] not in frames.LAYOUTS:
+                foreign.add(wanted["name"])
+                continue
+            if wanted["correlation"] == 0:  # no whole request
+                continue
+        try:
+            layout = frames.LAYOUTS.get(keys.get(place), (None, None))[1]
+            head, _, fields = read(frame, is_request=line["dir"] == ">", layout=layout)
+        except frames.FrameError:
+            refused.append(place)
+            continue
+        derived = {"name", "values", "cursor_means"}
+        assert head | in_conversations(fields) == {n: wanted[n] for n in wanted.keys() - derived}
+        if means := wanted.get("cursor_means"):
+            topic = next(iter(means)).rpartition(".")[0]
+            found = positions.positions_in(fields["cursor"])
+            assert {f"{topic}.{at}": list(each) for at, each in found.items()} == means
+            assert positions.cursor_of(topic, found) == fields["cursor"]
+        checked += 1
+    assert (checked, refused, foreign) == (174, [(1, 10), (1, 11)], {"list_users", "token_auth"})
+
+
+def test_tokens_are_those_of_the_newest_version():
+    token = bytes.fromhex("01e52ffdee0000000100010000000000000007")
+
+    assert positions.token_of("orders", 1, (1, 7)) == token
+    assert positions.position_in(token, "orders") == (1, (1, 7))
+    assert positions.position_in(token, "other") is None
+
+
+def values_of(layout):  # noqa: PLR0911 - one for each kind of layout
+    match layout:
+        case frames.Integer():
+            only = layout.only or range(1 << 8 * layout.size)
+            return st.integers(only.start, only.stop - 1)
+        case frames.Bytes():
+            return st.binary(max_size=frames.LONGEST_TOKEN)
+        case frames.Text():
+            return st.binary(max_size=9).map(lambda data: data.decode(errors="surrogateescape"))
+        case frames.Maybe():
+            return st.none() | values_of(layout.inner)
+        case frames.List() | frames.Batch():
+            return st.lists(values_of(layout[0]), max_size=3)
+        case frames.Kinds():
+            return st.one_of(
+                values_of(row).map(lambda fields, kind=kind: {"kind": kind, **fields})
+                for kind, row in enumerate(layout.rows)
+            )
+        case _:
+            return st.fixed_dictionaries({n: values_of(each) for n, each in layout.fields.items()})
+
+
+PAYLOADS = st.one_of(st.tuples(st.just(each), values_of(each)) for each in LAYOUTS)
+
+
+@pytest.mark.slow
+@settings(max_examples=300)
+@given(PAYLOADS, st.integers(0, 1 << 16), st.integers(0, 255))
+def test_a_payload_comes_back_and_a_damaged_one_is_refused_or_is_another_payload(drawn, at, byte):
+    layout, fields = drawn
+    payload = layout.write(fields)
+
+    assert frames.decoded(layout, payload) == fields
+    at %= len(payload) or 1
+    for wrong in {payload + bytes([byte]), payload[:at]} - {payload}:
+        with pytest.raises(frames.FrameError):
+            frames.decoded(layout, wrong)
+    damaged = payload[:at] + bytes([byte]) + payload[at + 1 :]
+    with suppress(frames.FrameError):
+        assert layout.write(frames.decoded(layout, damaged)) == damaged
+
+
+NUMBERS = st.integers(0, (1 << 31) - 1)
+
+
+@pytest.mark.slow
+@given(
+    st.dictionaries(NUMBERS, st.tuples(NUMBERS, NUMBERS), max_size=4), st.text(), st.integers(1, 9)
+)
+def test_a_cursor_comes_back_and_other_text_is_no_cursor(places, text, cut):
+    cursor = positions.cursor_of("t", places)
+
+    assert positions.positions_in(cursor) == places
+    assert positions.positions_in(cursor[: -4 * cut]) is None
+    assert positions.positions_in(text) is None
+
+
+def test_a_list_that_claims_billions_of_items_is_refused_at_once():
+    with pytest.raises(frames.FrameError):
+        frames.decoded(frames.LAYOUTS[Key.FETCH][1], b"\xff\xff\xff\xff")

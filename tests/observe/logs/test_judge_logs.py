@@ -1,0 +1,291 @@
+"""The laws of `malachi-model judge`, on logs of simulated clusters and on small written ones."""
+
+import json
+from dataclasses import fields
+from functools import cache
+
+import pytest
+
+from malachi_model.checker.conform.faulty import READS, faulty_broker_named, seen
+from malachi_model.checker.model.calls.terms import write_line
+from malachi_model.checker.observe.logs import controlplane, log_judge, segments, stamps, stores
+from malachi_model.checker.observe.logs.continuity import SETS, unexplained, unseen
+from malachi_model.checker.observe.logs.lines import events_in
+from malachi_model.checker.observe.logs.log_format import FORMAT, KIND_OF, KINDS, RECOMMENDED
+from malachi_model.checker.observe.logs.log_judge import Judge
+from malachi_model.checker.observe.logs.log_report import Report
+from malachi_model.checker.observe.simulation.event_log import log_of
+from malachi_model.checker.observe.simulation.run_types import Called
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.frontend import Frontend
+from tests.support.cluster_logs import (
+    HIGH,
+    departing,
+    judged,
+    run_of,
+    run_with_holes,
+    stored,
+    thinned,
+)
+from tests.support.production_broker import careful
+
+S0, S1 = [["t", 0], 0], [["t", 0], 1]
+
+
+@cache
+def correct():
+    return json.dumps(stored("delayed")[0])
+
+
+def log(*events, kinds=("command", "append", "fence", "produce"), is_whole=True):
+    header = {"format": FORMAT, "kinds": list(kinds), "skew_ms": 10, "since": 0}
+    timed = [{"time": 100 * at, **each} for at, each in enumerate(events, 1)]
+    return judged([header, *timed, *([{"footer": {}}] if is_whole else [])])
+
+
+def entry(index, *command, reply="ok"):
+    return {"event": "command", "node": "log", "index": index, "command": command, "reply": reply}
+
+
+def append(count, reply, **more):
+    return {"event": "append", "node": "b", "segment": S0, "count": count, "reply": reply, **more}
+
+
+def fence(end, **more):
+    return {"event": "fence", "node": "b", "segment": S0, "reply": {"ok": [end, 9]}, **more}
+
+
+def adopted(last):
+    args = {"range": S0[0], "segment": S0, "last": last}
+    return {"event": "adopt_offsets", "node": "f", "args": args}
+
+
+def clauses(report):
+    return [each.clause for each in report.impossible]
+
+
+OPENED = (
+    entry(1, "create_topic", "t", 1, reply={"ok": ["t", 0]}),
+    entry(2, "register_segment", S0[0], S0, ["b"], 0),
+)
+SEALED = entry(3, "seal_segment", S0, 2, 9, 0)
+COPIED = {"event": "copy", "node": "follower", "segment": S0, "end": 2}
+DROP = {"event": "drop", "node": "b", "segment": S0}
+
+
+@pytest.mark.parametrize("has_stamps", [True, False])
+def test_the_whole_log_of_a_correct_run_is_judged_whole(has_stamps):
+    report = judged(thinned(json.loads(correct()), KINDS, has_stamps=has_stamps))
+
+    assert report.exit() == Exit.OK, list(report.lines())
+
+
+@pytest.mark.slow_except(every=4)
+@pytest.mark.parametrize("seed", range(6))
+def test_a_log_with_holes_raises_no_false_alarm(seed):
+    report = judged(run_with_holes(seed)[1])
+
+    assert not report.impossible
+    assert "malformed" not in report.flaws
+
+
+def test_offsets_that_a_hole_takes_beyond_64_bits_are_judged():
+    (lines,) = stored("beyond-64-bits")
+    report = judged(lines)
+
+    assert max(each["reply"]["ok"] for each in lines if is_stored(each)) > 2**64
+    assert (report.impossible, "malformed" in report.flaws) == ([], False)
+
+
+def is_stored(line):
+    return line.get("event") == "append" and "ok" in line["reply"]
+
+
+@pytest.mark.slow_except(every=2)
+@pytest.mark.parametrize("name", ["D02", "D05", "D36", "D41", "D58"])
+def test_the_call_that_departs_is_named_with_the_recommended_kinds(name):
+    run = departing(faulty_broker_named(name), actions=30)
+    step = run.steps[run.departure.step]
+
+    first = judged(log_of(run, RECOMMENDED)).impossible[0].place
+
+    assert (first.time, first.node, first.name) == (step.time, "f1", step.op)
+
+
+def test_a_page_over_its_budget_breaks_the_clause_of_the_budget():
+    run = departing(faulty_broker_named("P1"), actions=30)
+
+    assert judged(log_of(run, RECOMMENDED)).impossible[0].clause == "RDG-9"
+
+
+def with_a_free_reader(*faults):
+    """Return the first run whose log a free reader changes, with that log and the correct one."""
+    for seed in range(50):
+        run = run_of(seed, seen("free", "", READS, careful), faults=faults)
+        lines, correct = list(log_of(run)), list(log_of(run_of(seed, faults=faults)))
+        if lines != correct:
+            return run, lines, correct
+    raise AssertionError("the reader changes no log")
+
+
+@pytest.mark.slow
+def test_a_reader_that_asks_stores_in_its_own_way_is_allowed():
+    run, lines, _ = with_a_free_reader("lose", "expire")
+
+    assert (run.departure, judged(lines).impossible) == (None, [])
+
+
+@pytest.mark.slow
+def test_the_first_call_that_differs_in_an_allowed_way_is_named_and_fails_nothing():
+    _, lines, correct = with_a_free_reader("delay")
+    differing = next(at for at, each in enumerate(lines) if each != correct[at]) + 1
+
+    report, plain = judged(lines), judged(correct)
+
+    first = report.content()["allowed"][0]
+    assert (first["first"]["line"], first["by"][:19]) == (differing, "the freedom `reads`")
+    assert any(f"log:{differing} " in each and "is allowed" in each for each in report.lines())
+    assert (report.exit(), plain.variations) == (plain.exit(), {})
+
+
+def test_a_fault_is_found_without_stamps():
+    run = departing(faulty_broker_named("D58"), actions=20)
+
+    assert judged(log_of(run, has_stamps=False)).impossible[0].law == "read"
+
+
+def test_a_stamp_has_a_place_for_all_that_a_frontend_holds():
+    others = {"options", "view", "journal", "guessed"} | {"durable", "closed"}  # of the repairs
+
+    assert {each.name for each in fields(Frontend)} <= {*stamps.FIELDS.values(), *others}
+
+
+@pytest.mark.slow
+def test_the_reference_changes_by_each_kind_only_what_the_judge_allows_for_it():
+    calls = [one for seed in range(6) for one in run_of(seed).steps if isinstance(one, Called)]
+    for call in (each for each in calls if KIND_OF.get(each.op) in SETS):
+        may = unseen(frozenset(KINDS) - {KIND_OF[call.op]})
+        assert "view" in may.sets or call.before.view == call.after.view
+        assert "journal" in may.sets or call.before.journal == call.after.journal
+        for one in call.after.sequences:
+            held = (stamps.held_of(each, one) for each in (call.before, call.after))
+            both = [stamps.RangeStamp(*each, None, ()) for each in held]
+            assert unexplained(*both, may, has_view=False) is None, call.op
+
+
+def test_a_change_without_a_call_is_impossible_unless_lines_or_kinds_are_missing():
+    lines = json.loads(correct())
+    lines.remove(next(each for each in lines if each.get("event") == "produce_plan"))
+    whole = thinned(lines, KINDS)
+
+    assert judged(whole).impossible[0].law == "continuity"
+    assert not judged(lines).impossible
+    assert not judged([whole[0] | {"kinds": ["seal", "roll"]}, *whole[1:]]).impossible
+
+
+def test_a_view_and_a_reply_are_held_to_the_replicated_log():
+    lines = json.loads(correct())
+    next(each for each in reversed(lines) if each.get("event") == "put_cache")["index"] = (
+        dict.fromkeys(dict(lines[0]["vnodes"]), 1)
+    )
+    next(each for each in lines if each.get("event") == "produce_plan")["effects"][0]["index"] = 1
+
+    assert [each.law for each in judged(lines).impossible] == ["replies", "refresh"]
+
+
+def test_a_stamp_that_shows_too_little_is_no_alarm_and_no_pass():
+    lines = [
+        each | {"before": {}, "after": {}} for each in thinned(json.loads(correct()), ["seal"])
+    ]
+
+    report = judged(lines)
+
+    assert (report.impossible, report.exit(["seal"])) == ([], Exit.UNDETERMINED)
+
+
+@pytest.mark.parametrize(
+    ("events", "broken"),
+    [
+        ([append(2, {"ok": 1}), append(1, {"ok": 1})], ["ROL-31"]),
+        ([append(2, {"ok": 1}), append(1, {"ok": 5})], []),
+        ([append(2, {"ok": 1}), fence(1)], ["ROL-43"]),
+        ([fence(2), fence(3)], ["ROL-1"]),
+        ([fence(HIGH), append(2**31, {"ok": HIGH + 2**31 - 1})], ["ROL-2"]),
+        ([fence(2**70), fence(2**70)], []),
+        ([fence(2**70), fence(2**70 + 1)], ["ROL-1"]),
+        ([fence(-(2**63) - 1), fence(-(2**63) - 2)], ["ROL-1"]),
+        ([fence(2), DROP, append(1, {"ok": 0})], []),
+        ([fence(2, n=1), append(1, {"ok": 0}, n=3)], []),
+        ([*OPENED, append(1, {"ok": 0}), adopted(1)], ["PRD-34"]),
+        ([*OPENED, SEALED, fence(2)], []),
+        ([*OPENED, SEALED, fence(3)], ["ROL-3"]),
+        ([*OPENED, SEALED, fence(2, time=1320)], []),
+        ([*OPENED, SEALED, fence(2, time=1321)], ["ROL-3"]),
+        ([*OPENED, adopted(1), append(2, {"ok": 1}, time=1320)], []),
+        ([*OPENED, adopted(1), append(2, {"ok": 1}, time=1321)], ["PRD-34"]),
+        ([*OPENED, append(3, {"ok": 2}), adopted(1), DROP, append(2, {"ok": 1}, time=9000)], []),
+        ([*OPENED, append(2, {"error": "timeout"}), COPIED, adopted(1)], ["PRD-34"]),
+        ([*OPENED, entry(3, "delete_segment", S0)], ["RNG-20"]),
+        ([*OPENED, OPENED[1] | {"node": "follower"}], []),
+        ([*OPENED, OPENED[1] | {"reply": {"error": "sealed"}}], ["RNG-43"]),
+        ([*OPENED, entry(9, "delete_segment", S0)], []),
+        ([*OPENED, entry(9, "delete_segment", S0) | {"previous": 2}], ["RNG-20"]),
+        ([OPENED[1], SEALED, entry(4, "register_segment", S0[0], S1, ["b"], 3)], ["RNG-16"]),
+        ([*OPENED, SEALED, entry(4, "register_segment", S0[0], S1, ["b"], -2)], ["RNG-16"]),
+        ([SEALED, entry(4, "register_segment", S0[0], S1, ["b"], 3)], []),
+    ],
+)
+def test_stores_and_the_control_plane_are_judged_as_far_as_the_log_tells(events, broken):
+    assert clauses(log(*events)) == broken
+
+
+def test_a_length_that_only_a_stranger_answered_is_undecided(golden):
+    report = log(*OPENED, fence(3), fence(2, node="stranger"), SEALED)
+
+    assert (report.impossible, report.exit(["lengths"])) == ([], Exit.UNDETERMINED)
+    golden("judge", report.notes()[0])
+
+
+def test_a_missing_answer_counts_only_once_the_store_is_logged_beyond_the_skew():
+    assert clauses(log(*OPENED, SEALED, fence(3, time=320), is_whole=False)) == []
+    assert clauses(log(*OPENED, SEALED, fence(3, time=321), is_whole=False)) == ["ROL-3"]
+
+
+def test_a_claim_that_nothing_can_decide_holds_up_no_other():
+    judge, header = (
+        Judge(Report()),
+        {"format": FORMAT, "kinds": ["fence"], "skew_ms": 0, "since": 0},
+    )
+    events = enumerate([*OPENED, adopted(1), SEALED, fence(3)], 1)
+    lines = map(write_line, [header, *({"time": at, **each} for at, each in events)])
+
+    for event in events_in(lines, judge.report):
+        judge.take(event)
+
+    assert clauses(judge.report) == ["ROL-3"]
+
+
+def test_a_snapshot_lets_a_log_begin_in_the_middle():
+    snapshot = {"event": "snapshot", "node": "log", "index": 2, "state": {}}
+
+    assert clauses(log(snapshot, SEALED)) == ["RNG-19"]
+
+
+def test_an_acknowledged_record_above_the_edge_is_harm_and_fails_unless_that_is_allowed():
+    report = log(*OPENED, append(3, {"ok": 2}), adopted(2), fence(2, node="follower"), SEALED)
+
+    assert ([each.clause for each in report.harm], report.impossible) == (["ROL-35"], [])
+    assert (report.exit([]), report.exit([], allows_harm=True)) == (Exit.BROKEN, Exit.OK)
+
+
+def test_small_windows_lose_verdicts_and_raise_no_alarm(monkeypatch):
+    windows = {"VERSIONS": controlplane, "WAITING": log_judge, "COPIES": stores}
+    for name, module in (windows | dict.fromkeys(("SEGMENTS", "CLAIMS"), segments)).items():
+        monkeypatch.setattr(module, name, 3)
+    header, *events = stored("endless")[0]  # the first 900 lines of `endless_log(100)`
+
+    for order in (events, sorted(events, key=lambda each: each["node"])):
+        report = judged([header, *order, {"footer": {}}])
+        assert (report.impossible, report.exit()) == ([], Exit.UNDETERMINED)
+    shown = (one for each in events for one in each.get("before", {}).get("ranges", ()))
+    assert max(len(each["segments"]) for each in shown) < 30

@@ -1,0 +1,44 @@
+"""A report of an impossible call shows where the call differs."""
+
+import pytest
+
+from malachi_model.checker.conform.ways import Way
+from malachi_model.checker.model.calls.environment import CommandEffect, Exchange, ReadEffect
+from malachi_model.checker.observe.logs.logged_calls import Observed, mismatch, of_effects
+from malachi_model.spec.commands import DeleteSegment
+from malachi_model.spec.vocabulary import RangeId, SegmentId
+
+
+def records(*offsets):
+    return [{"offset": each, "value": f"record {each}"} for each in offsets]
+
+
+@pytest.mark.parametrize(
+    ("allowed", "observed", "equal", "shown"),
+    [
+        (records(*range(100)), records(*range(127)), 100, "record 100"),
+        (records(*range(127)), records(*range(100)), 100, "record 100"),
+        (records(*range(100)), records(*range(60), *range(61, 100)), 60, "record 60"),
+    ],
+)
+def test_long_pages_are_shown_from_their_first_difference(allowed, observed, equal, shown):
+    text = str(mismatch("reply", allowed, observed))
+
+    assert f" {equal} " in text.split(" is ", maxsplit=1)[0]
+    assert shown in text
+    assert f"record {equal - 1})" not in text
+
+
+def test_short_pages_are_shown_whole():
+    assert str(mismatch("reply", records(0, 1), records(0))).count("record 0") == 2
+
+
+def test_an_effect_of_another_kind_names_both_kinds():
+    segment = SegmentId(RangeId("t", 0), 0)
+    way = Way((Exchange(ReadEffect("b", segment, 0, 1), None, None),), None, None)
+    seen = Observed("record_seal", {}, [(CommandEffect(DeleteSegment(segment)), None)], "ok", None)
+
+    made, allowed = str(of_effects(way, seen)).split("; allowed: ")
+
+    assert made.startswith("effect (command) is delete_segment")
+    assert allowed.startswith("read ")

@@ -1,0 +1,89 @@
+"""What `judge` deduces about calls that have no event."""
+
+from functools import partial
+from random import Random
+
+import pytest
+
+from malachi_model.checker.conform.faulty import FaultyBroker
+from malachi_model.checker.conform.ways import alternatives
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.observe.logs.continuity import SETS
+from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
+from malachi_model.checker.observe.simulation.event_log import log_of
+from malachi_model.checker.support.exits import Exit
+from tests.observe.logs.test_judge_logs import log
+from tests.observe.logs.test_judge_losses import RANGE
+from tests.support.cluster_logs import judged, run_of, stored, thinned
+
+OPEN = RANGE | {"counter": 5, "sequence": 1, "head": [0, 0, 9, ["b"]], "roll": [0, 0, "b", 7]}
+SEALED = {"segments": [[0, 0, 3, ["b"]]]}
+CLOSED = SEALED | {"head": None, "roll": None, "counter": 3}
+NONE = dict.fromkeys(SETS, 0)
+
+
+def looking(unlogged, *ranges, journal=0):
+    call = {"event": "unrecovered", "node": "f", "incarnation": 1, "args": {"range": ["t", 0]}}
+    return call | {"before": {"ranges": ranges, "journal": journal}, "unlogged": unlogged}
+
+
+@pytest.mark.parametrize(
+    ("calls", "right", "wrong"),
+    [
+        ({"refresh": 4}, CLOSED, SEALED),
+        ({"refresh": 4}, CLOSED, CLOSED | {"counter": 5}),
+        ({"refresh": 4, "recover": 1}, CLOSED | {"counter": 4}, {"counter": 2}),
+        ({"refresh": 4, "roll": 2}, {}, {"head": None}),
+        ({"refresh": 8, "seal": 1}, CLOSED, SEALED),
+        ({"seal": 1}, CLOSED, SEALED | {"head": None}),
+        ({"heal": 1}, CLOSED, CLOSED | {"counter": 4}),
+        ({"heal": 1}, {"head": [0, 0, 9, ["c"]]}, {"head": [0, 0, 0, ["c"]]}),
+        ({"admin": 1}, {"block": [0, 2, 2, "sealed", []]}, {"head": None}),
+        ({"roll": 1}, {"roll": [0, 0, "b", 8], "fence": [0, 8]}, {"fence": [0, 8]}),
+        ({"roll": 1}, {"sequence": 2}, {"roll": None}),
+        ({"recover": 1}, {"counter": 6}, {"counter": 4}),
+    ],
+)
+def test_a_stamp_follows_from_the_calls_that_were_counted(calls, right, wrong):
+    reports = [
+        log(looking(NONE, OPEN), looking(NONE | calls, OPEN | each), kinds=())
+        for each in (right, wrong)
+    ]
+
+    assert [[each.law for each in one.impossible] for one in reports] == [[], ["continuity"]]
+
+
+@pytest.mark.parametrize(("seals", "is_wrong"), [(1, True), (2, False)])
+def test_one_seal_closes_one_range_and_journals_one_command(seals, is_wrong):
+    both, calls = (OPEN, OPEN | {"range": ["t", 1]}), NONE | {"seal": seals}
+
+    for later in (looking(calls, *(x | CLOSED for x in both)), looking(calls, OPEN, journal=2)):
+        assert bool(log(looking(NONE, *both), later, kinds=()).impossible) == is_wrong
+
+
+@pytest.mark.parametrize("counts", [3, [], {"seal": -1}, {"seal": "many"}, {"seals": 1}])
+def test_counts_that_cannot_be_read_are_told(counts):
+    assert log(looking(counts, OPEN), kinds=()).exit() == Exit.USAGE
+
+
+def test_views_of_one_index_are_compared_without_the_replicated_log():
+    """The log has the recommended kinds, and `put_cache` does nothing at its frontend f1."""
+    report = judged(stored("deaf")[0])
+
+    assert report.impossible[0].law == "views"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_unlogged_calls_may_use_freedoms_and_remedies(seed):
+    def call(random, op, front, *rest):
+        others = [each.operation for each in alternatives(op, front) if not each.bring]
+        return random.choice([OPERATIONS[op], *others]).run(front, *rest)
+
+    free = FaultyBroker("free", "", {op: partial(call, Random(seed), op) for op in OPERATIONS})
+    run = run_of(seed, free, actions=40, frontends=2)
+    lines = list(log_of(run))
+
+    assert thinned(lines, RECOMMENDED)[1:] == list(log_of(run, RECOMMENDED))[1:]
+    for kinds in (RECOMMENDED[:3], *(KINDS.keys() - {each} for each in SETS)):
+        assert not judged(thinned(lines, kinds)).impossible

@@ -1,0 +1,442 @@
+"""`malachi-model cluster`: seeds, blame, shrinking, cases and steering."""
+
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+from dataclasses import replace
+
+import jsonschema
+import pytest
+
+from malachi_model.checker.commands.core.spec import schema_text
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.adapters import sample
+from malachi_model.checker.conform.channel import InProcess
+from malachi_model.checker.conform.faulty import FaultyBroker, faulty_broker_named
+from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.serving import reference_adapter
+from malachi_model.checker.conform.session import KEY
+from malachi_model.checker.conform.suite_run import Bench
+from malachi_model.checker.conform.ways import remedied
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cluster import consuming, producing
+from malachi_model.checker.model.cluster.cluster import TIMEOUT
+from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.observe.simulation import simulator
+from malachi_model.checker.observe.simulation.actions import ACTIONS
+from malachi_model.checker.observe.simulation.campaign import (
+    SERVICE,
+    Campaign,
+    Damage,
+    harm_of,
+    kinds_in,
+)
+from malachi_model.checker.observe.simulation.coverage import Coverage
+from malachi_model.checker.observe.simulation.event_log import log_of
+from malachi_model.checker.observe.simulation.implementations import Local, Remote
+from malachi_model.checker.observe.simulation.monitor import judge_events, violations_in
+from malachi_model.checker.observe.simulation.schedule import OF_NODES, WORK, Shape, schedule_of
+from malachi_model.checker.observe.simulation.seeded_run import history_of, play
+from malachi_model.checker.observe.simulation.shrinking import ScheduleShrinker
+from malachi_model.checker.support import output
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference import controlplane, rolling
+from malachi_model.reference.frontend import Options
+from malachi_model.spec.vocabulary import RangeId, Segment, State
+from tests.support.cluster_logs import judged, run_of
+from tests.support.more_brokers import ONE_TOO_FAR
+
+MODEL = (sys.executable, "-m", "malachi_model.checker")
+
+
+def reported(capsys, *arguments):
+    code = run(["cluster", "--format", "json", *map(str, arguments)])
+    report = json.loads(capsys.readouterr().out)
+    jsonschema.validate(report, json.loads(schema_text("cluster")))
+    return code, report
+
+
+def hole_in(report, kind):
+    (hole,) = (each for each in report["holes"] if each["harm"]["kind"] == kind)
+    return hole
+
+
+def test_every_action_has_its_function():
+    assert ACTIONS.keys() == {*WORK, *OF_NODES}
+
+
+@pytest.mark.slow
+def test_a_seed_gives_the_same_bytes_in_another_process(tmp_path, capsys):
+    given = ["cluster", "--seed", "5.3", "--actions", "40", "--skew-ms", "9", "--events"]
+    other = {**os.environ, "PYTHONHASHSEED": "7"}
+
+    there = subprocess.check_output([*MODEL, *given, tmp_path / "a"], env=other, text=True)
+    run([*given, str(tmp_path / "b")])
+
+    assert capsys.readouterr().out == there
+    assert (tmp_path / "a").read_bytes() == (tmp_path / "b").read_bytes()
+
+
+def test_steering_does_not_depend_on_the_order_of_a_map():
+    head, scores = Segment(RangeId("t", 0), ("b",), 0), set()
+    listed = [(0, replace(head, state=State.SEALED, length=0)), (1, head)]
+    for order in (listed, listed[::-1]):
+        coverage = Coverage()
+        with coverage.taken():
+            controlplane.active_segment(controlplane.Metadata(segments=dict(order)), head.range_id)
+        scores.add(coverage.score)
+
+    assert len(scores) == 1
+
+
+@pytest.mark.slow
+def test_a_departure_is_shrunk_and_its_case_fails_that_broker_alone(tmp_path, capsys):
+    code, report = reported(
+        capsys, "--frontends", "D58,reference", "--actions", 15, "--out", tmp_path
+    )
+
+    (found,) = report["departures"]
+    assert (code, found["frontend"], found["call"]) == (Exit.BROKEN, "f1", "read_consume")
+    assert found["harm"]["clause"]
+    assert sum(line.endswith("<- not allowed") for line in found["story"]) == 1
+    scenario = ["conform", "run", "--scenarios", str(tmp_path / "departures")]
+    assert found["case"].startswith(scenario[-1])
+    assert run([*scenario, "--reference"]) == Exit.OK
+    assert run([*scenario, "--", *MODEL, "conform", "serve", "--wrong", "D58"]) == Exit.BROKEN
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "kind"), [("D44", "unsettled"), ("P1", "oversized"), ("D02", "lost")]
+)
+def test_a_fault_shows_its_harm_in_a_few_actions(name, kind):
+    def shrunk(first):
+        campaign = Campaign([Local(faulty_broker_named(name))] * 2, Shape(2, 20, faults=("lose",)))
+        if any(campaign.damage is Damage.PROMISE for _ in campaign.played(first, 60)):
+            yield campaign.shrunk(max(campaign.departures.values(), key=lambda each: each.damage))
+
+    found = (each for first in range(1, 600, 100) for each in shrunk(str(first)))
+
+    assert any(each.harm.kind == kind and len(each.run.schedule.actions) <= 6 for each in found)
+
+
+@pytest.mark.slow
+def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_path, capsys):
+    seed = next(n for n in range(99) if run_of(n, actions=20, faults=("expire",)).harm)
+    given = ("--seed", seed, "--actions", 20, "--faults", "expire")
+
+    code, report = reported(capsys, *given, "--out", tmp_path)
+
+    (hole,) = report["holes"]
+    assert (code, report["departures"]) == (Exit.OK, [])
+    assert hole["holes"]
+    assert reported(capsys, *given, "--strict")[0] == Exit.BROKEN
+    assert run(["run", hole["case"]]) == Exit.BROKEN
+
+
+@pytest.mark.slow
+def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
+    def is_only_broken(seed):
+        played = run_of(seed, actions=30, faults=())
+        return not played.harm and any(violations_in(played, ["f1", "f2", "f3"]))
+
+    given = (
+        "--seed",
+        next(filter(is_only_broken, range(199))),
+        "--actions",
+        30,
+        "--faults",
+        "none",
+    )
+
+    code, report = reported(capsys, *given, "--strict")
+
+    (hole,) = (e for e in report["holes"] if e["harm"]["kind"] == e["harm"]["invariant"])
+    assert (code, report["departures"]) == (Exit.BROKEN, [])
+    assert hole["story"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("seed", "invariant", "finding", "cause"),
+    [
+        (4, "a_group_resumes_where_it_committed", "F78", "stale-replay"),
+        (139, "a_group_resumes_where_it_committed", "F79", "partial-view"),
+        (105, "a_page_with_room_has_read_to_the_known_end", "F14", "missing-copy"),
+    ],
+)
+def test_a_broken_invariant_is_attributed_to_its_hole(capsys, seed, invariant, finding, cause):
+    _, report = reported(capsys, "--seed", seed)
+
+    hole = hole_in(report, invariant)
+    assert finding in json.dumps(hole)
+    assert cause in json.dumps(hole["holes"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("other", ["lost", "acknowledged_records_lie_below_the_edge"])
+def test_a_breach_of_closed_head_is_reported_and_hides_no_other(other, capsys):
+    campaign, kinds = Campaign([Local()] * 3, Shape()), {"futile retry", other}
+    played = next(each for each in campaign.played("1", 99) if each.reported.keys() == kinds)
+
+    _, report = reported(capsys, "--seed", played.schedule.seed)
+
+    assert {each["harm"]["kind"] for each in report["holes"]} == kinds
+    assert [*hole_in(report, "futile retry")["holes"]] == ["closed-head"]
+    assert report["runs_with_holes"] == 1
+
+
+def test_a_breach_is_isolated_only_if_every_hole_that_explains_it_breaks_nothing_else():
+    known = Tolerance((("narrow", ("a",)), ("wide", ("a", "b")), ("other", ("b",))))
+    opened = [{"narrow"}, {"narrow", "other"}, {"narrow", "wide"}, {"other"}, set()]
+
+    assert [known.is_isolated("a", each) for each in opened] == [True, True, False, False, False]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_shrinking_keeps_exactly_the_actions_and_faults_that_a_failure_needs(seed):
+    whole, tried = schedule_of(str(seed), Shape()), []
+    needed = sorted(random.Random(seed).sample(whole.actions, 3))
+    faults = frozenset(sorted(needed[0].faults)[:1])
+
+    def fails(schedule):
+        tried.append(schedule)
+        left = {each.seed: each.faults for each in schedule.actions}
+        return all(each.seed in left for each in needed) and faults <= left[needed[0].seed]
+
+    shrinker = ScheduleShrinker(whole, fails)
+    shrinker.shrink()
+
+    calm = [each._replace(faults=frozenset()) for each in needed[1:]]
+    assert shrinker.smallest.actions == (needed[0]._replace(faults=faults), *calm)
+    assert shrinker.smallest.settings[:2] == (1, 1)
+    assert len(tried) == len(set(tried)) < 70
+
+
+def test_shrinking_shows_its_progress(capsys, monkeypatch):
+    monkeypatch.setattr(output, "QUIET_SECONDS", 0)
+
+    run(["cluster", "--seed=3", "--frontends=D02,reference", "--actions=12", "--faults=none"])
+
+    assert re.search(r"shrinking seed 3: \d+ actions? after 2 trials", capsys.readouterr().err)
+
+
+@pytest.mark.slow
+def test_worse_service_is_shrunk_although_the_run_also_breaks_a_promise_by_chance():
+    def is_by_chance(failure):
+        return failure.damage is Damage.SERVICE and harm_of(failure.run).kind != SERVICE
+
+    members = [Local(faulty_broker_named("D02")), Local()]
+    for seed in range(99):
+        campaign = Campaign(members, Shape(2))
+        list(campaign.played(str(seed), 1))
+        if found := next(filter(is_by_chance, campaign.departures.values()), None):
+            break
+
+    shrunk = campaign.shrunk(found)
+
+    assert shrunk.harm.kind == SERVICE
+    assert len(shrunk.run.schedule.actions) <= 10
+
+
+@pytest.mark.slow
+def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys, golden):
+    runs = (run_of(n, actions=40, faults=("migrate",)) for n in range(500))
+    seed = next(e.schedule.seed for e in runs if kinds_in(e) == {"position"})
+    run(["cluster", "--seed", seed, "--actions=40", "--faults=migrate", "--out", str(tmp_path)])
+    said, (case,) = capsys.readouterr().out, tmp_path.glob("holes/*")
+
+    assert "Harm, position" in said
+    golden("cluster", said)
+    assert "committed_offsets" in case.read_text("utf-8")
+    assert ("finds no invariant broken" in said) == (run(["run", str(case)]) == Exit.OK)
+
+
+@pytest.mark.slow
+def test_a_broker_that_closes_a_hole_does_not_depart():
+    calls = {op: several[-1].operation.run for op, several in remedied().items()}
+    runs = [run_of(seed, FaultyBroker("mended", "", calls), actions=50) for seed in range(3)]
+
+    assert [each.departure for each in runs] == [None] * 3
+
+
+class OwnHash:
+    """The reference, with keys placed by their first letter and brokers ranked by name."""
+
+    def __init__(self):
+        self.inner = reference_adapter()
+        own = Options((), position_fun=self.position, rank_fun=lambda _, name: -int(name[1]))
+        self.inner.blank = replace(self.inner.blank, options=own)
+
+    @staticmethod
+    def position(key, size):
+        """Where a key falls."""
+        return (key or b"z")[0] % size
+
+    def handle(self, message, effect):
+        """Answer the oracles, and leave the rest to the reference."""
+        args, reply = message.get("args"), {"type": "reply", "id": message.get("id")}
+        if message.get("op") == "position":
+            return reply | {"value": self.position(KEY.decode(args["key"], ""), args["size"])}
+        if message.get("op") == "rank":
+            return reply | {"value": args["brokers"]}
+        said = self.inner.handle(message, effect)
+        said.get("capabilities", {}).update(position="oracle", placement="oracle")
+        return said
+
+
+@pytest.mark.slow
+def test_an_adapter_with_its_own_hash_runs_beside_the_reference():
+    seed = next(n for n in range(99) if "split_range" in str(list(log_of(run_of(n, actions=25)))))
+    own = Remote(Bench(lambda: InProcess(OwnHash()), Limits()))
+
+    played = play(schedule_of(str(seed), Shape(actions=25)), [own, Local(), own])
+
+    assert (played.departure, judged(log_of(played)).impossible) == (None, [])
+
+
+def test_an_adapter_without_the_calls_of_a_cluster_is_told_which_it_lacks(capsys, golden):
+    assert run(["cluster", "--", sys.executable, sample.__file__]) == Exit.UNDETERMINED
+    golden("cluster", capsys.readouterr().err)
+
+
+def without_state(adapter):
+    class Shy:
+        def handle(self, message, effect):
+            said = adapter.handle(message, effect)
+            return said | {"level": "L2"} if said["type"] == "welcome" else said
+
+    return Remote(Bench(lambda: InProcess(Shy()), Limits()))
+
+
+@pytest.mark.slow
+def test_an_adapter_that_shows_no_state_is_judged_by_replies_and_effects():
+    faulty, schedules = ONE_TOO_FAR, (schedule_of(str(n), Shape(1, 30)) for n in range(20))
+    runs = (play(each, [without_state(faulty.adapter())]) for each in schedules)
+    schedule, departure = next((each.schedule, each.departure) for each in runs if each.departure)
+
+    assert play(schedule, [without_state(replace(faulty, calls={}).adapter())]).departure is None
+    assert departure.op != "adopt_offsets"
+    assert play(schedule, [Local(faulty)]).departure.op == "adopt_offsets"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["raft", "authoritative"])
+def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mode):
+    for seed in range(3):
+        schedule = schedule_of(str(seed), Shape(mode=mode))
+        member = without_state(reference_adapter())
+
+        played, twin = play(schedule, [member] * 3), play(schedule, [Local()] * 3)
+
+        assert (played.departure, played.unjudged) == (None, set())
+        assert list(history_of(played)) == list(history_of(twin))
+
+
+@pytest.mark.slow_except("raft")
+@pytest.mark.parametrize(
+    "shape",
+    [Shape(), Shape(mode="authoritative"), Shape(repairs=tuple(REPAIRS))],
+    ids=["raft", "authoritative", "repaired"],
+)
+def test_a_run_without_steps_is_judged_as_the_detailed_run_is(shape):
+    def essence(seed, *, needs_steps):
+        members = [Local(repairs=shape.repairs)] * 3
+        played = play(schedule_of(seed, shape), members, needs_steps=needs_steps)
+        judge_events(played, members)
+        assert bool(played.steps) == needs_steps
+        events = [(each.event.call, each.after) for each in played.events]
+        facts = [each.facts for each in played.seen]
+        return played.calls, events, facts, played.harm, played.isolated, played.judged
+
+    for seed in "12":
+        assert essence(seed, needs_steps=False) == essence(seed, needs_steps=True)
+
+
+@pytest.mark.slow
+def test_the_summary_says_how_much_was_judged(capsys, golden):
+    code, report = reported(capsys, "--runs", 2, "--actions", 20)
+    run(["cluster", "--runs=2", "--actions=20"])
+
+    answers, acknowledged = report["judged"]["answers"], report["judged"]["acknowledged"]
+    assert (code, min(report["judged"].values()) > 0) == (Exit.OK, True)
+    said = capsys.readouterr().out
+    assert re.search(rf"\b{answers}\b.*\b{acknowledged}\b", said)
+    golden("cluster", said)
+
+
+@pytest.mark.parametrize(
+    ("module", "name"),
+    [(producing, "_store"), (consuming, "read_copy")],
+)
+def test_runs_in_which_no_record_arrives_are_undecided(module, name, monkeypatch, capsys, golden):
+    monkeypatch.setattr(module, name, lambda *_: TIMEOUT)
+
+    code, report = reported(capsys, "--runs", 2, "--actions", 10)
+
+    assert (code, report["departures"]) == (Exit.UNDETERMINED, [])
+    golden("cluster", report["unjudged"])
+
+
+@pytest.mark.slow
+def test_a_consumer_that_is_told_that_a_stored_record_is_gone_is_noticed(capsys):
+    """It takes no fault: a frontend rolls a segment that its view lacks, and opens the next."""
+    name, runs = "no_loss_is_told_that_did_not_happen", (run_of(n, faults=()) for n in range(200))
+    played = next(each for each in runs if each.harm and each.harm[0].invariant == name)
+
+    code, report = reported(capsys, "--seed", played.schedule.seed, "--faults=none", "--strict")
+
+    hole = hole_in(report, "false skip")
+    assert (code, report["departures"], hole["harm"]["invariant"]) == (Exit.BROKEN, [], name)
+    assert any(", skips " in line for line in hole["story"])
+    assert not any("delete_segment" in line for line in hole["story"])
+
+
+@pytest.mark.slow
+def test_a_long_run_judges_less_often_and_still_finds_harm_that_lasts(monkeypatch):
+    def is_lasting(each):
+        return each.invariant == "no_loss_is_told_that_did_not_happen"
+
+    runs = (run_of(seed, faults=()) for seed in range(200))
+    whole = next(run for run in runs if any(map(is_lasting, run.harm)))
+    monkeypatch.setattr(simulator, "FEW", 1)
+
+    thin = run_of(whole.schedule.seed, faults=())
+
+    assert thin.judged["answers"] < whole.judged["answers"]
+    assert any(map(is_lasting, thin.harm))
+
+
+@pytest.mark.slow
+def test_steering_mutates_seeds_and_tells_what_it_never_reached():
+    code, campaign = rolling.record_seal.__code__, Campaign([Local()] * 3, Shape(actions=15))
+
+    last = list(campaign.played("1", 10, needs_steps=True))[-1]
+
+    assert "." in last.schedule.seed
+    assert list(log_of(last)) == list(log_of(run_of(last.schedule.seed, actions=15)))
+    assert "ROL-3" in campaign.coverage.clauses
+    assert "RNG-23" in campaign.coverage.missed_clauses
+    assert rolling.record_seal.__code__ is code
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        "--seed x",
+        "--frontends referenze",
+        "--frontends adapter",
+        "--faults loose",
+        "--runs 2 --events x",
+        "--kinds produce",
+        "--skew-ms 5 --history x",
+        "--events x --history ./x",
+        "-- ./no-such-adapter",
+    ],
+)
+def test_a_wrong_command_line_gets_one_line(given, capsys, golden):
+    assert run(["cluster", *given.split()]) == Exit.USAGE
+    golden("cluster", capsys.readouterr().err)

@@ -1,0 +1,38 @@
+"""`cluster` still catches every defective broker that it caught at release 9734c5a."""
+
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.conform.faulty import FAULTY_BROKERS
+from malachi_model.checker.observe.simulation.campaign import Campaign
+from malachi_model.checker.observe.simulation.implementations import Local
+from malachi_model.checker.observe.simulation.schedule import Shape
+from tests.support import more_brokers, unseen_brokers
+
+CAUGHT = tomllib.loads((Path(__file__).parents[2] / "data/released/caught.toml").read_text("utf-8"))
+BROKERS = {
+    each.name: each
+    for each in (*FAULTY_BROKERS, *more_brokers.FAULTY_BROKERS, *unseen_brokers.FAULTY_BROKERS)
+}
+
+
+def departs(broker, first, seeds):
+    """Return whether one of so many steered seeds shows a mismatch of a broker."""
+    campaign = Campaign([Local(broker), Local(broker), Local()], Shape())
+    return any(campaign.departures for _ in campaign.played(first, seeds))
+
+
+@pytest.mark.slow_except("D10")
+@pytest.mark.parametrize("name", CAUGHT)
+def test_a_faulty_broker_departs_within_a_generous_number_of_seeds(name):
+    """The run behind a seed belongs to one release, so the limit is far above what was needed."""
+    caught = CAUGHT[name]
+
+    assert departs(BROKERS[name], caught.get("start", "1"), 200 + 5 * caught["seeds"])
+
+
+@pytest.mark.slow
+def test_the_reference_does_not_depart():
+    assert not departs(None, "1", 15)

@@ -1,0 +1,35 @@
+"""`cluster` names a mismatch as `conform run` does, so one list of known failures serves both."""
+
+import pytest
+
+from malachi_model.checker.observe.logs.logged_calls import UNSAID, Mismatch, Observed, of_reply
+from malachi_model.checker.observe.simulation.known_failures import key_of
+from malachi_model.spec.replies import Ok
+
+REQUEST = {"primary": "b1", "offset": 3, "max": 1}
+MISSING = Mismatch("effect (read)", REQUEST, UNSAID)
+UNASKED = Mismatch("effect (read)", UNSAID, REQUEST)
+
+
+@pytest.mark.parametrize(
+    ("op", "found", "place", "is_known"),
+    [
+        ("read", MISSING, "reply", True),
+        ("read_consume", MISSING, "reply.records", True),
+        ("read_consume", MISSING, "reply.skips", False),
+        ("read", UNASKED, "reply", False),
+        ("record_fence", Mismatch("effect (command)", {}, UNSAID), "reply", False),
+    ],
+)
+def test_a_read_that_was_left_out_counts_as_the_reply_without_its_records(
+    op, found, place, is_known
+):
+    known = frozenset({(op, place)})
+
+    assert key_of(op, found, known) == (op, place if is_known else "effect")
+
+
+def test_an_error_that_is_not_allowed_is_reported_with_the_clause_that_names_it():
+    seen = Observed("record_fence", {}, (), {"error": "no_such_segment"}, "raft")
+
+    assert of_reply(Ok(), seen).clause == "ROL-28"

@@ -1,0 +1,264 @@
+"""What others put into their CI: the action of GitHub and the container file do what they say."""
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from shutil import copytree, ignore_patterns
+
+import pytest
+import yaml
+
+ROOT = Path(__file__).resolve().parents[2]
+ACTION = yaml.safe_load((ROOT / "action.yml").read_text("utf-8"))
+LENGTH = "length = Count(end_offset - start)"
+"""The line that `record_seal` takes a segment's length by."""
+LEFT_OUT = ignore_patterns(".*", "__pycache__", "tests", "diagrams")
+
+
+@pytest.fixture(scope="module")
+def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The sources, with one rule that is wrong."""
+    copied = copytree(ROOT, tmp_path_factory.mktemp("action") / "source", ignore=LEFT_OUT)
+    rolling = copied / "reference" / "rolling.py"
+    text = rolling.read_text("utf-8")
+    assert LENGTH in text
+    rolling.write_text(text.replace(LENGTH, f"{LENGTH[:-1]} + 1)"), "utf-8")
+    return copied
+
+
+def shell_steps() -> list[dict]:
+    """The steps of the action that run in a shell."""
+    return [step for step in ACTION["runs"]["steps"] if "run" in step]
+
+
+def variables_of(step, inputs, index=0, total=1):
+    """The variables of a step, with the values that a runner gives its expressions."""
+    known = {f"inputs.{name}": value for name, value in inputs.items()} | {
+        "steps.python.outputs.python-path": sys.executable,
+        "github.job": "broker",
+        "strategy.job-index": str(index),
+        "strategy.job-total": str(total),
+    }
+    return {
+        name: re.sub(r"\$\{\{ (\S+) \}\}", lambda found: known[found[1]], value)
+        for name, value in step.get("env", {}).items()
+    }
+
+
+def test_the_action_leaves_the_python_of_the_job_alone():
+    (setup,) = (each for each in ACTION["runs"]["steps"] if "setup-python" in each.get("uses", ""))
+
+    assert setup["with"]["update-environment"] is False
+    assert not any(re.search("python3|GITHUB_(PATH|ENV)", each["run"]) for each in shell_steps())
+
+
+@pytest.mark.parametrize(
+    ("index", "total", "name"), [(0, 1, "kept"), (0, 2, "kept-broker-0"), (1, 2, "kept-broker-1")]
+)
+def test_each_job_of_a_matrix_has_its_own_artifact(index, total, name, tmp_path):
+    step, output = shell_steps()[0], tmp_path / "output"
+    runner = {"GITHUB_ACTION_PATH": str(ROOT), "GITHUB_OUTPUT": str(output)}
+
+    subprocess.run(
+        ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],  # noqa: S607
+        env=os.environ | runner | variables_of(step, {"artifact": "kept"}, index, total),
+        check=True,
+    )
+
+    assert f"\nartifact={name}\nspare={name}-" in output.read_text()
+
+
+@pytest.mark.slow
+def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path: Path) -> None:
+    inputs = {name: each["default"] for name, each in ACTION["inputs"].items()}
+    inputs["arguments"] = "roll 'fencecore-1-1-1'"
+    home, temporary, work = (tmp_path / each for each in ("home", "runner", "work"))
+    for each in (home, temporary, work):
+        each.mkdir()
+    environment = {
+        name: value
+        for name, value in os.environ.items()
+        if name.startswith(("PIP_", "SSL_", "LANG", "LC_")) or name.lower().endswith("_proxy")
+    } | {
+        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+        "HOME": str(home),
+        "RUNNER_TEMP": str(temporary),
+        "GITHUB_ACTIONS": "true",
+        "GITHUB_ACTION_PATH": str(source),
+        "GITHUB_OUTPUT": str(tmp_path / "output"),
+        "GITHUB_STEP_SUMMARY": str(tmp_path / "summary.md"),
+    }
+    for step in shell_steps():
+        done = subprocess.run(
+            ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],  # noqa: S607
+            cwd=work,
+            env=environment | variables_of(step, inputs),
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=900,
+            check=False,
+        )
+        last = done
+        if done.returncode != 0:
+            break
+
+    assert last.returncode == 1, last.stdout
+    assert "::error file=reference/rolling.py,line=" in last.stdout
+    assert "a_sealed_length_is_what_closing_answered" in (tmp_path / "summary.md").read_text()
+    assert (temporary / "malachi-reports" / "junit.xml").exists()
+    assert re.search(r"^hash=[0-9a-f]{16}$", (tmp_path / "output").read_text(), re.MULTILINE)
+
+
+def last_step(folder, ended=0, **given):
+    """Run the step `Run` with a program that prints its arguments, and exits with `ended`."""
+    program = folder / "malachi-model" / "bin" / "malachi-model"
+    program.parent.mkdir(parents=True)
+    program.write_text(f"#!/bin/sh\nprintf '%s\\n' \"$@\"\nexit {ended}\n")
+    program.chmod(0o755)
+    inputs = {"COMMAND": "conform run", "ARGUMENTS": "", "ACCEPT": ""} | given
+    runner = {"RUNNER_TEMP": str(folder), "GITHUB_STEP_SUMMARY": "summary.md"}
+    return subprocess.run(
+        ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", shell_steps()[-1]["run"]],  # noqa: S607
+        cwd=folder,
+        env=os.environ | inputs | runner,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+
+@pytest.mark.parametrize(
+    ("accept", "ended", "code"),
+    [
+        *(("", 0, 0), ("", 3, 3), ("3", 3, 0), ("3", 1, 1), ("3", 70, 70), ("3 5", 5, 0)),
+        *(("3, 4", 3, 0), ("3,4", 4, 0), ("3\n4\n", 3, 0), ("[3, 4]", 4, 0), ("13, 34", 3, 3)),
+    ],
+)
+def test_the_action_accepts_the_exit_codes_that_it_is_told(accept, ended, code, tmp_path):
+    done = last_step(tmp_path, ended, ACCEPT=accept)
+
+    assert done.returncode == code
+    assert (f"ended with {ended}" in done.stdout) == (code != 0)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        ("--deep # nightly", ["--deep"]),
+        ("# it's (all) off", []),
+        ("roll # first\n'a # b'\n", ["roll", "a # b"]),
+        ("roll \\\n  faults", ["roll", "faults"]),
+    ],
+)
+def test_the_action_splits_its_inputs_as_a_shell_does(arguments, words, tmp_path):
+    done = last_step(tmp_path, COMMAND="check # as before", ARGUMENTS=arguments)
+
+    given = done.stdout.splitlines()
+    assert (done.returncode, given[:2]) == (0, ["check", "--junit"])
+    assert given[given.index("summary.md") + 1 :] == words
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("ARGUMENTS", "'roll"), ("ARGUMENTS", "a (b)"), ("COMMAND", "a; b"), ("ACCEPT", "3-5")],
+)
+def test_the_action_names_an_input_that_it_cannot_read_and_runs_nothing(name, value, tmp_path):
+    done = last_step(tmp_path, **{name: value})
+
+    (line,) = (done.stdout + done.stderr).splitlines()
+    assert done.returncode == 2
+    assert line.startswith("::error::")
+    assert f"'{name.lower()}'" in line
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(
+    shutil.which("actionlint") is None, reason="actionlint is not installed: see .ci/run"
+)
+def test_actionlint_finds_nothing_in_the_action_and_in_the_workflows_of_the_manual(
+    tmp_path: Path,
+) -> None:
+    workflows = tmp_path / ".github" / "workflows"
+    workflows.mkdir(parents=True)
+    (tmp_path / "action.yml").write_text((ROOT / "action.yml").read_text("utf-8"), "utf-8")
+    # Steps are checked only in a workflow: here they are those of one that takes the same inputs.
+    inputs = {
+        name: {"type": "string", "default": each["default"]}
+        for name, each in ACTION["inputs"].items()
+    }
+    steps = {"on": {"workflow_call": {"inputs": inputs}}, "jobs": {"all": {}}}
+    steps["jobs"]["all"] = {"runs-on": "ubuntu-latest", "steps": ACTION["runs"]["steps"]}
+    (workflows / "steps.yml").write_text(yaml.safe_dump(steps, sort_keys=False), "utf-8")
+    page = "".join(each.read_text("utf-8") for each in sorted((ROOT / "docs").rglob("*.md")))
+    shown = re.findall(r"^```yaml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    for number, text in enumerate(each for each in shown if "runs-on:" in each):
+        (workflows / f"shown-{number}.yml").write_text(text, "utf-8")
+    subprocess.run(["git", "init", "--quiet", tmp_path], check=True)  # noqa: S607
+
+    done = subprocess.run(
+        ["actionlint"],  # noqa: S607
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert (done.returncode, done.stdout) == (0, "")
+
+
+@pytest.mark.slow
+def test_what_the_container_file_runs_installs_the_command(tmp_path: Path) -> None:
+    lines = (ROOT / "Dockerfile").read_text("utf-8").replace("\\\n", " ").splitlines()
+    runs = [line.removeprefix("RUN ") for line in lines if line.startswith("RUN ")]
+    sources = copytree(ROOT, tmp_path / "source", ignore=LEFT_OUT)
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path / "image"], check=True)
+    programs = tmp_path / "image" / "bin"
+    # Our pip installs into the empty image, and leaves it to Python to compile what is imported.
+    pip = shlex.join([sys.executable, "-m", "pip", "--python", str(programs / "python")])
+    (programs / "pip").write_text(f'#!/bin/sh\nPIP_COMPILE=0 exec {pip} "$@"\n')
+    (programs / "pip").chmod(0o755)
+    path = f"{programs}{os.pathsep}{os.environ['PATH']}"
+    for command in runs:
+        subprocess.run(
+            ["bash", "-ec", command.replace("/source", str(sources))],  # noqa: S607
+            env=os.environ | {"PATH": path},
+            check=True,
+        )
+
+    entry = next(line for line in lines if line.startswith("ENTRYPOINT "))
+    (program,) = yaml.safe_load(entry.removeprefix("ENTRYPOINT "))
+    done = subprocess.run(
+        [programs / program, "check", "fencecore-1-1-1"],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert (done.returncode, done.stderr) == (0, "")
+    assert "holds: 1 scope, " in done.stdout
+
+
+def test_make_check_installs_the_tools_for_development_only_when_tests_need_them(tmp_path):
+    for name in ("Makefile", "pyproject.toml", "requirements.lock"):
+        shutil.copy(ROOT / name, tmp_path)
+    python = tmp_path / "python"  # notes what it is asked, and makes a .venv of itself
+    python.write_text(
+        '#!/bin/sh\necho "$@" >> asked\n[ "$2" != venv ] ||'
+        ' { mkdir -p .venv/bin; cp "$0" .venv/bin/python; cp "$0" .venv/bin/malachi-model; }\n'
+    )
+    python.chmod(0o755)
+
+    def installed_by(target):
+        (tmp_path / "asked").write_text("")
+        subprocess.run(["make", target, f"PYTHON={python}"], cwd=tmp_path, check=True)  # noqa: S607
+        return re.findall(r"--(\w+) requirements.lock", (tmp_path / "asked").read_text())
+
+    found = [installed_by(each) for each in ("check", "check", "test", "check", "test")]
+    assert found == [["constraint"], [], ["requirement"], [], []]
+    shutil.rmtree(tmp_path / ".venv")
+    assert [installed_by("test"), installed_by("check")] == [["constraint", "requirement"], []]

@@ -1,0 +1,245 @@
+"""The manual is true: its commands are run, its links lead somewhere, its example files are used.
+
+A block marked `console` is typed line by line in a folder that has what a clone has, and shows what
+comes back; `...` matches anything. A line "`NAME`:" before another block names the file that this
+block is saved as. Any other block with shell commands names the test that runs it, or has a
+sentence next to it that says that the tests do not run it.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+import pytest
+
+from malachi_model.checker.commands import manual
+from malachi_model.checker.commands.main import cli
+
+ROOT = Path(__file__).resolve().parents[2]
+DOCS = ROOT / "docs"
+PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md"))]
+SOURCES = ("spec", "reference", "checker", "src")
+WORDS_OF_GUIDES = 8_800
+"""The guides are meant to have about 8,000 words."""
+
+BLOCK = re.compile(r"(?:^`([^`\n]+)`:\n\n)?^```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+LINK = re.compile(r"\]\(([^)\s]+)\)")
+SHELLS = frozenset({"sh", "bash", "shell", "yaml"})
+"""The kinds of block that always hold commands. The manual's YAML is workflows."""
+COMMAND = re.compile(r"""^\$ |(?:^\s*|["'])(?:malachi-model|docker|kubectl) """, re.MULTILINE)
+NOT_RUN = re.compile(r"not\s+run\s+by\s+the\s+tests|tests\s+do\s+not\s+run")
+RUN_BY = re.compile(r"<!-- run by (tests/\w+\.py)::(\w+) -->")
+CALL = re.compile(r"(?:^|[\s(]|bin/)malachi-model ([^|;&<>#)\n]*)")
+
+
+def name_of(page: Path) -> str:
+    return page.relative_to(DOCS if DOCS in page.parents else ROOT).with_suffix("").as_posix()
+
+
+def blocks_of(page: Path) -> list[tuple[str, str, str]]:
+    """The blocks of a page: the file that each is saved as, its kind, and its content."""
+    return BLOCK.findall(page.read_text("utf-8"))
+
+
+every_page = pytest.mark.parametrize("page", PAGES, ids=name_of)
+
+
+def typed(block: str) -> list[tuple[str, str]]:
+    """The commands of a block, each with what the page shows below it."""
+    parts = re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]
+    found = []
+    for part in parts:
+        command = re.match(r"(?:.*\\\n)*.*\n", part)[0]
+        found.append((command.replace("\\\n", " ").strip(), part[len(command) :]))
+    return found
+
+
+def is_shown(shown: str, printed: str) -> bool:
+    """Whether a page shows what was printed."""
+    pattern = ".*".join(map(re.escape, shown.strip().split("...")))
+    return re.fullmatch(pattern, printed.strip(), re.DOTALL) is not None
+
+
+@pytest.fixture
+def clone(tmp_path: Path) -> Path:
+    """A folder that has what a clone has. Its source is a copy in Git, so a page can edit it."""
+    for each in ROOT.iterdir():
+        if each.name in SOURCES:
+            shutil.copytree(each, tmp_path / each.name, symlinks=True)
+        elif not each.name.startswith("."):
+            (tmp_path / each.name).symlink_to(each)
+    shutil.copy(ROOT / ".gitignore", tmp_path)
+    git = ["git", "-C", tmp_path, "-c", "user.name=reader", "-c", "user.email=reader@example.org"]
+    for arguments in (
+        ["init", "--initial-branch=main"],
+        ["add", *SOURCES],
+        ["commit", "--no-gpg-sign", "--message=Start"],
+    ):
+        subprocess.run([*git, *arguments], check=True, capture_output=True)
+    return tmp_path
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "page",
+    [page for page in PAGES if any(kind == "console" for _, kind, _ in blocks_of(page))],
+    ids=name_of,
+)
+def test_the_commands_of_a_page_print_what_it_shows(page: Path, clone: Path) -> None:
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    environment = {**os.environ, "PATH": path, "COLUMNS": "80", "PYTHONPATH": str(clone / "src")}
+    for name, kind, text in blocks_of(page):
+        if name:
+            (clone / name).parent.mkdir(parents=True, exist_ok=True)
+            (clone / name).write_text(text, "utf-8")
+        for command, shown in typed(text) if kind == "console" else ():
+            done = subprocess.run(
+                ["bash", "-c", command],  # noqa: S607 - the shell of the reader
+                cwd=clone,
+                env=environment,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+                timeout=600,
+                check=False,
+            )
+            assert is_shown(shown, done.stdout), f"$ {command}\n{done.stdout}"
+
+
+def is_run_by_a_test(words: str, file_name: str) -> bool:
+    """Whether the words name a test that exists, in a file that reads the page."""
+    named = RUN_BY.search(words)
+    if not named or not (ROOT / named[1]).exists():
+        return False
+    source = (ROOT / named[1]).read_text("utf-8")
+    return f"def {named[2]}(" in source and file_name in source
+
+
+def silently_not_run(text: str, file_name: str) -> Iterator[str]:
+    """The first line of each block with commands that nothing runs, unless the page says so."""
+    commands = " ".join(
+        command
+        for _, kind, block in BLOCK.findall(text)
+        if kind == "console"
+        for command, _ in typed(block)
+    )
+    for found in BLOCK.finditer(text):
+        name, kind, block = found.groups()
+        if kind == "console" or (name and name in commands):
+            continue
+        before = text[: found.start()].rstrip().rpartition("\n\n")[2]
+        after = text[found.end() :].lstrip().partition("\n\n")[0]
+        is_explained = any(
+            NOT_RUN.search(each) or is_run_by_a_test(each, file_name) for each in (before, after)
+        )
+        if (kind in SHELLS or COMMAND.search(block)) and not is_explained:
+            yield block.partition("\n")[0]
+    prose = BLOCK.sub("", text)
+    yield from re.findall(
+        r"^ *```.*|(?<=\n\n) {4,}(?:\$|make|pip|malachi-model) .*", prose, re.MULTILINE
+    )
+
+
+@every_page
+def test_the_commands_of_a_page_are_run_or_it_says_that_they_are_not(page: Path) -> None:
+    assert list(silently_not_run(page.read_text("utf-8"), page.name)) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "is_found"),
+    [
+        ("```sh\nls\n```\n", True),
+        ("```text\n$ ls\n```\n", True),
+        ('```toml\nkill = "docker kill a"\n```\n', True),
+        ("Type:\n\n    make check\n", True),
+        ("1. Type:\n   ```console\n   $ ls\n   ```\n", True),
+        ("The tests do not run it.\n\nAnother paragraph.\n\n```sh\nls\n```\n", True),
+        (
+            "<!-- run by tests/project/test_docs.py::test_that_is_missing -->\n\n```sh\nls\n```\n",
+            True,
+        ),
+        ("<!-- run by tests/project/test_docs.py::typed -->\n\n```sh\nls\n```\n", False),
+        ("```sh\nls\n```\n\nThe tests do not run it.\n", False),
+        ("`a.sh`:\n\n```sh\nls\n```\n\n```console\n$ sh a.sh\n```\n", False),
+        ("```json\n{}\n```\n", False),
+    ],
+)
+def test_a_block_that_nothing_runs_is_found(text: str, is_found: bool) -> None:
+    assert bool(list(silently_not_run(text, "page.md"))) is is_found
+
+
+def unknown_words(arguments: str) -> Iterator[str]:
+    """The commands and options in a command line that the program does not have."""
+    command, context = cli, click.Context(cli)
+    for word in re.sub(r"\"[^\"]*\"|'[^']*'", "VALUE", arguments).split():
+        if word == "--":
+            return
+        if re.match(r"--?[a-z]", word):
+            options = command.get_params(context)
+            known = {"-h", *(name for each in options for name in each.opts + each.secondary_opts)}
+            if word.partition("=")[0] not in known:
+                yield word
+        elif isinstance(command, click.Group):
+            if not word.islower():  # a placeholder
+                return
+            command = command.get_command(context, word)
+            if command is None:
+                yield word
+                return
+            context = click.Context(command, parent=context)
+
+
+@every_page
+def test_the_commands_and_options_that_a_page_names_exist(page: Path) -> None:
+    text = page.read_text("utf-8").replace("\\\n", " ")
+    inline = re.findall(r"`(malachi-model [^`]+)`", BLOCK.sub("", text))
+    scripts = [block for _, kind, block in BLOCK.findall(text) if kind in SHELLS]
+    lines = [line for each in inline + scripts for line in each.splitlines()]
+    calls = [call for line in lines if "docker " not in line for call in CALL.findall(line)]
+
+    assert [(call, word) for call in calls for word in unknown_words(call)] == []
+
+
+def test_an_unknown_command_or_option_is_found() -> None:
+    assert list(unknown_words("conform run --junit=a.xml --no-such 3")) == ["--no-such"]
+    assert list(unknown_words("conform walk --junit")) == ["walk"]
+
+
+@every_page
+def test_the_links_of_a_page_lead_somewhere(page: Path) -> None:
+    links = [each.partition("#") for each in LINK.findall(page.read_text("utf-8"))]
+    for target, _, anchor in links:
+        if "://" in target:
+            continue
+        found = page.parent / target if target else page
+        assert found.exists(), target
+        if anchor and found.suffix == ".md":
+            headings = re.findall(r"^#+ (.+)$", found.read_text("utf-8"), re.MULTILINE)
+            slugs = {re.sub(r"[^\w\- ]", "", each.lower()).replace(" ", "-") for each in headings}
+            assert anchor in slugs, f"{target}#{anchor}"
+
+
+def test_the_index_lists_every_page() -> None:
+    index = DOCS / "index.md"
+    listed = {(DOCS / each).resolve() for each in LINK.findall(index.read_text("utf-8"))}
+
+    assert set(PAGES) - listed == {ROOT / "README.md", index}
+
+
+def test_the_guides_are_short() -> None:
+    words = [len(page.read_text("utf-8").split()) for page in (DOCS / "guides").glob("*.md")]
+
+    assert 0 < sum(words) <= WORDS_OF_GUIDES
+
+
+def test_the_page_of_commands_is_made_from_the_program() -> None:
+    written = (ROOT / "docs" / "reference" / "commands.md").read_text("utf-8")
+
+    assert written == manual.page(), (
+        "python -m malachi_model.checker.commands.manual > docs/reference/commands.md"
+    )

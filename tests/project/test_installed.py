@@ -1,0 +1,155 @@
+"""With the wheel in an empty environment, every command works or says what it needs."""
+
+import re
+import shlex
+import signal
+import subprocess
+import tomllib
+from importlib.metadata import version
+
+import pytest
+
+from malachi_model.checker.commands.main import cli
+from malachi_model.checker.support.exits import Exit
+from tests.commands.test_every_command import KNOWN, LAW, PLACES, RUNS, SCENARIO, SMALL, names_in
+from tests.support.installs import PLAIN, ROOT, environment, run_there, variables
+
+pytestmark = pytest.mark.slow
+
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
+EXTRAS = [each for each in PROJECT["optional-dependencies"] if each != "dev"]
+"""The extras for users. `dev` needs a checkout, and is what the other tests run in."""
+
+WORKING = RUNS | {
+    "conform live": (["conform live --demo --seconds 1 --rate 30"], "no anomaly"),
+    "prove": ([f"prove {LAW} --segments 1 --jobs 1 --format json"], '"proved"'),
+}
+REFUSED = {
+    "site": ("site pages", "malachi-model[site]"),
+    "draw": ("draw pictures", "needs a checkout"),
+    "mutants": ("mutants --sample 1", "need the tests of a checkout"),
+    "conform trace": ("conform trace node@127.0.0.1 --out log --cookie-file none", "cookie"),
+}
+"""The commands that lack something here, each with the words that name it."""
+SERVER = "conform demo-server"
+CASES = [
+    (extra, name)
+    for extra in (PLAIN, *EXTRAS)
+    for name in names_in(cli)
+    if name != SERVER
+    if (extra, name) != ("site", "site")  # tests/tools/site/test_site.py reads what that writes
+]
+
+OF_EXTRAS = {
+    "site": r"pages\.site\.\w+",
+    "pytest": r"conform\.plugin(\.\w+)?|workshop\.judging",
+    "dask": r"(?!)",
+}
+"""For each extra, the modules of the checker that cannot be imported without it."""
+IMPORTS = """
+import importlib, pathlib, malachi_model
+root = pathlib.Path(malachi_model.__file__).parent
+for path in sorted(root.rglob("*.py")):
+    parts = path.relative_to(root.parent).with_suffix("").parts
+    name = ".".join(parts).removesuffix(".__init__")
+    try:
+        if parts[-1] != "__main__":
+            importlib.import_module(name)
+    except ModuleNotFoundError:
+        print(name.removeprefix("malachi_model.checker."))
+print("done")
+"""
+WITH_DASK = """
+import subprocess, sys, distributed
+with distributed.LocalCluster(
+    n_workers=1, threads_per_worker=1, processes=False, protocol="tcp://",
+    host="127.0.0.1", dashboard_address="127.0.0.1:0", worker_dashboard_address="127.0.0.1:0",
+) as dask:
+    subprocess.run([*sys.argv[1:], "--scheduler", dask.scheduler_address], check=True)
+"""
+each_environment = pytest.mark.parametrize("extra", [PLAIN, *EXTRAS])
+
+
+@pytest.fixture
+def there(tmp_path_factory, tmp_path):
+    """Runs a program of the environment with an extra."""
+    return lambda extra, *words: run_there(environment(tmp_path_factory, extra), tmp_path, *words)
+
+
+def assert_refused(done, words):
+    assert (done.returncode, done.stdout) == (Exit.USAGE, ""), done.stderr
+    assert [words in line for line in done.stderr.splitlines()] == [True], done.stderr
+
+
+@pytest.mark.parametrize(("extra", "name"), CASES)
+def test_a_command_works_or_names_what_it_lacks(extra, name, there, tmp_path):
+    if name in REFUSED:
+        line, words = REFUSED[name]
+        assert_refused(there(extra, "malachi-model", *line.split()), words)
+        return
+    lines, expected = WORKING[name]
+    (tmp_path / "known.toml").write_text(KNOWN)
+    places = PLACES | {"PYTHON": "python"}
+
+    for line in lines:
+        done = there(extra, "malachi-model", *(places.get(it, it) for it in shlex.split(line)))
+        assert done.returncode == Exit.OK, done
+
+    assert expected in done.stdout
+
+
+@each_environment
+def test_the_demo_server_serves_until_ctrl_c(extra, tmp_path_factory):
+    installed = environment(tmp_path_factory, extra)
+    command = [installed / "bin" / "malachi-model", *SERVER.split()]
+
+    with subprocess.Popen(
+        command, cwd=installed, env=variables(installed), stdout=subprocess.PIPE, text=True
+    ) as server:
+        line = server.stdout.readline()
+        server.send_signal(signal.SIGINT)
+
+    assert (line.count("127.0.0.1:"), server.returncode) == (3, Exit.OK)
+
+
+@each_environment
+def test_a_module_imports_only_what_is_installed_with_it(extra, there):
+    """This covers what a command imports only for a rare option or input."""
+    lacking = "|".join(OF_EXTRAS[each] for each in EXTRAS if each != extra)
+
+    done = there(extra, "python", "-c", IMPORTS)
+
+    assert [it for it in done.stdout.split() if not re.fullmatch(lacking, it)] == ["done"], done
+
+
+def test_a_scheduler_needs_the_extra_dask_and_no_other(there):
+    check = ("malachi-model", "check", SMALL)
+
+    assert_refused(there(PLAIN, *check, "--scheduler", "127.0.0.1:0"), "malachi-model[dask]")
+    done = there("dask", "python", "-c", WITH_DASK, *check)
+    assert done.returncode == Exit.OK, done
+
+
+def test_the_extra_pytest_makes_a_test_of_a_scenario(there, tmp_path):
+    settings = 'program = ["malachi-model", "conform", "serve"]\nwalks = 0\n'
+    (tmp_path / "malachi-conform.toml").write_text(settings)
+
+    done = there("pytest", "pytest", "-k", SCENARIO, "malachi-conform.toml")
+
+    assert (done.returncode, "1 passed" in done.stdout) == (0, True), done
+
+
+def test_the_version_is_that_of_the_wheel(there):
+    done = there(PLAIN, "malachi-model", "--version")
+
+    assert done.stdout == f"malachi-model {version('malachi-model')}\n"
+
+
+@pytest.mark.parametrize("words", [("spec", "--trace"), ("spec", "--break", "ROL-7"), ("draw",)])
+def test_what_needs_a_checkout_says_so_in_one_line(words, there, golden):
+    done = there(PLAIN, "malachi-model", *words)
+
+    assert (done.returncode, done.stdout) == (Exit.USAGE, "")
+    golden(
+        words, re.sub(r"/\S+/site-packages", "INSTALLED", done.stderr), "INSTALLED/malachi_model"
+    )

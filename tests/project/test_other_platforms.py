@@ -1,0 +1,133 @@
+"""Other systems, imitated: each test takes away or changes what differs there."""
+
+import errno
+import mmap
+import os
+import resource
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import llvmlite.binding as llvm
+import pytest
+
+from malachi_model.checker.search.cache import FOLDER_VARIABLE
+from malachi_model.checker.search.compiled import machinecode, memory
+from malachi_model.checker.search.compiled.memory import HUGE, WORD, Block
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.support import cgroups, processes
+from tests.support.search_models import counters
+
+V1 = "cpu/docker/1/cpu.cfs_quota_us", "cpu/docker/1/cpu.cfs_period_us"
+JOINED = "cpu,cpuacct/cpu.cfs_quota_us", "cpu,cpuacct/cpu.cfs_period_us"
+
+
+@pytest.mark.parametrize(
+    ("group", "files", "cores"),
+    [
+        ("0::/", {"cpu.max": "100000 100000"}, 1),
+        ("0::/", {"cpu.max": "20000 100000"}, 1),
+        ("0::/", {"cpu.max": "250000 100000"}, 3),
+        ("0::/", {"cpu.max": "6400000 100000"}, 16),
+        ("0::/", {"cpu.max": "max 100000"}, 16),
+        ("0::/", {"cpu.max": ""}, 16),
+        ("0::/pod/box", {"pod/cpu.max": "200000 100000", "pod/box/cpu.max": "400000 100000"}, 2),
+        ("3:cpu,cpuacct:/docker/1", dict(zip(V1, ("100000", "100000"), strict=True)), 1),
+        ("3:cpu,cpuacct:/docker/1", dict(zip(V1, ("-1", "100000"), strict=True)), 16),
+        ("3:cpu,cpuacct:/docker/1", dict(zip(JOINED, ("200000", "50000"), strict=True)), 4),
+        ("3:cpuset:/docker/1", dict(zip(V1, ("100000", "100000"), strict=True)), 16),
+        ("damaged", {}, 16),
+    ],
+)
+def test_a_cpu_quota_limits_the_cores_of_a_large_host(group, files, cores, tmp_path, monkeypatch):
+    below = {f"sys/fs/cgroup/{name}": text for name, text in files.items()}
+    for name, text in {"proc/self/cgroup": group, **below}.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(16), raising=False)
+    monkeypatch.setattr(processes, "cpu_quotas", lambda: cgroups.cpu_quotas(tmp_path))
+
+    assert processes.cores() == cores
+
+
+def test_without_proc_the_memory_is_what_macos_reports(tmp_path, monkeypatch):
+    def proc_pid_rusage(pid, version, words):
+        words[9] = 70 << 20  # ri_phys_footprint, after 16 bytes and seven other integers
+        return 0 if (pid, version) == (os.getpid(), 0) else -1
+
+    monkeypatch.setattr(memory, "STATM", tmp_path / "missing")
+    monkeypatch.setattr(resource, "getrusage", lambda _: SimpleNamespace(ru_maxrss=90 << 20))
+    monkeypatch.setattr(memory, "_libc", lambda: SimpleNamespace(proc_pid_rusage=proc_pid_rusage))
+    assert memory.resident() == 70 << 20
+    monkeypatch.setattr(memory, "_libc", SimpleNamespace)
+    assert memory.resident() == 90 << 20
+
+
+def unsupported(*_):
+    raise OSError(errno.EOPNOTSUPP, "Operation not supported")
+
+
+@pytest.mark.parametrize("fallocate", [None, unsupported], ids=["macOS", "ZFS"])
+def test_without_fallocate_a_file_gets_its_room_and_keeps_its_words(
+    fallocate, tmp_path, monkeypatch
+):
+    monkeypatch.delattr(os, "posix_fallocate", raising=False)
+    if fallocate:
+        monkeypatch.setattr(os, "posix_fallocate", fallocate, raising=False)
+    block = Block(4)
+    block.put(0, [1, 2, 3, 4])
+
+    block = block.moved(3, tmp_path / "rows")
+    block.ensure(1 << 20)
+
+    assert block.view[:5].tolist() == [1, 2, 3, 0, 0]
+    monkeypatch.setattr(os, "pwrite", lambda *_: os.write(-1, b""))
+    block.ensure(1 << 20)
+    with pytest.raises(OSError, match="Bad file"):
+        block.ensure((1 << 20) + 1)
+
+
+@pytest.mark.parametrize("platform", ["linux", "darwin"])
+def test_a_block_grows_without_huge_pages(platform, monkeypatch):
+    monkeypatch.setattr(mmap, "MADV_HUGEPAGE", 9999, raising=False)
+    if platform == "darwin":
+        monkeypatch.setattr(memory, "sys", SimpleNamespace(platform=platform))
+    block = Block(2)
+    block.put(0, [1, 2])
+
+    block.ensure(2 * HUGE // WORD)
+
+    assert block.view[:3].tolist() == [1, 2, 0]
+
+
+@pytest.mark.slow
+def test_a_processor_whose_features_are_unknown_gets_generic_code(tmp_path, monkeypatch):
+    def fails():
+        raise RuntimeError("failed to get host cpu features.")
+
+    monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
+    monkeypatch.setattr(llvm, "get_host_cpu_features", fails)
+    monkeypatch.setattr(machinecode, "_made", {})
+
+    report = search(counters(9), options=Options(plain_states=5, warn=pytest.fail))
+
+    assert (report.verdict, report.states) == ("holds", 100)
+    assert any(tmp_path.glob("kernels-*"))
+
+
+@pytest.mark.slow
+def test_on_windows_one_line_says_what_to_use():
+    program = (
+        "import os, sys; del os.fork; sys.modules['resource'] = None\n"
+        "import malachi_model.reference.frontend, malachi_model.spec.laws\n"
+        "import malachi_model.checker.conform.plugin.entry\n"
+        "from malachi_model.checker.commands.entry import main; main()"
+    )
+
+    done = subprocess.run(
+        [sys.executable, "-c", program, "--help"], capture_output=True, text=True, check=False
+    )
+
+    (line,) = done.stderr.splitlines()
+    assert (done.returncode, done.stdout) == (2, "")
+    assert all(word in line for word in ("Linux", "macOS", "WSL"))

@@ -1,0 +1,68 @@
+"""The README installs the command, and its numbers are those of the program."""
+
+import os
+import re
+import subprocess
+import sysconfig
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.core.check_summary import LOSSES, holes_of
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.findings.today import HOLES, VERSION, status_of
+from malachi_model.checker.model.scopes import counts
+
+ROOT = Path(__file__).resolve().parents[2]
+README = (ROOT / "README.md").read_text("utf-8")
+
+
+@pytest.mark.slow
+def test_the_readme_installs_the_command(tmp_path: Path) -> None:
+    """The dependencies are this environment's, so the test needs no network."""
+    script = re.search(r"```sh\n(.*?)```", README, re.DOTALL)[1].replace("URL", ROOT.as_uri())
+    offline = {"PIP_NO_DEPS": "1", "PIP_NO_BUILD_ISOLATION": "0", "PIP_IGNORE_INSTALLED": "1"}
+    found = "python -c 'import malachi_model.spec as each; print(each.__file__)'"
+
+    done = subprocess.run(
+        ["bash", "-ec", f"{script}malachi-model check race\n{found}"],  # noqa: S607 - the reader's shell
+        cwd=tmp_path,
+        env=os.environ | offline | {"PYTHONPATH": sysconfig.get_path("purelib")},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.returncode == 0, done.stderr
+    assert done.stdout.splitlines()[-1].startswith(str(tmp_path / "malachi-env"))
+
+
+def test_the_readme_counts_holes_and_repairs_as_they_are_listed() -> None:
+    real = [each for each in HOLES if status_of(each).is_reachable]
+
+    assert f"has {len(HOLES)} holes" in README
+    assert f"(version {VERSION}) has {len(real)} of these holes" in README
+    assert f"reproduced {sum(status_of(it).evidence == 'run' for it in real)} of the" in README
+    assert f"[{len(REPAIRS)} repairs]" in README
+
+
+def test_the_readme_counts_the_holes_that_lose_records() -> None:
+    recorded = re.findall(r"(?m)^(\w+)\n((?: .*\n)+)", counts.PATH.read_text("utf-8"))
+    breaches = {(law, name) for law, rows in recorded for name in re.findall(r"[\w-]+", rows)}
+    breaches |= {(each.law, each.name) for each in FINDINGS}
+    losing = {each.name for each in holes_of({it for it in breaches if it[0] in LOSSES})}
+    real = [each for each in HOLES if each.name in losing and status_of(each).is_reachable]
+
+    assert re.findall(r"(\d+) lose or hide", README) == [str(len(losing)), str(len(real))]
+
+
+@pytest.mark.parametrize("command", ["prove", "site", "draw", "findings", "defects", "mutants"])
+def test_what_takes_long_says_how_long_in_its_help(
+    command: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    run([command, "--help"])
+
+    told = " ".join(capsys.readouterr().out.split())
+    assert re.search(r"(about|up to) (half a minute|\d+ (seconds|minutes))", told, re.IGNORECASE)

@@ -1,0 +1,375 @@
+"""What the releases offered still works: today's program meets their data.
+
+An intended difference is listed in `differences.toml`, with its reason and its new value.
+"""
+
+import asyncio
+import importlib
+import inspect
+import json
+import re
+import subprocess
+import sys
+import tarfile
+import tomllib
+from collections.abc import Iterator
+from dataclasses import MISSING, fields, is_dataclass
+from enum import Enum
+
+import click
+import pytest
+import yaml
+
+from malachi_model.checker.commands.core.spec import schema_text
+from malachi_model.checker.commands.main import cli, run
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, UNRELIABLE, Script
+from malachi_model.checker.model.findings.today import HOLES
+from malachi_model.checker.observe.live.fault_commands import read_plan
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.explorer.links import link_of
+from malachi_model.checker.tools.explorer.screens import Request, screen_for
+from malachi_model.checker.tools.explorer.subjects import catalog
+from tests.support.releases import (
+    DATA,
+    DIFFERENCES,
+    RELEASES,
+    by_name,
+    expected,
+    listed_values,
+    lost,
+    put,
+    released,
+    rows_of,
+    unlisted,
+)
+from tests.support.schemas import validator
+from tests.support.shared_searches import shared_with_commands
+
+FIRST, SECOND, THIRD = RELEASES
+KEYS = {"reason", "gone", "now", "as_in_9734c5a", "reworded", "wrong"}
+each_release = pytest.mark.parametrize("release", RELEASES)
+
+
+def assert_as_released(kind, today):
+    """Fail with the entry for differences.toml if today's rows differ from a release."""
+    if entry := unlisted(kind, today):
+        advice = "If this is meant, append it to tests/data/released/differences.toml with a reason"
+        pytest.fail(f"The {kind} differ from a release. {advice}:\n\n{entry}", pytrace=False)
+
+
+def test_every_listed_difference_has_a_reason_and_changes_a_released_value():
+    releases = [rows_of(each) for each in RELEASES]
+
+    idle = [
+        place
+        for place, value in listed_values(DIFFERENCES)
+        if sum(put(data, place, value) for data in releases) == 0
+    ]
+
+    assert idle == []
+    assert all(each["reason"] for each in DIFFERENCES)
+    assert {key for each in DIFFERENCES for key in each} <= KEYS
+
+
+def test_a_listed_place_is_still_compared_and_the_printed_entry_lists_its_change():
+    today = expected(THIRD)["scopes"]
+    today["roll"]["states"] += 1
+    today["faults"]["needs"] = "null"
+    del today["restart"]
+
+    entry = tomllib.loads(unlisted("scopes", today))["difference"]
+
+    assert entry[0]["gone"] == ["scopes/restart"]
+    assert entry[0]["now"].keys() == {"scopes/roll/states", "scopes/faults/needs"}
+    assert unlisted("scopes", today, DIFFERENCES + entry) == ""
+
+
+@each_release
+def test_every_released_command_takes_its_options(release):
+    for path, options in json.loads((DATA / release / "options.json").read_text("utf-8")).items():
+        command = cli
+        for name in path.split():
+            command = command.get_command(click.Context(command), name)
+        today = {
+            name: not each.is_flag
+            for each in command.params
+            if isinstance(each, click.Option)
+            for name in (*each.opts, *each.secondary_opts)
+        }
+        for names, takes_value in options:
+            assert {name: today.get(name) for name in names} == dict.fromkeys(names, takes_value)
+
+
+@each_release
+@pytest.mark.parametrize("prefix", ["", "malachi_model."], ids=["short", "long"])
+def test_every_released_name_can_be_used_as_it_was(prefix, release):
+    found = [
+        f"{module}.{name}: {each}"
+        for module, names in released(release, "names").items()
+        for name, shape in names.items()
+        for each in misfits(getattr(importlib.import_module(prefix + module), name, MISSING), shape)
+    ]
+
+    assert found == []
+
+
+def misfits(value, shape) -> Iterator[str]:
+    """How a value differs from what was released under its name."""
+    if value is MISSING:
+        yield "is gone"
+        return
+    for name, inner in shape.get("attributes", {}).items():
+        yield from (f"{name} {each}" for each in misfits(getattr(value, name, MISSING), inner))
+    if "parameters" in shape:
+        today = [
+            (each.name, each.kind.name, each.default is inspect.Parameter.empty)
+            for each in inspect.signature(value).parameters.values()
+        ]
+        yield from misfitting(shape["parameters"], today)
+    elif "fields" in shape:
+        yield from misfitting(shape["fields"], fields_of(value))
+    elif "members" in shape:
+        assert issubclass(value, Enum)
+        members = {name: str(each.value) for name, each in value.__members__.items()}
+        yield from (f"{place} was {old}" for place, old, _ in lost(shape["members"], members))
+
+
+def fields_of(value):
+    """The fields of a class, and whether each is needed."""
+    if is_dataclass(value):
+        return [
+            (each.name, each.default is MISSING and each.default_factory is MISSING)
+            for each in fields(value)
+        ]
+    return [(name, name not in value._field_defaults) for name in value._fields]
+
+
+def misfitting(old, new) -> Iterator[str]:
+    """Whether calls that were written for the old parameters still fit."""
+    if [tuple(each) for each in old] != [tuple(each) for each in new[: len(old)]]:
+        yield f"takes {new}, took {old}"
+    if any(each[-1] for each in new[len(old) :]):
+        yield f"needs more than {old}"
+
+
+@each_release
+def test_every_adapter_that_was_written_for_a_release_understands_a_call(release):
+    old, new = released(release, "protocol")["$defs"], json.loads(schema_text("protocol"))["$defs"]
+
+    for name, schema in old.items():
+        if name.startswith(("Arguments.", "Reply.", "Effect.", "Answer.")):
+            assert list(lost(in_order(schema), in_order(new[name]), name)) == []
+            assert new[name].get("required") == schema.get("required")
+
+
+def in_order(schema):
+    """A schema whose alternatives stand in one order, whatever it was."""
+    if isinstance(schema, dict):
+        return {key: in_order(value) for key, value in schema.items()}
+    return sorted(map(in_order, schema), key=json.dumps) if isinstance(schema, list) else schema
+
+
+NOT_INSTALLED = f"""
+import runpy, sys
+for name in [each for each in sys.modules if each.startswith("malachi_model")]:
+    del sys.modules[name]
+sys.meta_path[:] = [each for each in sys.meta_path if type(each).__name__ != "Finder"]
+sys.path[:] = [{str(DATA.parents[2])!r}, *(each for each in sys.path if not each.endswith("src"))]
+runpy.run_path(sys.argv[1], run_name="__main__")
+"""
+"""Runs a program where the checkout is on the path, and nothing of it is installed."""
+
+
+@pytest.mark.slow_except(every=2)
+@pytest.mark.parametrize("first", [(), ("-c", NOT_INSTALLED)], ids=["installed", "on the path"])
+def test_a_program_that_was_written_against_the_release_prints_the_same(first, tmp_path):
+    done = subprocess.run(
+        [sys.executable, *first, DATA / FIRST / "uses_reference.py"],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    printed = (DATA / FIRST / "uses_reference.out").read_text("utf-8")
+    assert (done.stdout, done.stderr) == (printed, "")
+
+
+@pytest.mark.slow_except("scopes")
+@pytest.mark.parametrize("command", ["scopes", "defects", "findings"])
+def test_every_scope_defect_and_finding_is_reported_as_in_the_releases(command, capsys):
+    with shared_with_commands():
+        run([command, "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    validator(command).validate(report)
+    assert_as_released(command, by_name(report, command))
+
+
+def test_every_released_name_is_still_offered_by_the_explorer():
+    """These are the lessons, scopes, defects, findings and assumptions."""
+    gone = {place.partition("/")[2] for each in DIFFERENCES for place in each.get("gone", ())}
+
+    names = {*released(SECOND, "catalog"), *released(THIRD, "catalog")}
+
+    assert names - gone - {each.name for each in catalog()} == set()
+
+
+def test_every_released_hole_repair_setting_and_input_keeps_its_name():
+    action = yaml.safe_load((DATA.parents[2] / "action.yml").read_text("utf-8"))
+    today = {
+        "holes": [each.name for each in HOLES],
+        "repairs": REPAIRS,
+        "settings of scripts": [each.name for each in fields(Script)],
+        "kinds of faults": UNRELIABLE,
+        "kinds of acts": KINDS_OF_ACTS,
+        "inputs of the action": action["inputs"],
+    }
+
+    gone = {kind: {*old} - {*today[kind]} for kind, old in released(THIRD, "vocabulary").items()}
+
+    assert gone == {kind: set() for kind in today}
+
+
+def test_every_line_of_a_released_script_is_the_same_act():
+    acts = released(THIRD, "acts")
+
+    tasks = {line: task_of(line, is_whole=False) for line in acts}
+
+    assert {line: [it.front, *it.given] for line, it in tasks.items()} == acts
+
+
+@pytest.mark.parametrize("name", ["compose.toml", "kubernetes.toml"])
+def test_the_fault_files_of_a_released_manual_run_the_same_commands(name, tmp_path, monkeypatch):
+    """Programs that note their arguments take the place of `docker` and `kubectl`."""
+    old = released(THIRD, "faults")[name]
+    (tmp_path / name).write_text(old["text"], "utf-8")
+    for program in ("docker", "kubectl"):
+        (tmp_path / program).write_text(f'#!/bin/sh\necho {program} "$@" >> {tmp_path}/ran\n')
+        (tmp_path / program).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    plan = read_plan(tmp_path / name)
+    for fault in plan.faults:
+        variables = {"NODE": plan.nodes[0], "TOPIC": "t"} | (
+            {"RANGE": "7"} if fault.needs_range else {}
+        )
+        for action in filter(None, (fault.do, fault.undo)):
+            asyncio.run(action(variables))
+
+    assert [plan.every, plan.lasts] == old["times"]
+    assert (tmp_path / "ran").read_text("utf-8").splitlines() == old["ran"]
+
+
+@pytest.mark.slow
+def test_every_released_link_leads_to_the_same_state():
+    """The links are of lessons, random walks in scopes, counterexamples, cases and an event log."""
+    today = {}
+    for name, row in (expected(SECOND)["links"] | expected(THIRD)["links"]).items():
+        screen = screen_for(Request(row["link"]))
+        today[name] = {
+            "link": row["link"],
+            "at": screen.at,
+            "state": link_of(screen.link).state,
+            "breaking": " ".join(map(str, screen.breaking)),
+            "violations": [
+                " ".join(each.clause for each in side.violations) for side in screen.sides
+            ],
+        }
+
+    assert_as_released("links", today)
+
+
+def unpack(archive, folder):
+    with tarfile.open(archive) as opened:
+        opened.extractall(folder, filter="data")
+
+
+@pytest.mark.slow
+def test_every_case_and_recording_of_the_first_release_runs_as_it_says(tmp_path, capsys):
+    unpack(DATA / FIRST / "cases.tgz", tmp_path)
+
+    assert run(["run", str(tmp_path)]) == Exit.OK, capsys.readouterr().out
+    assert run(["replay", str(tmp_path)]) == Exit.OK, capsys.readouterr().out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "code"),
+    [
+        ("run defects findings cluster", Exit.OK),
+        ("replay defects findings", Exit.OK),
+        ("conform run --reference --scenarios cluster/departures", Exit.OK),
+        *((f"judge logs/correct-{n}.events.jsonl", Exit.OK) for n in (1, 2, 3)),
+        *((f"conform history logs/correct-{n}.history.jsonl", Exit.OK) for n in (1, 2, 3)),
+        ("judge logs/D02.events.jsonl", Exit.BROKEN),
+        ("conform history logs/D02.history.jsonl", Exit.BROKEN),
+    ],
+)
+def test_the_files_of_the_second_release_give_the_same_exit_code(
+    command, code, files, monkeypatch, capsys
+):
+    monkeypatch.chdir(files)
+
+    assert run(command.split()) == code, capsys.readouterr()
+
+
+@pytest.fixture(scope="module")
+def files(tmp_path_factory):
+    folder = tmp_path_factory.mktemp(SECOND)
+    unpack(DATA / SECOND / "files.tgz", folder)
+    return folder
+
+
+@pytest.mark.slow
+def test_the_cases_and_logs_of_the_third_release_pass(tmp_path, monkeypatch, capsys):
+    unpack(DATA / THIRD / "files.tgz", tmp_path)
+    monkeypatch.chdir(tmp_path)
+    logs = sorted(each.name for each in (tmp_path / "logs").iterdir())
+
+    assert run(["run", "defects", "findings", "walks"]) == Exit.OK, capsys.readouterr()
+    assert "214 cases" in capsys.readouterr().out
+    codes = {name: run(["judge", f"logs/{name}"]) for name in logs}
+    assert codes == dict.fromkeys(logs, Exit.OK), capsys.readouterr()
+    assert len(logs) == 12
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("commit", ["b3ba119", "64bebea", "9734c5a"])
+def test_every_wording_of_an_outcome_that_a_version_wrote_is_played(commit, tmp_path, capsys):
+    """That commit wrote these walks, chosen so that each wording that it came to occurs in one.
+
+    Those of 64bebea are of splits and merges, which it worded otherwise. Those of 9734c5a are of
+    scripts, which showed an empty copy at a follower that a batch had missed.
+    """
+    walks = released("", "walks")[commit]
+    for number, text in enumerate(walks):
+        (tmp_path / f"{number}.toml").write_text(text, "utf-8")
+    listed = {name: step for each in DIFFERENCES for name, step in each.get("wrong", {}).items()}
+    wrong = {name: step for name, step in listed.items() if name.startswith(f"walks/{commit}/")}
+
+    code = run(["run", str(tmp_path)])
+
+    said = capsys.readouterr().out
+    departing = re.findall(r"(\d+)\.toml: departs.*\n  step (\d+)", said)
+    assert {f"walks/{commit}/{number}": int(step) for number, step in departing} == wrong, said
+    assert said.count(".toml: as expected") == len(walks) - len(wrong)
+    assert code == (Exit.BROKEN if wrong else Exit.OK)
+
+
+@pytest.mark.slow
+def test_every_module_of_the_checker_is_found_under_its_released_name():
+    lists = [(DATA / each / "modules.txt").read_text("utf-8") for each in RELEASES]
+    released_names = sorted({name for each in lists for name in each.split()})
+    code = "import importlib, sys; [importlib.import_module(name) for name in sys.argv[1:]]"
+
+    ended = subprocess.run(
+        [sys.executable, "-c", code, *(n for n in released_names if not n.endswith("__main__"))],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert (ended.returncode, ended.stderr) == (0, "")

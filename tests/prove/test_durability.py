@@ -1,0 +1,273 @@
+"""The proof that no acknowledged record is lost: it holds, it can fail, and it says what it is."""
+
+import json
+import random
+from dataclasses import replace
+from functools import cache
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.proofs import prove as command
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.calls.rules import REFERENCE
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.prove.closure import SHAPE
+from malachi_model.checker.prove.durability import invariant
+from malachi_model.checker.prove.durability.needed_repairs import NEEDED
+from malachi_model.checker.prove.durability.proof import STEPS, prove_step, rules_with
+from malachi_model.checker.prove.durability.symbols import (
+    Stored,
+    first_offset,
+    runs_of,
+    unknown_records,
+    written,
+)
+from malachi_model.checker.prove.obligations import obligations
+from malachi_model.checker.prove.proof_run import told
+from malachi_model.checker.prove.proving import work
+from malachi_model.checker.prove.solving import script
+from malachi_model.checker.prove.stand_ins import measuring
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference import store
+from malachi_model.spec.vocabulary import Record
+from tests.prove.test_prove_refuted import second
+from tests.support.large_defects import BY_FUNCTION, DEFECTS, edited_code, seeded
+from tests.support.reached_states import judge_search
+from tests.support.schemas import validator
+from tests.support.sharing import shared
+
+REPAIRED = rules_with(REPAIRS)
+
+
+@pytest.fixture(autouse=True)
+def own_folder(tmp_path, monkeypatch):
+    monkeypatch.setenv("MALACHI_MODEL_CACHE", str(tmp_path))
+
+
+@cache
+@shared
+def result_of(step):
+    return prove_step(step, REPAIRED, 1)
+
+
+def refuted_in(step, rules=REPAIRED):
+    laws = prove_step(step, rules, 1, stops_at_first=True)["laws"]
+    return {each["law"] for each in laws if each["verdict"] == "refuted"}
+
+
+@pytest.fixture
+def proved(monkeypatch):
+    """Let the command take the results that this process has, so that it proves nothing twice."""
+    monkeypatch.setattr(command, "worked", lambda *_, **__: [*map(result_of, STEPS)])
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("proved")
+def test_the_repaired_protocol_is_proved_and_the_report_begins_with_the_theorem(capsys, golden):
+    """[ROL-32, ROL-35] With one listed segment, so that the test is short."""
+    assert run(["prove", "--repaired", "--segments", "1"]) == Exit.OK
+    short = capsys.readouterr().out
+    run(["prove", "--repaired", "--segments", "1", "-v"])
+    long = capsys.readouterr().out
+
+    assert len(short.splitlines()) <= 20
+    assert "at most 1 segment at one time" in short
+    golden("prove", short)
+    for name in ("append_with_quorum", "split_range", *(e.__name__ for e in invariant.PARTS)):
+        assert name in long
+        assert name not in short
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("proved")
+def test_the_report_names_the_functions_that_ran_and_each_module_has_a_defect(capsys):
+    run(["prove", "--repaired", "--segments", "1", "--format", "json"])
+    report = json.loads(capsys.readouterr().out)
+
+    validator("prove").validate(report)
+    ran, not_run = ({*report["durability"][each]} for each in ("ran", "not_run"))
+    assert ran >= BY_FUNCTION.keys()
+    assert not_run >= {"reading.read", "controlplane.split_range", "commanding.raft_view"}
+    assert {each.partition(".")[0] for each in ran} == {e.partition(".")[0] for e in BY_FUNCTION}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("step", ["a registration lands", "a deletion lands", "a move is sent"])
+def test_the_steps_that_compare_segments_are_proved_with_two(step):
+    result = prove_step(step, REPAIRED, 2)
+
+    assert {each["verdict"] for each in result["laws"]} == {"proved"}
+
+
+def test_there_are_thirty_defects_and_each_still_fits_its_function():
+    assert len(BY_FUNCTION) == len(DEFECTS) >= 30
+    assert sum("step" not in each for each in DEFECTS) <= len(DEFECTS) // 10
+    assert all(
+        edited_code(each) and (each.get("step") in STEPS or each["because"]) for each in DEFECTS
+    )
+
+
+@pytest.mark.slow_except(every=6)
+@pytest.mark.parametrize(
+    "defect", [*DEFECTS[:2], *DEFECTS[3:-3:3]], ids=lambda each: each["function"]
+)
+def test_a_defect_that_shows_only_with_large_numbers_is_refuted(defect):
+    """A sample. `python -m bench.durability defects` seeds them all."""
+    with seeded(defect):
+        assert refuted_in(defect["step"])
+
+
+@pytest.mark.slow_except(every=2)
+@pytest.mark.parametrize(
+    ("function", "step", "law"),
+    [
+        (
+            "store.append_with_quorum",
+            "three copies take a batch",
+            "an_answered_batch_lies_in_every_copy_that_counts",
+        ),
+        ("rolling.fences_to_send", "pacing", SHAPE),
+        (
+            "coordinating.seal_at_highest",
+            "three copies fail over",
+            "acknowledged_records_lie_below_the_edge",
+        ),
+    ],
+)
+def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(function, step, law):
+    stage = obligations(REFERENCE, 1)[step]
+
+    with seeded(BY_FUNCTION[function]):
+        shown = told(stage, work(step, stage).laws[law].refuted, law)
+
+    assert max(shown["values"].values()) >= 10**9 // 4
+    assert shown["before"]
+
+
+@pytest.mark.slow_except(every=4)
+@pytest.mark.parametrize("repair", NEEDED)
+def test_without_a_needed_repair_the_proof_fails_at_its_hole(repair):
+    need = NEEDED[repair]
+
+    assert refuted_in(need.steps[0], rules_with(REPAIRS.keys() - {repair}))
+    assert repair in next(each.repairs for each in CAUSES if each.name == need.hole)
+    assert {*need.steps} <= STEPS.keys()
+
+
+def test_a_head_that_follows_its_sealed_segment_is_refuted():
+    """[REP-14] The new primary need not be fenced."""
+    with seeded(BY_FUNCTION["repairs.heal_to_the_listed_replicas"], large=-1):
+        assert refuted_in("an empty plan is sent") == {"a_head_is_as_it_was_opened"}
+
+
+@pytest.mark.slow
+def test_the_documented_protocol_fails_at_the_known_holes(monkeypatch, capsys, golden):
+    steps = [*dict.fromkeys(need.steps[0] for need in NEEDED.values())]
+    monkeypatch.setattr(command, "STEPS", steps)
+    arguments = ["prove", "--mode", "raft", "--segments", "1", "--jobs", "1"]
+
+    assert run(arguments) == Exit.BROKEN
+
+    out, err = capsys.readouterr()
+    golden("prove", out.splitlines()[0])
+    assert all(f"HOLE {need.hole} (F" in out for need in NEEDED.values())
+    assert "REFUTED" not in out
+    assert "steps to prove" in err
+    assert "not cached" not in err
+
+
+def test_a_failure_that_no_missing_repair_explains_is_shown_with_numbers(
+    monkeypatch, capsys, golden
+):
+    with seeded(DEFECTS[0]):
+        result = prove_step("a batch arrives", REPAIRED, 1, stops_at_first=True)
+    monkeypatch.setattr(command, "worked", lambda *_, **__: [result])
+
+    assert run(["prove", "--repaired", "--without", "keep-latch"]) == Exit.BROKEN
+
+    out = capsys.readouterr().out
+    assert ": opened at " in out
+    golden("prove", out, "keep-latch,", "REFUTED")
+    assert "HOLE" not in out
+
+
+def test_what_cannot_run_on_unknown_values_is_unknown_and_an_error_is_refuted(golden):
+    hashing = replace(REPAIRED, come_back=lambda log: {log.start: log}[log.start])
+    raising = replace(REPAIRED, come_back=lambda log: log if log.start < 10**9 else {}[0])
+
+    golden("prove", prove_step("a broker restarts", hashing, 1)["unknown"])
+    assert refuted_in("a broker restarts", raising) == {SHAPE}
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "--repaired --mode authoritative",
+        "--repaired a_requested_roll_is_owed",
+        "--repaired --without keep-lach",
+        "--mode raft --without keep-latch",
+        "--repaired --defect D999",
+    ],
+)
+def test_what_cannot_be_asked_for_is_refused(arguments, capsys, golden):
+    assert run(["prove", *arguments.split()]) == Exit.USAGE
+    golden("prove", capsys.readouterr().err)
+
+
+@pytest.mark.slow
+def test_the_invariant_holds_in_the_states_of_the_open_search():
+    """With two acts. `python -m bench.durability reached` searches the whole scopes."""
+    states, judged, broken = judge_search("open-healing-repaired", acts=2)
+    of_steps = {
+        "a_batch_is_acknowledged_where_it_was_written",
+        "only_expired_records_are_removed",
+        SHAPE,
+    }
+
+    assert states > 500
+    assert not broken
+    assert judged.keys() >= {each.__name__ for each in invariant.PARTS} - of_steps
+
+
+def test_the_invariant_breaks_in_the_states_of_a_protocol_that_forgets_its_fences():
+    name = "open-healing-repaired:without=keep-latch"
+
+    assert "a_sealed_segment_acknowledges_no_batch" in judge_search(name, acts=1)[2]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("step", ["a deletion lands", "a fence arrives", "a fence is recorded"])
+def test_another_solver_gives_the_same_answers(step):
+    heard = []
+
+    prove_step(step, REPAIRED, 1, hear=lambda *question: heard.append(question))
+
+    assert {answer for _, answer in heard} == {"sat", "unsat"}
+    assert [second(script(step, *each)) for each in heard] == [answer for _, answer in heard]
+
+
+@pytest.mark.slow_except(every=5)
+@pytest.mark.parametrize("seed", range(5))
+def test_a_log_of_runs_behaves_as_the_log_of_its_records(seed):
+    source = random.Random(seed)
+
+    def spelled(log):
+        runs = runs_of(log.records)
+        return [(r.serial + n, first_offset(r) + n) for r in runs for n in range(r.count)]
+
+    for _ in range(40):
+        plain = counted = store.Log(source.randrange(5))
+        for _ in range(source.randint(1, 3)):
+            count, serial = source.randint(1, 4), plain.end
+            batch = tuple(Record(None, b"", timestamp=serial + n) for n in range(count))
+            plain = store.append(plain, batch)[0]
+            with measuring(), unknown_records():
+                counted = store.append(counted, Stored(written(serial, count, None)))[0]
+        part, edge = slice(source.randint(-9, 9), source.randint(-9, 9)), source.randrange(15)
+        plain = store.cut(replace(plain, records=plain.records[part]), edge)
+        with measuring(), unknown_records():
+            counted = store.cut(replace(counted, records=counted.records[part]), edge)
+
+        assert spelled(counted) == [(each.timestamp, each.offset) for each in plain.records]
+        assert counted.latch.end == plain.latch.end

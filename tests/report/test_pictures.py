@@ -1,0 +1,155 @@
+"""Pictures are made from code and traces, can be read by everybody, and are not stale."""
+
+from dataclasses import replace
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+import pytest
+
+from bench import picture
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.report.diagrams import (
+    Drawing,
+    NoRendererError,
+    drawings,
+    drawn,
+    lineage,
+    rendered,
+)
+from malachi_model.checker.report.explanations import of_defect
+from malachi_model.checker.report.sequence_diagrams import Event, Scene, sequence_svg
+from malachi_model.checker.report.stories import Line, state_tables, stories
+from malachi_model.checker.search.report import LawReport, Move, Trace
+
+FOLDER = Path(__file__).resolve().parents[2] / "diagrams"
+SVG = "{http://www.w3.org/2000/svg}"
+
+
+def committed(name: str) -> str:
+    """A committed picture."""
+    return (FOLDER / name).read_text("utf-8")
+
+
+@pytest.fixture(scope="module")
+def made() -> tuple[Drawing, ...]:
+    """All the graphs."""
+    return tuple(drawings())
+
+
+@pytest.mark.slow
+def test_the_graph_of_the_manual_is_not_stale_and_told_in_words(made: tuple[Drawing, ...]) -> None:
+    """Run `malachi-model draw --graphs`, and commit what it writes of `life-of-segment`.
+
+    Programs lay graphs out differently, so the picture's mark is compared and not its bytes.
+    """
+    (graph,) = (each for each in made if each.name == "life-of-segment")
+    root = ET.fromstring(committed("life-of-segment.svg"))  # noqa: S314 - our own
+
+    assert committed("life-of-segment.dot") == graph.dot
+    assert root.get("data-drawn") == graph.mark
+    assert root.findtext(f"{SVG}title") == graph.title
+    assert root.findtext(f"{SVG}desc") == graph.description
+
+
+def test_the_picture_of_a_counterexample_is_not_stale() -> None:
+    """One is committed, for the manual; `malachi-model draw` and the site make all of them."""
+    (story,) = stories([of_defect(each) for each in DEFECTS if each.name == "D02"])
+
+    assert committed("D02.mmd") == story.told.diagram
+    assert committed("D02.svg") == story.svg
+
+
+def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invariant() -> None:
+    """Run `python -m bench.picture`, and commit what it writes."""
+    png, shown = picture.FILE.read_bytes(), picture.screen()
+
+    assert png[picture.HEADER :].startswith(picture.mark(shown))
+    assert len(png) < 150_000
+    assert [bool(side.violations) for side in shown.sides] == [False, True]
+
+
+@pytest.mark.slow
+def test_a_segment_lives_from_its_listing_over_its_latch_to_its_removal(
+    made: tuple[Drawing, ...],
+) -> None:
+    told = next(each.description for each in made if each.name == "life-of-segment")
+
+    for step in (
+        "not listed, no log to active, no log by produce_plan",
+        "active, no log to active, log open by append",
+        "active, log open to active, log fenced by fence",
+        "active, log fenced to sealed, log fenced by failover: seal_segment, record_fence",
+        "sealed, log fenced to not listed, a log is left by delete_segment",
+    ):
+        assert step in told
+
+
+@pytest.mark.slow
+def test_a_view_catches_up_by_a_refresh(made: tuple[Drawing, ...]) -> None:
+    told = next(each.description for each in made if each.name == "life-of-view")
+
+    behind = "view: active, cached as head, control plane: sealed"
+    assert f"{behind} to view: sealed, not cached, control plane: sealed by" in told
+    assert "refresh" in told
+
+
+def test_a_board_shows_all_of_a_state_and_marks_what_a_step_changed() -> None:
+    """A place that is there only for a while has a line in every state."""
+    moves = (
+        Move("go", "one goes", {"a": 1, "b": 0, "c": "x", "e": "z"}),
+        Move("go", "it goes again", {"a": 1, "b": 2, "e": "z"}),
+    )
+    broken = LawReport("a_law", "RNG-1", "It holds.", "broken")
+
+    boards = state_tables(Trace({"a": 0, "b": 0, "d": "y", "e": "z"}, moves, broken))
+
+    assert boards.states == (
+        (Line("a", "0"), Line("b", "0"), Line("d", "y"), Line("c", "")),
+        (Line("a", "1", "0"), Line("b", "0"), Line("d", "", "y"), Line("c", "x", "")),
+        (Line("a", "1"), Line("b", "2", "0"), Line("d", ""), Line("c", "", "x")),
+    )
+    assert boards.still == (Line("e", "z"),)
+
+
+def test_a_picture_has_the_colours_of_its_reader() -> None:
+    svg = rendered(drawn("few", "Few", {("a", "b"): "go"}))
+
+    assert "currentColor" in svg
+    assert "prefers-color-scheme: dark" in svg
+    assert 'width="100%"' in svg
+
+
+def test_without_a_renderer_it_is_said_what_is_missing(golden) -> None:
+    with golden.raises("draw", NoRendererError):
+        rendered(drawn("few", "Few", {("a", "b"): "go"}), ("no-such-program",))
+
+
+@pytest.mark.slow
+def test_imports_of_packages_point_down(made: tuple[Drawing, ...]) -> None:
+    (drawing,) = (each for each in made if each.name == "packages")
+
+    assert "malachi_model.checker.search to reference" not in drawing.description
+    assert "reference to spec" in drawing.description
+
+
+def test_a_merged_range_descends_from_both_halves() -> None:
+    told = lineage().description
+
+    assert told.count("by split_range") == 2
+    assert told.count("by merge_ranges") == 2
+
+
+def test_a_lost_message_is_drawn_as_lost_and_the_law_stands_at_the_end(golden) -> None:
+    """The description says in words what the picture shows."""
+    lost = Event("loses", "f1", "store", "a < b")
+    scene = Scene(("f1", "store"), ((lost,),))
+
+    root = ET.fromstring(sequence_svg(scene, "Lost", ["Breaks an invariant"]))  # noqa: S314 - our own
+    kept = ET.fromstring(  # noqa: S314 - our own
+        sequence_svg(replace(scene, events=((replace(lost, kind="says"),),)), "Kept", [])
+    )
+
+    golden("draw", root.findtext(f"{SVG}desc"))
+    assert [e.get("class") for e in root.iter(f"{SVG}line")].count("loses") == 1
+    golden("draw", [text.text for text in root.iter(f"{SVG}text")])
+    assert [e.get("class") for e in kept.iter(f"{SVG}line")].count("loses") == 0

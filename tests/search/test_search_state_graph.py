@@ -1,0 +1,102 @@
+"""Questions about graphs, asked of all edges at once, have the answers that networkx gives."""
+
+import random
+import time
+from array import array
+
+import networkx as nx
+import pytest
+
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.search.progress import Arrays
+from malachi_model.checker.search.state_graph import record
+
+Graph = tuple["array[int]", "array[int]", bytearray, bytearray]
+
+
+def random_graph(seed: int) -> Graph:
+    """Answer starts and targets of a sparse graph, with a region and some other states."""
+    draw = random.Random(seed)
+    states = draw.randrange(2, 40)
+    starts, targets = array("q", [0]), array("q")
+    for _ in range(states):
+        targets.extend(draw.randrange(states) for _ in range(draw.choice((0, 1, 1, 2))))
+        starts.append(len(targets))
+    region, goals = (
+        bytearray(draw.random() < share for _ in range(states)) for share in (0.8, 0.2)
+    )
+    return starts, targets, region, goals
+
+
+def drawn(starts, targets) -> nx.DiGraph:
+    """Answer the same graph for networkx."""
+    graph = nx.DiGraph()
+    graph.add_nodes_from(range(len(starts) - 1))
+    for source in range(len(starts) - 1):
+        graph.add_edges_from(
+            (source, each) for each in targets[starts[source] : starts[source + 1]]
+        )
+    return graph
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_reach_and_components_are_those_of_networkx(seed: int) -> None:
+    starts, targets, region, goals = random_graph(seed)
+    graph = drawn(starts, targets)
+
+    arrays = Arrays(starts, targets)
+
+    found: dict[int, set[int]] = {}
+    for state, number in enumerate(arrays.components(region).tolist()):
+        found.setdefault(number, set()).add(state)
+    inside = graph.subgraph(state for state in graph if region[state])
+    assert found.pop(-1, set()) == set(graph) - set(inside)
+    assert sorted(map(sorted, found.values())) == sorted(
+        map(sorted, nx.strongly_connected_components(inside))
+    )
+    reach = {each for goal in graph if goals[goal] for each in (goal, *nx.ancestors(graph, goal))}
+    assert arrays.backward(goals) == bytearray(state in reach for state in graph)
+
+
+@pytest.mark.slow
+def test_ways_within_a_region_are_the_shortest() -> None:
+    scope = scope_named("settling")
+    assert scope is not None
+    recorded = record(scope.build(), max_depth=9)
+    draw = random.Random(5)
+    avoiding, owed = (
+        bytearray(draw.random() < share for _ in recorded.rows) for share in (0.9, 0.05)
+    )
+    graph = drawn(recorded.starts, recorded.targets)
+    graph = nx.DiGraph(graph.subgraph(state for state in graph if avoiding[state]))
+    depth = [0] * len(recorded.rows)
+    for layer, start in enumerate(recorded.layers):
+        depth[start:] = [layer] * (len(depth) - start)
+    begins = [state for state in graph if owed[state]]
+    graph.add_weighted_edges_from(("begin", state, depth[state] + 1) for state in begins)
+
+    ways = Arrays(recorded.starts, recorded.targets).ways(avoiding, owed, recorded.layers)
+
+    expected = nx.single_source_dijkstra_path_length(graph, "begin", weight="weight")
+    assert ways.region() == bytearray(state in expected for state in range(len(recorded.rows)))
+    assert all(ways.distance[each] == far for each, far in expected.items() if each != "begin")
+
+
+@pytest.mark.slow
+def test_a_graph_of_many_edges_is_looked_at_within_seconds() -> None:
+    states, edges = 100_000, 600_000
+    draw = random.Random(1)
+    starts = array("q", range(0, edges + 1, edges // states))
+    targets = array("q", (min(states - 1, n // 6 + draw.randrange(300)) for n in range(edges)))
+    steps = array("l", (n % 6 for n in range(edges)))
+    started = time.process_time()
+
+    arrays = Arrays(starts, targets)
+    component = arrays.components(bytearray(b"\1" * states))
+    fair = arrays.fair(component, steps, frozenset(range(6)))
+    reach = arrays.backward(bytearray(states - 1) + b"\1")
+
+    assert time.process_time() - started < 10
+    assert len(fair) == states
+    assert fair.sum() == 1
+    assert sum(reach) == states

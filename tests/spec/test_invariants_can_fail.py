@@ -1,0 +1,108 @@
+"""No law holds idly: each is broken by a named defect, or by a change that has no number."""
+
+import re
+
+import pytest
+
+from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.model.defects.defects import DEFECTS, UNNUMBERED
+from malachi_model.checker.model.defects.harms import HARMS
+from malachi_model.checker.model.defects.seeding import Defect, judged_by
+from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
+from malachi_model.checker.model.invariants.bindings import all_invariants
+from malachi_model.checker.model.scopes.naming import parsed
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.search.breadth_first import search
+from malachi_model.checker.search.model import Model
+from malachi_model.spec import laws
+from malachi_model.spec.clauses import clause_of
+from malachi_model.spec.laws import placing as placing_laws
+from malachi_model.spec.laws import producing as producing_laws
+from malachi_model.spec.laws import ranges as range_laws
+from malachi_model.spec.laws import recovering as recovering_laws
+from malachi_model.spec.laws import refreshing as refreshing_laws
+from malachi_model.spec.laws import rolling as rolling_laws
+from malachi_model.spec.premises import is_tempting
+from tests.support.shared_searches import report_of
+from tests.support.written_cases import verdict_of
+
+DEFAULT = [scope for scope in SCOPES if scope.is_searched_at(Level.QUICK)]
+
+
+def names_of(model: Model) -> set[str]:
+    """The laws that judge a world."""
+    return {law.name for law in model.laws} | {law.name for law in model.step_laws}
+
+
+@pytest.mark.slow_except(every=11)
+@pytest.mark.parametrize("change", UNNUMBERED, ids=lambda change: change.name)
+def test_a_law_notices_a_change_that_has_no_number(change: Defect) -> None:
+    model = judged_by(change.put_into(change.scope), {change.caught_by})
+
+    report = search(model, max_states=200_000)
+
+    assert report.trace is not None
+    assert report.trace.law.name == change.caught_by
+
+
+def test_every_fault_is_recorded_in_a_world_of_the_default_check() -> None:
+    """`bench.faults_in_raft` searches each in the default scope of that world."""
+    worlds = {parsed(scope.name).world for scope in DEFAULT}
+    default = {each.name for each in SCOPES if parsed(each.name).world in worlds}
+
+    elsewhere = {defect.name for defect in DEFECTS if defect.scope not in default}
+
+    assert {change.scope for change in UNNUMBERED} <= default
+    # D18 needs an id that was used before; saved cases name the scope of D150.
+    assert elsewhere == {"D18", "D150"}
+
+
+@pytest.mark.slow
+def test_every_law_of_the_default_scopes_has_a_defect_or_a_mutant() -> None:
+    judging = set().union(*(names_of(scope.build()) for scope in DEFAULT))
+
+    broken = {defect.caught_by for defect in DEFECTS} | {change.caught_by for change in UNNUMBERED}
+
+    assert judging - broken <= HARMS  # test_harm has a fault for each of these
+
+
+@pytest.mark.slow_except(every=35)
+@pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
+def test_a_finding_shows_at_its_known_length(finding: Finding) -> None:
+    report = report_of(finding.name)
+
+    assert report.trace is not None
+    assert (report.trace.law.name, len(report.trace.moves)) == (finding.law, finding.steps)
+    assert verdict_of(report.trace, World(finding.scope, finding=finding.name)) == "as expected"
+
+
+def test_every_tempting_law_is_a_finding() -> None:
+    tempting = {name for name, law in all_invariants().items() if is_tempting(law)}
+
+    assert len(tempting) > 10
+    assert tempting <= {finding.law for finding in FINDINGS}
+
+
+def test_a_finding_is_found_by_its_name_and_by_its_title() -> None:
+    found = [finding_named(name) for name in ("f2", "REFUSAL-ABOVE-THE-EDGE", "F99")]
+
+    assert [each and each.name for each in found] == ["F2", "F2", None]
+
+
+@pytest.mark.parametrize(
+    "chapter",
+    [range_laws, placing_laws, producing_laws, rolling_laws, recovering_laws, refreshing_laws],
+)
+def test_each_law_cites_a_clause_that_is_written_and_the_property_it_keeps(
+    chapter: object,
+) -> None:
+    cited = re.findall(r'"""\[([A-Z]+-\d+)\] [^"]*?\(([SP]\d+[^)]*)\)', _source(chapter))
+
+    assert cited
+    assert all(clause_of(clause).sentence for clause, _ in cited)
+
+
+def _source(chapter: object) -> str:
+    with open(str(getattr(chapter, "__file__", laws.__file__)), encoding="utf-8") as page:  # noqa: PTH123 - a module's own file
+        return page.read()

@@ -1,0 +1,115 @@
+"""The map that stands in for that of `immutables`, where that package has no ready build."""
+
+import copy
+import random
+import subprocess
+import sys
+
+import pytest
+
+from malachi_model.checker.report.citations import ROOT
+from malachi_model.spec.maps import WIDTH, Map, PersistentMap
+
+
+class Clumsy(int):
+    """A number that shares its hash with many others."""
+
+    __slots__ = ()
+
+    def __hash__(self):
+        return int(self) % 50 << 60
+
+
+@pytest.mark.slow_except(every=3)
+@pytest.mark.parametrize("key", [int, str, Clumsy])
+@pytest.mark.parametrize("seed", range(3))
+def test_any_changes_leave_what_they_leave_of_a_dictionary(key, seed):
+    draw = random.Random(f"{key} {seed}")
+    made, expected, earlier = PersistentMap(), {}, []
+    for turn in range(1_500):
+        span = 5 if turn % 500 < 50 else 400
+        one, value = key(draw.randrange(span)), draw.randrange(9)
+        if one in expected and draw.random() < (0.9 if turn > 1_000 else 0.4):
+            made = made.delete(one)
+            del expected[one]
+        elif draw.random() < 0.1:
+            changes = {key(draw.randrange(span)): turn for _ in range(draw.randrange(80))}
+            made, expected = made.update(changes), expected | changes
+        else:
+            made, expected = made.set(one, value), expected | {one: value}
+        assert (made.get(one), one in made, len(made)) == (
+            expected.get(one),
+            one in expected,
+            len(expected),
+        )
+        if turn % 100 == 0:
+            earlier.append((made, dict(expected)))
+
+    assert max(len(each) for _, each in earlier) > WIDTH
+    for one, entries in earlier:
+        again = PersistentMap(reversed(entries.items()))
+        assert dict(one) == dict(one.items()) == entries
+        assert (one, hash(one)) == (again, hash(again))
+        assert key is Clumsy or list(one) == list(again) == list(again.keys())
+        assert list(one.values()) == [entries[each] for each in one]
+
+
+def test_it_is_a_value():
+    one = PersistentMap({"a": (1,)}, b=2)
+
+    assert one == PersistentMap([("b", 2), ("a", (1,))])
+    assert one != PersistentMap(a=(1,))
+    assert one != {"a": (1,), "b": 2}
+    assert one.set("b", one["b"]) is one
+    assert copy.deepcopy(one) == one
+    assert repr(PersistentMap(a=1)) == "Map({'a': 1})"
+    with pytest.raises(TypeError):
+        one["a"] = 3
+    with pytest.raises(KeyError):
+        one["c"]
+    with pytest.raises(KeyError):
+        one.delete("c")
+    with pytest.raises(TypeError, match="unhashable"):
+        hash(PersistentMap(a=[]))
+
+
+def test_a_mutation_leaves_its_map_alone_and_ends():
+    one = PersistentMap(a=1, b=2)
+
+    with one.mutate() as changed:
+        changed.set("c", 3)
+        changed["a"] = 4
+        assert changed.pop("b") == 2
+        made = changed.finish()
+
+    assert (dict(one), dict(made)) == ({"a": 1, "b": 2}, {"a": 4, "c": 3})
+    with pytest.raises(ValueError, match="finished"):
+        changed["a"] = 5
+
+
+def test_it_has_what_the_map_of_immutables_has():
+    immutables = pytest.importorskip("immutables")
+    public = {name for name in dir(immutables.Map) if not name.startswith("_")}
+
+    assert Map is immutables.Map
+    assert public <= set(dir(PersistentMap))
+
+
+@pytest.mark.slow
+def test_without_immutables_it_is_what_the_reference_uses():
+    """Fewer packages change no result: the same search finds the same states."""
+    program = (
+        "import sys; sys.modules['immutables'] = None\n"
+        "from malachi_model.checker.commands.entry import main\n"
+        "from malachi_model.spec import maps; assert maps.Map is maps.PersistentMap\n"
+        "main()"
+    )
+    ended = subprocess.run(
+        [sys.executable, "-c", program, "check", "race"],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert (ended.returncode, ended.stderr) == (0, "")

@@ -1,0 +1,465 @@
+"""Trials of the source's statements that needed a decision: see `spec/statements.toml`.
+
+Frontends share one control plane, in the mode raft unless a trial names another. Where the source
+itself has the hole, the trial shows the hole.
+"""
+
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.reference import (
+    coordinating,
+    healing,
+    producing,
+    ranges,
+    reading,
+    refreshing,
+    rolling,
+    store,
+    vnodes,
+)
+from malachi_model.reference import frontend as frontends
+from malachi_model.spec.commands import (
+    BindTopicPolicy,
+    CommitOffset,
+    DeleteSegment,
+    SealTopic,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import (
+    ActiveSegmentExists,
+    Eof,
+    Failed,
+    MetadataUnavailable,
+    Migrating,
+    NoSuchSegment,
+    Ok,
+    Produced,
+    Sealed,
+    SegmentExists,
+)
+from malachi_model.spec.vocabulary import START, Cursor, Page
+from tests.support.oracles.values import (
+    B1,
+    B2,
+    LEFT,
+    NOW,
+    ROOT,
+    S0,
+    S1,
+    S2,
+    TOPIC,
+    ControlPlane,
+    answering,
+    batch,
+    opened,
+    roll_of,
+    sealed,
+    view_after,
+)
+from tests.support.oracles.writers import transparent
+
+
+class Cluster:
+    """A control plane with one topic, and one log for each segment. All keys fall to the left."""
+
+    def __init__(self, mode="raft"):
+        self.control = ControlPlane(mode=mode)
+        self.logs = {}
+
+    def open(self, **options):
+        """A frontend with a journal that has read the control plane just now."""
+        front = frontends.open(brokers=(B1,), view=self.control.view, **options)
+        return refreshing.journal(transparent(front))
+
+    def tell(self, *commands):
+        """Let somebody else send commands."""
+        self.control.view = view_after(*commands, view=self.control.view)
+
+    def append(self, dispatch):
+        """Store a batch."""
+        log = self.logs.get(dispatch.segment_id, store.Log(dispatch.base_offset))
+        self.logs[dispatch.segment_id], answer = store.append(log, dispatch.records)
+        return answer
+
+    def read(self, _broker, segment_id, offset, count):
+        """Read from a log."""
+        return (
+            store.read(self.logs[segment_id], offset, count) if segment_id in self.logs else Eof()
+        )
+
+    def produce(self, front, count=1):
+        """Produce so many records."""
+        return producing.produce(front, TOPIC, batch(count), self.append, self.control)
+
+    def write(self, front, count=1):
+        """The frontend after a produce that has to succeed."""
+        front, reply = self.produce(front, count)
+        assert isinstance(reply, Produced)
+        return front
+
+    def plan(self, front):
+        """The frontend after a plan whose batch never arrives."""
+        return producing.produce_plan(front, TOPIC, batch(1), self.control)[0]
+
+    def roll(self, front):
+        """What the caller of a split does first."""
+        roll = rolling.active_roll(front, ROOT)
+        log = self.logs.get(roll.segment_id, store.Log(roll.start_offset))
+        self.logs[roll.segment_id], end, size = store.fence(log)
+        return rolling.record_seal(front, roll, end, size, NOW, self.control)
+
+    def refresh(self, front, read=None):
+        """Install an older read, or what the control plane lists now."""
+        taken, front = refreshing.take_journal(front)
+        front = refreshing.put_cache(front, read or self.control.view)
+        return refreshing.drop_stale_active_segments(refreshing.replay_journal(front, taken))
+
+    def consume(self, front, range_id=ROOT, cursor=START):
+        """One large page."""
+        return reading.read_consume(front, range_id, cursor, 100, self.read)
+
+    def split_behind(self, *lengths):
+        """The frontend that has sealed segments of these lengths, and split their range."""
+        front = self.open()
+        for length in lengths:
+            front, _ = self.roll(self.write(front, length) if length else self.plan(front))
+        return self.refresh(ranges.split_range(front, ROOT, self.control)[0])
+
+
+@pytest.fixture
+def cluster():
+    return Cluster()
+
+
+def skipped(page):
+    return [(each.from_offset, each.offsets) for each in page.skips]
+
+
+def commit(offset):
+    return CommitOffset("g", TOPIC, Map({ROOT: Cursor(0, offset)}))
+
+
+# Rolls and seals
+
+
+def test_a_cached_head_that_the_view_calls_sealed_has_no_roll(cluster):
+    """[ROL-24]"""
+    front = cluster.write(cluster.open())
+    cluster.roll(cluster.open())
+
+    assert rolling.active_roll(refreshing.put_cache(front, cluster.control.view), ROOT) is None
+
+
+def test_a_sweep_that_is_older_than_the_view_asks_for_no_roll(cluster):
+    """[ROL-15]"""
+    front = cluster.write(cluster.open())
+    swept = list(cluster.control.metadata.segments.items())
+    behind = cluster.open()
+    front, _ = cluster.roll(front)
+
+    assert rolling.request_rolls(front, swept) == front
+    assert rolling.due_rolls(rolling.request_rolls(behind, swept)) == (roll_of(S0),)
+
+
+def test_a_late_refusal_hides_no_record_of_the_open_head(cluster):
+    """[ROL-29, ROL-30]"""
+    front = cluster.write(cluster.roll(cluster.write(cluster.open()))[0], 2)
+
+    heard = rolling.forget_sealed(rolling.owe_roll(front, roll_of(S0)), ROOT, S0, 1)
+
+    assert heard == front
+    assert len(cluster.consume(heard).records) == 3
+
+
+def test_a_fence_is_awaited_after_its_segment_stopped_being_the_cached_head(cluster):
+    """[ROL-19, ROL-46]"""
+    front = cluster.write(cluster.open(segment_max_bytes=1))
+    front, (roll,) = rolling.fences_to_send(front, 0, 10)
+    refused = rolling.forget_sealed(front, ROOT, S0, 1)
+    recorded, _ = rolling.record_fence(refused, roll, 1, 40, NOW, cluster.control)
+
+    assert not refused.heads
+    assert rolling.is_awaiting_fence(refused, ROOT, S0, 1, 10)
+    assert not rolling.is_awaiting_fence(refused, ROOT, S1, 1, 10)
+    assert not rolling.is_awaiting_fence(recorded, ROOT, S0, 1, 10)
+
+
+@pytest.mark.parametrize("mode", ["raft", "authoritative"])
+def test_a_refused_frontend_returns_to_the_closed_segment_until_it_refreshes(mode):
+    """[RFR-30, PRD-9, PRD-22]"""
+    cluster = Cluster(mode)
+    other = cluster.write(cluster.open())
+    front = cluster.write(cluster.open())
+    cluster.write(cluster.roll(other)[0])
+
+    for _ in range(3):
+        front, reply = cluster.produce(front)
+        assert (reply, front.heads, front.offsets[ROOT]) == (Sealed(2), Map(), 2)
+
+    assert cluster.write(cluster.refresh(front)).heads[ROOT].id == S1
+
+
+def test_a_seal_for_a_split_that_fails_leaves_the_sequence_behind_until_a_recovery(cluster):
+    """[ROL-37]"""
+    cluster.write(cluster.open())
+    front, _ = cluster.roll(cluster.open())
+    front, _ = ranges.split_range(front, ROOT, answering(Failed("timeout")))
+
+    assert (
+        cluster.produce(front)[1] == cluster.produce(cluster.refresh(front))[1] == SegmentExists()
+    )
+    assert cluster.write(refreshing.seed_range_state(front, ROOT, 1, 1)).heads[ROOT].id == S1
+
+
+def test_an_answer_that_an_old_view_lets_through_lowers_the_counter(cluster):
+    """[ROL-25]"""
+    front = cluster.write(cluster.open())
+    old = front.view
+    front = refreshing.put_cache(cluster.write(cluster.roll(front)[0], 2), old)
+
+    after, reply = rolling.record_fence(front, roll_of(S0), 1, 40, NOW, cluster.control)
+
+    assert (reply, after.heads[ROOT].id, front.offsets[ROOT], after.offsets[ROOT]) == (
+        Ok(),
+        S1,
+        3,
+        1,
+    )
+
+
+def test_a_range_is_split_only_once_its_head_is_sealed(cluster):
+    """[RNG-9]"""
+    front = cluster.write(cluster.open())
+
+    assert ranges.split_range(front, ROOT, cluster.control) == (front, ActiveSegmentExists())
+    assert LEFT in ranges.split_range(cluster.roll(front)[0], ROOT, cluster.control)[1].range_ids
+
+
+def test_the_control_plane_takes_a_sequence_below_a_listed_one(cluster):
+    """[ROL-37]"""
+    cluster.tell(opened(S2), sealed(S2, 1))
+
+    assert vnodes.command(cluster.control.view, opened(S0, 1))[1] == Ok()
+
+
+@pytest.mark.parametrize("reply", [Failed("timeout"), Migrating(), NoSuchSegment()])
+def test_a_move_that_did_not_take_still_moves_the_cached_head(cluster, reply):
+    """[HEA-2]"""
+    front = cluster.write(cluster.open())
+
+    healed = healing.apply_heal(front, [SetSegmentReplicas(S0, (B2,))], answering(reply))
+
+    assert (healed.view, healed.heads[ROOT].replica_set) == (front.view, (B2,))
+
+
+def test_an_adopted_offset_is_that_of_the_last_record(cluster):
+    """[PRD-23]"""
+    assert producing.adopt_offsets(cluster.plan(cluster.open()), ROOT, S0, 9).offsets[ROOT] == 10
+
+
+def test_a_failover_does_not_look_at_a_segment_that_is_sealed_already(cluster):
+    """[HEA-8, HEA-11]"""
+    cluster.tell(opened(S0, 0, (B1, B2)))
+    assert coordinating.failover_candidates(cluster.control.metadata, (B2,))
+
+    cluster.tell(sealed(S0, 1))
+    assert not coordinating.failover_candidates(cluster.control.metadata, (B2,))
+
+
+# Refreshes
+
+
+@pytest.mark.parametrize("since", [(), (sealed(S1, 2),), (sealed(S1, 2), opened(S2, 3))])
+def test_a_head_that_expired_behind_a_later_segment_goes_with_its_roll(cluster, since):
+    """[RFR-36, RFR-15]"""
+    front = cluster.plan(cluster.refresh(cluster.write(cluster.open(segment_max_bytes=1))))
+    cluster.tell(sealed(S0, 1), opened(S1, 1), DeleteSegment(S0), *since)
+
+    after = cluster.refresh(front)
+
+    assert (after.heads, after.rolling, after.offsets[ROOT]) == (Map(), Map(), 1)
+
+
+def test_a_head_that_is_newer_than_all_listed_segments_stays(cluster):
+    """[RFR-14]"""
+    front, _ = cluster.roll(cluster.write(cluster.open()))
+    behind = refreshing.put_cache(cluster.write(front), front.view)
+
+    assert refreshing.drop_stale_active_segments(behind) == behind
+
+
+def test_an_expired_head_of_a_range_that_lists_nothing_fails_every_split(cluster):
+    """[RFR-14, ROL-48]"""
+    front = cluster.refresh(cluster.write(cluster.open()))
+    cluster.tell(sealed(S0, 1), DeleteSegment(S0))
+
+    for _ in range(3):
+        front, reply = cluster.roll(cluster.refresh(front))
+        assert reply == NoSuchSegment()
+
+
+def test_a_later_head_without_replicas_overtakes_a_roll(cluster):
+    """[RFR-17]"""
+    front = rolling.owe_roll(cluster.open(), roll_of(S0))
+    cluster.tell(opened(S1, 1, ()))
+
+    assert not cluster.refresh(front).rolling
+
+
+def test_the_open_head_of_a_sealed_topic_is_dropped(cluster):
+    """[RFR-13]"""
+    front = cluster.write(cluster.open())
+    cluster.tell(SealTopic(TOPIC))
+
+    assert not cluster.refresh(front).heads
+
+
+def test_an_unreachable_vnode_that_the_read_leaves_out_is_gone(cluster):
+    """[RFR-2]"""
+    front = replace(cluster.open(), view=vnodes.sharded([("v0", 0), ("v1", 1 << 31)]))
+
+    after = refreshing.put_cache(front, vnodes.sharded([("v0", 0)]), ["v1"])
+
+    assert list(after.view.vnodes) == ["v0"]
+
+
+@pytest.mark.parametrize("mode", ["raft", "authoritative"])
+def test_a_refused_registration_that_changed_the_view_is_journaled(mode):
+    """[RFR-6]"""
+    cluster = Cluster(mode)
+    front = cluster.open()
+    cluster.write(cluster.open())
+
+    assert cluster.write(front).journal == (opened(S0),)
+    assert (len(cluster.control.sent), len(cluster.control.took)) == (2, 1)
+
+
+def test_a_replay_cannot_tell_a_group_that_went_back_from_one_that_others_moved_on():
+    """[RFR-10, RFR-33] The same read and the same journal, and the truth is 2 or 5."""
+    back, on = Cluster(), Cluster()
+    back.tell(commit(5))
+    older = back.control.view
+    one, other = (
+        ranges.commit_offset(each.open(), "g", TOPIC, commit(2).positions, each.control)[0]
+        for each in (back, on)
+    )
+    on.tell(commit(5))
+
+    assert refreshing.put_cache(one, older) == refreshing.put_cache(other, on.control.view)
+    wrong = back.refresh(one, older)
+    assert ranges.committed_offsets(wrong, "g", TOPIC) == commit(5).positions
+    assert ranges.committed_offsets(back.refresh(wrong), "g", TOPIC) == commit(2).positions
+
+
+def test_a_binding_that_the_read_already_carries_is_replayed_over_a_later_one(cluster):
+    """[RFR-9]"""
+    front, _ = ranges.bind_topic_policy(cluster.open(), TOPIC, "old", cluster.control)
+    cluster.tell(BindTopicPolicy(TOPIC, "new"))
+
+    assert ranges.topic_policy_name(cluster.refresh(front), TOPIC) == "old"
+
+
+@pytest.mark.parametrize(("mode", "seen"), [("raft", None), ("authoritative", "gold")])
+def test_a_read_takes_back_what_a_reply_showed_of_others(mode, seen):
+    """[RFR-1, RNG-42, RNG-43] In the mode raft a reply shows nothing of others."""
+    cluster = Cluster(mode)
+    front, read = cluster.open(), cluster.control.view
+    cluster.tell(BindTopicPolicy(TOPIC, "gold"))
+    front = cluster.write(front)
+
+    assert ranges.topic_policy_name(front, TOPIC) == seen
+    assert ranges.topic_policy_name(cluster.refresh(front, read), TOPIC) is None
+
+
+# Recoveries and pages
+
+
+def test_an_unanswered_plan_on_an_adopted_head_is_no_learned_end(cluster):
+    """[RFR-35, RFR-22]"""
+    cluster.write(cluster.open(), 3)
+
+    front = refreshing.seed_unrecovered_range(cluster.plan(cluster.open()), ROOT, 1)
+
+    assert (front.offsets[ROOT], front.guessed) == (1, frozenset())
+    assert cluster.consume(front, ROOT, Cursor(0, 1)) == MetadataUnavailable()
+
+
+def test_an_answer_a_seal_a_seed_and_a_registration_each_teach_the_end(cluster):
+    """[RFR-35, RFR-23]"""
+    registered = cluster.plan(cluster.open())
+    guessing = cluster.plan(cluster.open())
+
+    for front in (
+        registered,
+        producing.adopt_offsets(guessing, ROOT, S0, 0),
+        refreshing.seed_range_state(guessing, ROOT, 0, 1),
+        cluster.plan(refreshing.seed_range_state(cluster.open(), ROOT, 0, 1)),
+        rolling.forget_sealed(guessing, ROOT, S0, 0),
+        cluster.roll(guessing)[0],
+    ):
+        assert refreshing.seed_unrecovered_range(front, ROOT, 1) == front
+
+
+def test_a_consumer_waits_for_an_unrecovered_ancestor_that_has_records_for_it(cluster):
+    """[RDG-41]"""
+    cluster.split_behind(1, 2, 0)
+    front = refreshing.seed_unrecovered_range(cluster.open(), ROOT, 3)
+
+    assert cluster.consume(front, LEFT) == MetadataUnavailable()
+    assert cluster.consume(front, LEFT, Cursor(0, 2)) == MetadataUnavailable()
+    assert cluster.consume(front, LEFT, Cursor(0, 3)) == Page((), Cursor(1, 0), ())
+    assert len(cluster.consume(refreshing.seed_range_state(front, ROOT, 3, 3), LEFT).records) == 3
+
+
+def test_a_counter_that_is_behind_ends_a_read_and_an_ancestor_early(cluster):
+    """[RDG-1, RDG-32]"""
+    cluster.split_behind(1, 2)
+    front = refreshing.seed_range_state(cluster.open(), ROOT, 1, 1)
+
+    page = cluster.consume(front, LEFT)
+
+    assert reading.read(front, ROOT, 1, 9, cluster.read) == Eof()
+    assert (len(page.records), page.cursor, page.skips) == (1, Cursor(1, 0), ())
+
+
+@pytest.mark.parametrize("behind", [(), (4,), (0,), (0, 0), (0, 4)])
+def test_a_loss_in_an_ancestor_is_told_whatever_lies_behind_it(cluster, behind):
+    """[RDG-20, RDG-22]"""
+    front = cluster.split_behind(4, 8, *behind)
+    cluster.tell(DeleteSegment(S1))
+
+    assert skipped(cluster.consume(cluster.refresh(front), LEFT)) == [(4, 8)]
+
+
+def test_an_empty_segment_tells_a_loss_to_a_frontend_that_never_learned_the_end(cluster):
+    """[RDG-22, RDG-41]"""
+    cluster.split_behind(4, 0)
+    cluster.tell(DeleteSegment(S0))
+
+    for front in (cluster.open(), refreshing.seed_unrecovered_range(cluster.open(), ROOT, 2)):
+        assert skipped(cluster.consume(front, LEFT)) == [(0, 4)]
+
+
+def test_a_store_that_answers_eof_below_the_edge_ends_an_ancestor_without_a_skip(cluster):
+    """[RDG-20]"""
+    front = cluster.split_behind(4, 8)
+    del cluster.logs[S0]
+
+    assert cluster.consume(front, LEFT) == Page((), Cursor(1, 0), ())
+
+
+def test_an_empty_page_stays_before_a_hole_and_moves_past_an_expired_beginning(cluster):
+    """[RDG-38, RDG-19]"""
+    cluster.tell(opened(S0), sealed(S0, 1), opened(S1, 1), sealed(S1, 1), opened(S2, 2))
+    front = cluster.plan(cluster.open())
+
+    cluster.tell(DeleteSegment(S1))
+    hole = cluster.consume(cluster.refresh(front), ROOT, Cursor(0, 1))
+    cluster.tell(DeleteSegment(S0))
+    beginning = cluster.consume(cluster.refresh(front), ROOT, Cursor(0, 1))
+
+    assert (hole.cursor, skipped(hole)) == (Cursor(0, 1), [])
+    assert (beginning.cursor, skipped(beginning)) == (Cursor(0, 2), [(1, 1)])

@@ -1,0 +1,284 @@
+"""Event logs of simulated clusters, with the holes that real logs have."""
+
+import json
+import lzma
+from collections import Counter
+from dataclasses import replace
+from itertools import chain, count
+from math import inf
+from pathlib import Path
+from random import Random
+
+from malachi_model.checker.model.calls.terms import write_line
+from malachi_model.checker.observe.histories import native
+from malachi_model.checker.observe.histories.history_judge import judge as judge_history
+from malachi_model.checker.observe.logs.lines import events_in
+from malachi_model.checker.observe.logs.log_format import KINDS
+from malachi_model.checker.observe.logs.log_judge import Judge, judge_events
+from malachi_model.checker.observe.logs.log_report import Report
+from malachi_model.checker.observe.logs.segment_facts import Facts, lasting_losses, open_losses
+from malachi_model.checker.observe.simulation.actions import Actions
+from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
+from malachi_model.checker.observe.simulation.event_log import Unlogged, log_of
+from malachi_model.checker.observe.simulation.implementations import BROKERS, Local
+from malachi_model.checker.observe.simulation.run_types import Called, Entry, Stored
+from malachi_model.checker.observe.simulation.schedule import (
+    Dice,
+    Settings,
+    Shape,
+    drawn,
+    schedule_of,
+)
+from malachi_model.checker.observe.simulation.seeded_run import (
+    begin,
+    create_topics,
+    history_of,
+    open_frontends,
+    play,
+)
+from malachi_model.reference import store
+from malachi_model.spec.commands import (
+    DeleteSegment,
+    RegisterSegment,
+    SealSegment,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.replies import Appended, Ok
+from malachi_model.spec.vocabulary import RangeId, Record, SegmentId
+
+HIGH = 2**63 - 2**32
+
+
+def run_of(seed, faulty=None, **shape):
+    """A run whose first frontend may be a defective broker."""
+    schedule = schedule_of(str(seed), Shape(**shape))
+    return play(schedule, [Local(faulty), *[Local()] * (schedule.shape.frontends - 1)])
+
+
+def departing(faulty, **shape):
+    """Return the first run in which a defective broker has a mismatch."""
+    runs = (run_of(seed, faulty, **shape) for seed in range(100))
+    return next(each for each in runs if each.departure)
+
+
+def stored(name):
+    """Return the logs, or the log and the history, of a run that release 9734c5a played.
+
+    The run behind a seed belongs to one release, so a test that needs one very run keeps it here.
+    """
+    path = Path(__file__).parents[1] / "data" / "runs" / f"{name}.json.xz"
+    return json.loads(lzma.decompress(path.read_bytes()))
+
+
+def judged(lines):
+    """The report on a log, whose lines are objects."""
+    report = Report()
+    judge_events(events_in(map(write_line, lines), report), Judge(report))
+    return report
+
+
+def numbered(events):
+    """Events with the numbers that they have if no others are logged."""
+    numbers = Counter()
+    for event in events:
+        life = event["node"], event.get("incarnation")
+        numbers[life] += 1
+        yield event | {"n": numbers[life]}
+
+
+def thinned(lines, kinds, *, has_stamps=True, has_counts=True):
+    """A whole log with only some kinds, and perhaps without stamps or counts of the others."""
+    names = {name for kind in kinds for name in KINDS[kind]}
+    events, unlogged = [], Unlogged(kinds if has_counts else KINDS)
+    for each in lines:
+        life = each.get("node"), each.get("incarnation")
+        if each.get("event") in names:
+            events.append(each | unlogged.field(life) if "before" in each else each)
+        else:
+            unlogged.count(life, each.get("event"))
+    events = list(numbered(events))
+    for each in () if has_stamps else events:
+        each.pop("before", None)
+        each.pop("after", None)
+    return [lines[0] | {"kinds": list(kinds)}, *events, {"footer": {"events": len(events)}}]
+
+
+def outside_the_log(run):
+    """The values that are not where a frontend heard them to be, and those that are nowhere.
+
+    A client history misses such a loss where a skip for expired records happens to cover it. This
+    follows values through the simulated stores, and shares nothing with the judge.
+    """
+    told, listed, copies, kept = list(run.acknowledged), {}, {}, set()
+
+    def close(one):
+        start, edge, primary = listed.pop(one)
+        log = copies.get((one, primary))
+        kept.update(
+            (one, r.offset, r.value)
+            for r in (log.records if log else ())
+            if start <= r.offset < edge
+        )
+
+    for step in run.steps:
+        match step:
+            case Called(op="produce"):
+                taken = [each[:2] for each in step.effects if isinstance(each.answer, Appended)]
+                told += [(batch.segment, got.last, batch.records) for batch, got in taken]
+            case Stored():
+                copies[step.segment_id, step.broker] = step.log
+            case Entry(command=RegisterSegment(_, one, replicas, start), reply=Ok()):
+                listed[one] = [start, inf, replicas[0]]
+            case Entry(command=SealSegment(one, length), reply=Ok()):
+                listed[one][1] = listed[one][0] + length
+            case Entry(command=SetSegmentReplicas(one, (primary, *_)), reply=Ok()):
+                listed[one][2] = primary
+            case Entry(command=DeleteSegment(one), reply=Ok()):
+                close(one)
+    for one in list(listed):
+        close(one)
+    misplaced = {
+        record.value
+        for one, last, records in told
+        for offset, record in enumerate(records, last + 1 - len(records))
+        if (one, offset, record.value) not in kept
+    }
+    return misplaced, misplaced - {value for *_, value in kept}
+
+
+def anomalies_in(run):
+    """Return what `conform history` finds in the client history of a run."""
+    return judge_history(native.read(enumerate(history_of(run), 1))).anomalies
+
+
+def has_emptied_a_range(run):
+    """Return whether retention has removed the last segment that some range listed."""
+    listed = set()
+    for step in run.steps:
+        match step:
+            case Entry(command=RegisterSegment(_, one), reply=Ok()):
+                listed.add(one)
+            case Entry(command=DeleteSegment(one), reply=Ok()):
+                listed.remove(one)
+                if all(each.range_id != one.range_id for each in listed):
+                    return True
+    return False
+
+
+def run_with_holes(seed):
+    """A correct run and its log: clocks are off, and kinds, stamps or lines are missing."""
+    random = Random(seed)
+    run = run_of(
+        seed,
+        frontends=random.randint(2, 4),
+        actions=random.choice((80, 80, 200)),
+        mode=random.choice(("raft",) * 5 + ("authoritative",)),
+        first_offset=random.choice((0, 0, 0, HIGH)),
+    )
+    kinds = random.sample(list(KINDS), random.choice((13, 13, 12, 12, 11, 9, 6, 3)))
+    skew = random.choice((0, 5, 50, 500, 5000))
+    header, *events, footer = log_of(run, kinds, skew, has_stamps=random.random() < 0.9)
+    whole = len(events)
+    if random.random() < 0.25:
+        events = events[random.randint(0, whole // 2) :]
+    if random.random() < 0.15:
+        events = events[: random.randint(len(events) // 2, len(events))]
+    if random.random() < 0.15:
+        events = [each for each in events if random.random() < 0.98]
+    if random.random() < 0.15:
+        order = {node: random.random() for node in sorted({each["node"] for each in events})}
+        events.sort(key=lambda each: order[each["node"]])
+    for each in events if random.random() < 0.3 else ():
+        each.pop("unlogged", None)
+    return run, [header, *events, *([footer] if len(events) == whole else [])]
+
+
+def logs_to_cut(seed):
+    """A correct run and five of its logs.
+
+    One has holes, and two lack stamps. Two are joined files: one for each node, and one for all
+    but a store or a vnode, whose own file follows.
+    """
+    run, lines = run_with_holes(seed)
+    logs, random = [lines], Random(seed)
+    for skew in (0, random.choice((5, 50, 500))):
+        kinds = list(KINDS)
+        if not skew:
+            others = ["append", "fence", "copy", "seal", "read"]
+            kinds = ["command", "produce", *random.sample(others, random.randint(0, 4))]
+        header, *events, _ = log_of(run, kinds, skew, has_stamps=False)
+        begin = random.choice((0, 0, random.randint(0, len(events) // 2)))
+        logs.append([header, *events[begin:]])
+    header, *events, _ = log_of(run, KINDS, random.choice((0, 50)), has_stamps=False)
+    nodes = sorted({each["node"] for each in events})
+    random.shuffle(nodes)
+    late = random.choice([each["node"] for each in events if each["event"] in {"command", "copy"}])
+    for groups in ([{node} for node in nodes], [{*nodes} - {late}, {late}]):
+        files = ([each for each in events if each["node"] in group] for group in groups)
+        logs.append([x for own in files for x in (header, *own, {"footer": {"events": len(own)}})])
+    return run, logs
+
+
+def first_alarming_cut(lines):
+    """After how many lines a cut first makes the judge find harm or an impossible event, or 0.
+
+    To judge each prefix anew would take hundreds of times as long. So one judge reads the log, and
+    a prefix is judged only where that judge holds a loss or a claim of which it has no doubt.
+    """
+    report = Report()
+    judge = Judge(report)
+    for event in events_in(map(write_line, lines), report):
+        judge.take(event)
+        if report.impossible or report.harm or has_verdict(judge.segments, report.margin):
+            cut = judged(lines[: event.place.line])
+            if cut.impossible or cut.harm:
+                return event.place.line
+    return 0
+
+
+def has_verdict(segments, margin):
+    """Whether the end of the log would turn something that waits into an alarm."""
+    known, claims = segments._facts, segments._claims  # noqa: SLF001
+    for one, facts in known.items():
+        loss = next(chain(lasting_losses(facts, margin), open_losses(facts)), None)
+        if loss and not segments._unknown(one, facts, loss):  # noqa: SLF001
+            return True
+    waiting = ((each, known.get(each.segment_id, Facts())) for each in claims)
+    return any(not (segments._is_supported(*one) or segments._doubt(*one)) for one in waiting)  # noqa: SLF001
+
+
+def endless_log(segments):
+    """The log of one cluster that never ends. Retention keeps so many segments, near 2^63."""
+    shape = Shape(faults=("delay", "lose", "restart"))
+    schedule = replace(schedule_of("1", shape), settings=Settings(1, 3, 40, False, 0.04))
+    cluster, root = DetailedSimulation(schedule, [Local()] * 3), RangeId("t", 0)
+    create_topics(cluster)
+    for number in range(segments):
+        one, start = SegmentId(root, number), HIGH + number
+        cluster.apply(RegisterSegment(root, one, BROKERS[:1], start))
+        log = store.append(store.Log(start), (Record(None, b"old"),))[0]
+        cluster.put("copy", one, "b1", store.fence(log)[0])
+        cluster.apply(SealSegment(one, 1, 42, 0))
+    open_frontends(cluster)
+    cluster.judge = lambda *_, **__: cluster.facts.clear()  # the observer's notes would only grow
+    actions = Actions(cluster)
+    yield next(log_of(cluster.run))
+    yield from numbered(each for seed in count() for each in go_on(actions, seed, segments))
+
+
+def go_on(actions, seed, segments):
+    """The events of some more actions, of which the cluster then keeps nothing."""
+    cluster, run = actions.cluster, actions.cluster.run
+    for action in drawn(Dice(seed), run.schedule.shape, 40, cluster.time):
+        if action.name not in {"split", "merge", "history"}:
+            cluster.advance(action.at)
+            begin(actions, action)
+    for one in sorted(actions.listed.segments)[:-segments]:
+        cluster.apply(DeleteSegment(one))
+        cluster.remove(one, sorted(cluster.copies(one)))
+    cluster.write_down(is_in_call=False)
+    _, *events, _ = log_of(run)
+    cluster.world = replace(cluster.world, told=None)
+    for kept in (run.steps, run.seen, run.acknowledged):
+        kept.clear()
+    return events

@@ -1,0 +1,358 @@
+"""One story of a partition, told as each tool that `conform history` reads would write it down."""
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+from random import Random
+from typing import Any
+
+from tests.support.client_histories import Line, consume, produce, rec, whole
+
+Cell = tuple[int, str]
+"""An offset and the value there."""
+
+FAULTS = ("lost", "all lost", "swapped", "doubled", "a stranger", "refused and stored")
+
+
+@dataclass
+class Story:
+    """Sends one after the other, perhaps a reading, perhaps a fault, and a reading to the end."""
+
+    sent: list[tuple[str, str, int | None]] = field(default_factory=list)
+    """Value, outcome and offset."""
+    early: list[Cell] = field(default_factory=list)
+    """What a first reader was given."""
+    late: list[Cell] = field(default_factory=list)
+    """What the last reader was given, who read from the beginning to the end."""
+    pages: list[int] = field(default_factory=list)
+    """How large pages are, in turn."""
+
+
+def story(random: Random, fault: str | None, length: int = 8) -> Story:
+    """A random story with a fault, or without one."""
+    told = Story(pages=[random.choice([1, 2, 5]) for _ in range(3)])
+    offset, log = 0, []
+    for number in range(random.randint(2, length)):
+        outcome = "ok" if number < 2 else random.choice(["ok", "ok", "lost", "fail"])
+        if fault == "refused and stored" and number == 1:
+            outcome = "fail"
+        is_stored = outcome == "ok" or (outcome == "lost" and random.random() < 0.5)
+        told.sent.append((f"v{number}", outcome, offset if outcome == "ok" else None))
+        if is_stored:
+            log.append((offset, f"v{number}"))
+            offset += random.choice([1, 1, 1, 2])
+    if random.random() < 0.5:
+        told.early = log[: random.randint(1, len(log))]
+    told.late = broken(random, log, told, fault)
+    return told
+
+
+def broken(random: Random, log: list[Cell], told: Story, fault: str | None) -> list[Cell]:
+    """What is left of a log after a fault."""
+    acknowledged = [(at, value) for value, outcome, at in told.sent if outcome == "ok"]
+    if fault == "lost":
+        gone = random.choice(acknowledged)
+        log = [cell for cell in log if cell != gone]
+    elif fault == "all lost":
+        log = []
+    elif fault == "swapped":
+        first, second = sorted(random.sample(acknowledged, 2))
+        new = {first: (first[0], second[1]), second: (second[0], first[1])}
+        log = [new.get(cell, cell) for cell in log]
+    elif fault == "doubled":
+        log = [*log, (log[-1][0] + 1, random.choice(log)[1])]
+    elif fault == "a stranger":
+        log = [*log, (log[-1][0] + 1, "stranger")]
+    elif fault == "refused and stored":
+        log = [*log, (log[-1][0] + 1, "v1")]
+    if fault and random.random() < 0.5:  # written anew, without gaps
+        log = list(enumerate(value for _, value in log))
+    return log
+
+
+def paged(cells: Sequence[Cell], sizes: Sequence[int]) -> Iterator[list[Cell]]:
+    """A reading in pages."""
+    at, turns = 0, count()
+    while at < len(cells):
+        size = sizes[next(turns) % len(sizes)]
+        yield list(cells[at : at + size])
+        at += size
+
+
+def native(told: Story) -> str:
+    """As a recorder of our own format writes it."""
+    calls = count()
+    lines: list[Line] = []
+    for value, outcome, _ in told.sent:
+        call = next(calls)
+        lines += [produce(call, value), {outcome: call}]
+    for cells, is_final in ((told.early, False), (told.late, True)):
+        cursor: Any = "start"
+        pages = [*paged(cells, told.pages), *([[]] if is_final else [])]
+        for page in pages:
+            call = next(calls)
+            lines.append(consume(call, cursor, **({"final": True} if is_final else {})))
+            cursor = page[-1][0] + 1 if page else cursor
+            records = [rec(value) for _, value in page]
+            lines.append({"ok": call, "records": records, "cursor": cursor})
+    return written(whole(*lines))
+
+
+def written(lines: Sequence[object]) -> str:
+    """A JSON line for each."""
+    return "".join(json.dumps(line) + "\n" for line in lines)
+
+
+PLACE = {"topic": "t", "partition": 0}
+
+
+def producer_log(told: Story) -> str:
+    """As Kafka's VerifiableProducer prints it. Its last send ends at the time 500."""
+    lines: list[Line] = [{"timestamp": 0, "name": "startup_complete"}]
+    for value, outcome, offset in told.sent:
+        event = {"timestamp": 500, "key": None, "value": value, "topic": "t"}
+        if outcome == "ok":
+            event |= {"name": "producer_send_success", "partition": 0, "offset": offset}
+        else:
+            error = "class org.apache.kafka.common.errors.TimeoutException"
+            event |= {"name": "producer_send_error", "exception": error, "message": "Expiring"}
+        lines.append(event)
+    lines.append({"timestamp": 501, "name": "shutdown_complete"})
+    lines.append({"timestamp": 501, "name": "tool_data", "sent": len(told.sent), "acked": 1})
+    return written(lines)
+
+
+def consumer_log(cells: Sequence[Cell], sizes: Sequence[int], began: int) -> str:
+    """As Kafka's VerifiableConsumer prints it with --verbose."""
+    time = count(began)
+    lines: list[Line] = [
+        {"timestamp": next(time), "name": "startup_complete"},
+        {"timestamp": next(time), "name": "partitions_revoked", "partitions": []},
+        {"timestamp": next(time), "name": "partitions_assigned", "partitions": [PLACE]},
+    ]
+    for page in paged(cells, sizes):
+        lines += [
+            {"timestamp": next(time), "name": "record_data", "key": None, "value": value}
+            | PLACE
+            | {"offset": offset}
+            for offset, value in page
+        ]
+        summary = {**PLACE, "count": len(page), "minOffset": page[0][0], "maxOffset": page[-1][0]}
+        consumed = {"name": "records_consumed", "count": len(page), "partitions": [summary]}
+        offsets = [{**PLACE, "offset": page[-1][0] + 1}]
+        committed = {"name": "offsets_committed", "offsets": offsets, "success": True}
+        lines += [{"timestamp": next(time), **each} for each in (consumed, committed)]
+    lines.append({"timestamp": next(time), "name": "shutdown_complete"})
+    return written(lines)
+
+
+def operations(told: Story) -> list[Line]:
+    """As the kafka workload of Jepsen records it."""
+    lines: list[Line] = []
+
+    def both(process: int, name: str, asked: Any, kind: str, got: Any, **more: Any) -> None:
+        for type_, value in (("invoke", asked), (kind, got)):
+            entry = {"process": process, "type": type_, "f": name, "value": value, **more}
+            lines.append({**entry, "time": len(lines) * 1000, "index": len(lines)})
+
+    for value, outcome, offset in told.sent:
+        number = int(value[1:])
+        kind = {"lost": "info"}.get(outcome, outcome)
+        got = ["send", 5, [offset, number]] if outcome == "ok" else ["send", 5, number]
+        both(0, "send", [["send", 5, number]], kind, [got])
+    for process, cells in ((1, told.early), (2, told.late)):
+        if process == 1 and not cells:
+            continue
+        both(process, "assign", [5], "ok", [5], **{"seek-to-beginning?": True})
+        for page in paged(cells, told.pages):
+            pairs = [[at, 99 if value == "stranger" else int(value[1:])] for at, value in page]
+            both(process, "poll", [["poll"]], "ok", [["poll", {"5": pairs}]])
+        if process == 2:
+            for _ in range(3):
+                both(process, "poll", [["poll"]], "ok", [["poll", {}]])
+    lines.insert(2, {"process": "nemesis", "type": "info", "f": "kill", "value": None, "time": 1})
+    return lines
+
+
+WORDS = frozenset({"invoke", "ok", "fail", "info", "send", "poll", "assign", "nemesis", "kill"})
+
+
+def edn(term: Any) -> str:
+    """A term in EDN, as Clojure prints it."""
+    if term is None:
+        return "nil"
+    if isinstance(term, bool):
+        return str(term).lower()
+    if isinstance(term, dict):
+        return "{" + ", ".join(f"{key_of(key)} {edn(term[key])}" for key in term) + "}"
+    if isinstance(term, list):
+        return "[" + " ".join(map(edn, term)) + "]"
+    if isinstance(term, str):
+        return f":{term}" if term in WORDS else json.dumps(term)
+    return str(term)
+
+
+def key_of(key: str) -> str:
+    """The key of a map: of an operation a keyword, of a poll a number."""
+    return key if key.isdigit() else f":{key}"
+
+
+class Cluster:
+    """Two keys that several processes of Jepsen's kafka workload use at the same time."""
+
+    def __init__(self, random: Random) -> None:
+        self.random = random
+        self.logs: dict[int, list[Cell]] = {1: [], 2: []}
+        self.lines: list[Line] = []
+        self.open: dict[int, tuple[str, Any, Any]] = {}
+        self.at: dict[int, dict[int, int]] = {}
+        """For each process and key the offset from which it reads on."""
+        self.committed = {1: 0, 2: 0}
+        self.values = count()
+
+    def history(self, length: int, gone: int = 0) -> list[Line]:
+        """Some steps, then as many acknowledged records are gone, then readings to the end."""
+        for _ in range(length):
+            process = self.random.randrange(4)
+            (self.end if process in self.open else self.begin)(process)
+        for process in list(self.open):
+            self.end(process)
+        sent = {
+            each["value"][0][2][1]
+            for each in self.lines
+            if each["type"] == "ok" and each["f"] == "send"
+        }
+        for key, log in self.logs.items():
+            for cell in self.random.sample(log, len(log)):
+                if gone and cell[1] in sent:
+                    self.logs[key].remove(cell)
+                    gone -= 1
+        for process in (8, 9):
+            self.entry(process, "invoke", "assign", [1, 2], **{"seek-to-beginning?": True})
+            self.entry(process, "ok", "assign", [1, 2], **{"seek-to-beginning?": True})
+            self.at[process] = {1: 0, 2: 0}
+            empty = 0
+            while empty < 3:
+                self.entry(process, "invoke", "poll", [["poll"]])
+                found = self.poll(process)
+                empty = 0 if found else empty + 1
+                self.entry(process, "ok", "poll", [["poll", found]])
+        return self.lines
+
+    def entry(self, process: int, kind: str, name: str, value: Any, **more: Any) -> None:
+        """Write an entry down."""
+        self.lines.append({"process": process, "type": kind, "f": name, "value": value, **more})
+
+    def begin(self, process: int) -> None:
+        """A process begins something; a send is stored now or at its end."""
+        name = self.random.choice(["send", "send", "poll", "poll", "poll", "assign"])
+        if name == "send":
+            key, value = self.random.choice([1, 2]), next(self.values)
+            asked: Any = [["send", key, value]]
+            at = self.store(key, value) if self.random.random() < 0.5 else None
+            self.open[process] = name, asked, at
+        else:
+            asked = [["poll"]] if name == "poll" else [1, 2]
+            got = self.poll(process) if name == "poll" and self.random.random() < 0.5 else None
+            self.open[process] = name, asked, got
+        self.entry(process, "invoke", name, asked)
+
+    def end(self, process: int) -> None:
+        """It ends, well or not."""
+        name, asked, got = self.open.pop(process)
+        if name == "assign":
+            self.at[process] = dict(self.committed)
+            self.entry(process, "ok", name, asked)
+        elif name == "poll":
+            found = self.poll(process) if got is None else got
+            self.entry(process, "ok", name, [["poll", found]])
+        elif got is None and self.random.random() < 0.3:
+            self.entry(process, self.random.choice(["fail", "info"]), name, asked)
+        else:
+            _, key, value = asked[0]
+            at = self.store(key, value) if got is None else got
+            if self.random.random() < 0.2:
+                self.entry(process, "info", name, asked)
+            else:
+                self.entry(process, "ok", name, [["send", key, [at, value]]])
+
+    def store(self, key: int, value: int) -> int:
+        """Append a record; sometimes a transaction leaves a gap."""
+        log = self.logs[key]
+        at = log[-1][0] + self.random.choice([1, 1, 2]) if log else 0
+        log.append((at, value))
+        return at
+
+    def poll(self, process: int) -> dict[str, list[Cell]]:
+        """What a process is given of the keys that are its own, or of some of them."""
+        found = {}
+        positions = self.at.get(process, {})
+        for key, position in positions.items():
+            page = [cell for cell in self.logs[key] if cell[0] >= position][
+                : self.random.choice([0, 1, 3]) if process < 8 else 3
+            ]
+            if page:
+                found[str(key)] = [list(cell) for cell in page]
+                positions[key] = page[-1][0] + 1
+                if self.random.random() < 0.5:
+                    self.committed[key] = max(self.committed[key], positions[key])
+        return found
+
+
+def group_logs(random: Random, gone: int = 0) -> list[str]:
+    """Two Kafka producers that count alike, and a group of consumers that is rebalanced.
+
+    So many records were acknowledged and are gone before anybody reads them.
+    """
+    logs: list[list[Cell]] = [[], []]
+    ends = [0, 0]
+    told: list[list[Line]] = [[{"name": "startup_complete"}] for _ in range(2)]
+    acknowledged = []
+    for value in range(random.randint(2, 12)):
+        for lines in told:
+            partition = random.randrange(2)
+            outcome = random.choice(["success", "success", "success", "error", "error but stored"])
+            event = {"key": None, "value": str(value), "topic": "t"}
+            if outcome == "success":
+                place = {"partition": partition, "offset": ends[partition]}
+                lines.append({"name": "producer_send_success", **event, **place})
+                acknowledged.append((partition, (ends[partition], str(value))))
+            else:
+                lines.append({"name": "producer_send_error", **event})
+            if outcome != "error":
+                logs[partition].append((ends[partition], str(value)))
+                ends[partition] += random.choice([1, 1, 2])
+    for partition, cell in random.sample(acknowledged, min(gone, len(acknowledged))):
+        logs[partition].remove(cell)
+    if random.random() < 0.5:
+        told[0].append({"name": "shutdown_complete"})
+    told[1].append({"name": "shutdown_complete"})
+    return [*map(written, told), *consumed(random, logs)]
+
+
+def consumed(random: Random, logs: list[list[Cell]]) -> list[str]:
+    """What two consumers print who read all partitions to their end, in turns."""
+    begun = [{"name": "startup_complete"}, {"name": "partitions_assigned", "partitions": []}]
+    told: list[list[Line]] = [list(begun) for _ in range(2)]
+    committed, time = [0, 0], count()
+    while any(log and committed[at] <= log[-1][0] for at, log in enumerate(logs)):
+        for at, log in enumerate(logs):
+            lines = told[random.randrange(2)]
+            place = {"topic": "t", "partition": at}
+            lines.append({"name": "partitions_assigned", "partitions": [place]})
+            position = committed[at]
+            for _ in range(random.randrange(3)):
+                page = [cell for cell in log if cell[0] >= position][: random.choice([1, 2, 4])]
+                for offset, value in page:
+                    record = {"key": None, "value": value, "offset": offset, **place}
+                    lines.append({"timestamp": next(time), "name": "record_data", **record})
+                if page:
+                    summary = {**place, "count": len(page)}
+                    consumed = {"count": len(page), "partitions": [summary]}
+                    lines.append({"name": "records_consumed", **consumed})
+                    position = page[-1][0] + 1
+                    if random.random() < 0.6:
+                        committed[at] = position
+            lines.append({"name": "partitions_revoked", "partitions": [place]})
+    return list(map(written, told))

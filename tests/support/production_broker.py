@@ -1,0 +1,105 @@
+"""A broker that behaves as one in production does: free where it may be, and with its real faults.
+
+It is the reference with other reads, a mended heal, and the mistakes that were seen there.
+"""
+
+from dataclasses import replace
+
+from malachi_model.checker.conform.faulty import (
+    no_replicas_crashes,
+    stuck_before_empty,
+    unknown_loss_unsaid,
+)
+from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
+from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Passing, Run
+from malachi_model.checker.model.calls.operations import OPERATIONS, Operation, operation_with
+from malachi_model.checker.model.findings.remedies import head_moved_by_what_took
+from malachi_model.reference import rolling
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec.replies import Eof, ReadReply, Records
+from malachi_model.spec.vocabulary import Broker, Count, Offset, SegmentId, State
+
+READS = ("read", "read_consume", "stream_history", "read_history")
+PRODUCES = ("produce", "produce_plan")
+HISTORY = 1000
+
+
+class Careful(Passing):
+    """Asks for a whole page, or for all that is known to be there, and cuts it afterwards.
+
+    An end below what is known to be stored is believed only once every replica has answered it.
+    """
+
+    def __init__(self, front: Frontend, effects: Effects, page: int) -> None:
+        super().__init__(effects)
+        self._front = front
+        self._page = page
+
+    def read(
+        self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
+    ) -> ReadReply:
+        """Read from a log."""
+        segment = metadata_of(self._front.view, segment_id.range_id.topic).segments[segment_id]
+        known = self._front.offsets.get(segment_id.range_id, 0) - offset
+        asked = self._page
+        if segment.state is State.SEALED:
+            asked = min(asked, segment.start_offset + (segment.length or 0) - offset)
+        others = [one for one in segment.replica_set if one != broker]
+        for one in (broker, *others):
+            answer = self.effects.read(one, segment_id, offset, Count(asked))
+            if asked == 0 or known <= 0 or answer not in (Eof(), Records(())):
+                break
+        if isinstance(answer, Records):
+            return Records(answer.records[:max_records])
+        return answer
+
+
+def careful(call: Run) -> Run:
+    """The call with such reads."""
+
+    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        return call(front, args, Careful(front, effects, args.get("max", HISTORY)))
+
+    return run
+
+
+def nothing_asked_for(call: Run) -> Run:
+    """Ask a store for no records where none are wanted, and answer what comes."""
+
+    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        if args["max"] > 0:
+            return call(front, args, effects)
+        return OPERATIONS["read"].run(front, {**args, "max": 1}, Careful(front, effects, 0))
+
+    return run
+
+
+def healed(op: str) -> Run:
+    """A heal whose refused moves leave the head where it was."""
+    return operation_with(op, head_moved_by_what_took).run
+
+
+def gone_segment_stays_owed(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+    """Answer a fence by the view alone: what is gone and still active there stays owed."""
+    given = [args[name] for name in OPERATIONS["record_fence"].arguments]
+    roll = args["roll"]
+    segment = metadata_of(front.view, roll.range_id.topic).segments.get(roll.segment_id)
+    is_active = segment is not None and segment.state is State.ACTIVE
+    call = rolling.record_seal if is_active else rolling.record_fence
+    return call(front, *given, effects.command)
+
+
+def newest() -> ReferenceAdapter:
+    """The broker, ready to be judged."""
+    runs: dict[str, Run] = {op: no_replicas_crashes(OPERATIONS[op].run) for op in PRODUCES}
+    for op in READS:
+        runs[op] = no_replicas_crashes(careful(OPERATIONS[op].run))
+    runs["read"] = nothing_asked_for(stuck_before_empty(runs["read"]))
+    runs["read_consume"] = stuck_before_empty(unknown_loss_unsaid(runs["read_consume"]))
+    runs |= {op: healed(op) for op in ("apply_heal", "apply_heal_reply")}
+    runs["record_fence"] = gone_segment_stays_owed
+    calls: dict[str, Operation] = {
+        op: replace(OPERATIONS[op], run=run, grouped=None) for op, run in runs.items()
+    }
+    return reference_adapter({**OPERATIONS, **calls}, "a broker in production")

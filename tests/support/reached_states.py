@@ -1,0 +1,178 @@
+"""Evaluates the invariant of the proof of durability in the states of an open search.
+
+The search does not keep a segment's history, so it is rebuilt along each run. A record counts as
+acknowledged once a majority holds it in an active segment, or an answer under way says so.
+"""
+
+from collections import Counter, deque
+from dataclasses import replace
+from functools import cache
+from itertools import permutations
+
+from malachi_model.checker.model.cluster.open_search import OpenSpace
+from malachi_model.checker.model.cluster.stepping import Stepper
+from malachi_model.checker.model.scopes.naming import rules_of, world_named
+from malachi_model.checker.prove.durability import invariant
+from malachi_model.checker.prove.durability.invariant import NO_COPY, Copy, History
+from malachi_model.checker.prove.durability.scenes import premise_of
+from malachi_model.checker.prove.durability.symbols import entry_of, number_of, numbers_of
+from malachi_model.reference.vnodes import merged
+from malachi_model.spec.commands import DeleteSegment, SealSegment, SetSegmentReplicas
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Appended
+from malachi_model.spec.vocabulary import Dispatch, Roll
+
+NEVER = History(0, False, 0, (1, 2, 3), 0, 0, False, 0, False, False, (1, 2, 3), 0, None)
+
+
+def is_in_scope(task):
+    """Whether the proof has an act: it assumes that no operator moves a replica by hand."""
+    return task.name not in {"move_segment", "hear_of_brokers"}
+
+
+def after_a_step(past, control, disks):
+    """Return the histories after a step, without their copies."""
+    listed = merged(control).segments
+    for segment_id in {*past, *listed}:
+        it = past.get(segment_id)
+        if segment_id not in listed:
+            past = past.set(segment_id, replace(it, is_listed=False, is_expired=True))
+            continue
+        start, edge, replicas, moves = entry_of(listed[segment_id])
+        if it is None:
+            it = replace(NEVER, seq=segment_id.seq, is_opened=True, first_replicas=replicas)
+            it = replace(it, start=start, written=start, acknowledged=start)
+        ends = {number_of(b): log.end for b, log in disks.get(segment_id, {}).items()}
+        held = [ends.get(each, it.start) for each in it.first_replicas]
+        it = replace(it, written=max(it.written, held[0]), is_expired=start != it.start)
+        if not it.is_sealed:
+            it = replace(it, acknowledged=sorted(held)[1], is_sealed=edge is not None)
+            it = replace(it, edge=edge or 0)
+        past = past.set(segment_id, replace(it, is_listed=True, replicas=replicas, moves=moves))
+    return past
+
+
+def with_copies(past, disks, segment_id):
+    copies = {
+        number_of(broker): Copy(True, log.start, log.end, log.fenced)
+        for broker, log in disks.get(segment_id, {}).items()
+    }
+    return replace(past.get(segment_id, NEVER), copy_at=lambda each: copies.get(each, NO_COPY))
+
+
+def of_cluster(past, control, disks):
+    """Yield each part of the invariant that is about the log and the copies, with its value."""
+    known = {each: with_copies(past, disks, each) for each in {*past, *disks}}
+    for segment_id, it in known.items():
+        yield from invariant.of_segment(it, numbers_of(disks.get(segment_id, ())))
+        newest = known[max(each for each in known if each.range_id == segment_id.range_id)]
+        yield applied(invariant.the_newest_segment_stays_listed, it, newest)
+        for log in disks.get(segment_id, {}).values():
+            whole = max(disks[segment_id].values(), key=lambda each: len(each.records))
+            serials = {each.value: whole.start + at for at, each in enumerate(whole.records)}
+            for at, each in enumerate(log.records):
+                given = each.offset, serials.get(each.value, -1), log.start + at
+                yield applied(invariant.a_copy_holds_what_the_primary_wrote, *given)
+    for one, other in permutations(known, 2):
+        if one.range_id == other.range_id:
+            yield applied(invariant.segments_share_no_offset, known[one], known[other])
+    for segment_id, segment in merged(control).segments.items():
+        part = invariant.the_log_lists_a_segment_as_it_is
+        yield applied(part, known[segment_id], entry_of(segment))
+
+
+def applied(part, *given):
+    return part, part(*given)
+
+
+def of_view(view):
+    for segment_id, segment in merged(view).segments.items():
+        yield invariant.a_view_lists_what_the_log_has_listed, segment_id, entry_of(segment)
+
+
+def of_roll(roll):
+    given = roll.start_offset, number_of(roll.primary)
+    yield invariant.a_roll_names_the_primary, roll.segment_id, *given
+
+
+def of_frontend(front):
+    yield from of_view(front.view)
+    for head in front.heads.values():
+        given = head.start_offset, numbers_of(head.replica_set)
+        yield invariant.a_head_is_as_it_was_opened, head.id, *given
+    for roll in front.rolling.values():
+        yield from of_roll(roll)
+
+
+def of_callers(callers):
+    for refresh in (each for own in callers.refreshes.values() for each in own if each.read):
+        yield from of_view(refresh.read.view)
+
+
+def is_acknowledged_within(it, last):
+    return last < it.acknowledged
+
+
+def of_message(task):
+    answered = invariant.a_fence_answers_the_end_of_a_closed_copy
+    for place, each in enumerate(task.given):
+        rest = task.given[place + 1 :]
+        if isinstance(each, Dispatch):
+            given = each.base_offset, numbers_of(each.replica_set)
+            yield invariant.a_head_is_as_it_was_opened, each.segment_id, *given
+            if rest and isinstance(rest[0], Appended):
+                yield is_acknowledged_within, each.segment_id, rest[0].last
+        elif isinstance(each, Roll):
+            yield from of_roll(each)
+            yield from ((answered, each.segment_id, number_of(each.primary), e) for e in rest[:1])
+        elif isinstance(each, SealSegment | SetSegmentReplicas | DeleteSegment):
+            part, *given = premise_of(each)
+            yield part, each.segment_id, *given
+    if task.name in {"next_copy", "decide_failover"}:
+        for segment_id, answer in task.given[-1]:
+            yield answered, segment_id, number_of(answer.broker), answer.end_offset
+
+
+def judge_search(name, **settings):
+    """Return the number of states, how often each part was judged, and the parts that broke."""
+    world = world_named(name)
+    script = replace(world.script, **settings)
+    space = OpenSpace(script, world.faults, Stepper(script.setup, rules_of(name)))
+    judged, broken, step = Counter(), set(), cache(after_a_step)
+
+    def note(claims):
+        for part, holds in claims:
+            assert isinstance(holds, bool)
+            judged[part.__name__] += 1
+            broken.update([] if holds else [part.__name__])
+
+    @cache
+    def judge_cluster(past, control, disks):
+        note(of_cluster(past, control, disks))
+
+    @cache
+    def judge_part(past, disks, claims_of, value):
+        claims = claims_of(value)
+        note(applied(part, with_copies(past, disks, it), *given) for part, it, *given in claims)
+
+    @cache
+    def judge_node(past, node):
+        *fronts, control, disks, _, callers = space.stepper.parts_of(node)
+        past = step(past, control, disks)
+        judge_cluster(past, control, disks)
+        for front in fronts:
+            judge_part(past, disks, of_frontend, front)
+        judge_part(past, disks, of_callers, callers)
+        return past, disks
+
+    seen, left = set(), deque([(space.first, Map())])
+    while left:
+        state, past = left.popleft()
+        past, disks = judge_node(past, state[1])
+        if (state, past) not in seen:
+            seen.add((state, past))
+            for task in state[0].parts[0]:
+                judge_part(past, disks, of_message, task)
+            moves = super(OpenSpace, space).moves(state)  # without the audit, which is no move
+            left += ((move[1], past) for move in moves if is_in_scope(move[3].work.task))
+    return len({state for state, _ in seen}), judged, broken

@@ -1,0 +1,35 @@
+"""Searches that several test files need. Each runs once in a run of the tests."""
+
+from contextlib import contextmanager
+from unittest.mock import patch
+
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.scopes.parallel_searches import Searches
+from malachi_model.checker.report.exunit import todays_runs
+from malachi_model.checker.search.breadth_first import search
+from tests.support.sharing import shared
+
+BUILDS = {each.name: each.build for each in (*DEFECTS, *FINDINGS)}
+
+shortest_run = shared(todays_runs.shortest_run)
+
+
+@shared
+def report_of(name):
+    """Return the report of the plain search for a defect or a finding."""
+    return search(BUILDS[name]())
+
+
+@contextmanager
+def shared_with_commands():
+    """Let `defects` and `findings` use the shared searches in place of their own."""
+
+    def cached(_searches, job):
+        return next((report_of(name) for name in BUILDS if BUILDS[name] == job.build), None)
+
+    with (
+        patch.object(Searches, "cached", cached),
+        patch("malachi_model.checker.commands.core.findings.shortest_run", shortest_run),
+    ):
+        yield

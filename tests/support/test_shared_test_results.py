@@ -1,0 +1,66 @@
+"""What makes `make test` quick hides nothing: shared results, and the mark `slow_except`."""
+
+import pytest
+
+from tests.support import sharing
+
+pytest_plugins = ["pytester"]
+
+HOOK = "from tests.conftest import pytest_pycollect_makeitem"
+CASES = """
+import pytest
+
+@pytest.mark.slow_except({})
+@pytest.mark.parametrize("letter", "abcde")
+def test_it(letter):
+    pass
+"""
+
+
+@pytest.mark.parametrize(("has_workers", "computed"), [(True, "ab"), (False, "aba")])
+def test_a_result_is_shared_only_among_workers(has_workers, computed, tmp_path, monkeypatch):
+    monkeypatch.setattr(sharing, "_folders", [tmp_path] if has_workers else [])
+    calls = []
+    upper = sharing.shared(lambda letter: calls.append(letter) or letter.upper())
+
+    assert [*map(upper, "aba")] == [*"ABA"]
+    assert calls == [*computed]
+
+
+def test_a_failure_is_not_shared(tmp_path, monkeypatch):
+    monkeypatch.setattr(sharing, "_folders", [tmp_path])
+    values = []
+    last = sharing.shared(lambda: values[-1])
+
+    with pytest.raises(IndexError):
+        last()
+    values.append(7)
+
+    assert last() == 7
+
+
+@pytest.fixture(autouse=True)
+def without_plugins(monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+
+
+def selected(pytester, arguments, marks):
+    """Return the letters of the cases that a selection by marks collects, and the exit code."""
+    pytester.makeconftest(HOOK)
+    pytester.makeini("[pytest]\nmarkers =\n slow\n slow_except")
+    pytester.makepyfile(CASES.format(arguments))
+    items, recorded = pytester.inline_genitems("-m", marks)
+    (ended,) = recorded.getcalls("pytest_sessionfinish")
+    return "".join(each.callspec.id for each in ended.session.items if each in items), recorded.ret
+
+
+@pytest.mark.parametrize(
+    ("arguments", "quick", "slow"), [("'b', 'e'", "be", "acd"), ("every=3", "ad", "bce")]
+)
+def test_each_case_is_either_quick_or_slow(arguments, quick, slow, pytester):
+    assert selected(pytester, arguments, "not slow") == (quick, pytest.ExitCode.OK)
+    assert selected(pytester, arguments, "slow") == (slow, pytest.ExitCode.OK)
+
+
+def test_keeping_a_case_that_does_not_exist_fails_the_run(pytester):
+    assert selected(pytester, "'z'", "not slow") == ("", pytest.ExitCode.INTERRUPTED)

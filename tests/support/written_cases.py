@@ -1,0 +1,54 @@
+"""Counterexamples that are written down and run again."""
+
+from unittest.mock import Mock, patch
+from xml.etree import ElementTree as ET
+
+from malachi_model.checker.model.cases.call_cases import run_case
+from malachi_model.checker.model.cases.case_files import parse, written
+from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.model.cases.exporting import export_case
+from malachi_model.checker.model.cases.scope_cases import case_of, stage_of
+from malachi_model.checker.model.scopes.naming import is_scripted
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.report.sequence_diagrams import scene_of, sequence_diagram, sequence_svg
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.tools.explorer import subjects
+from malachi_model.checker.tools.explorer.links import link_of
+from malachi_model.checker.tools.explorer.open_run import Walk
+from malachi_model.checker.tools.explorer.screens import Request, screen_for
+from tests.support.diagram_grammar import faults_of
+
+
+def verdict_of(trace: Trace, world: World) -> str:
+    """What comes of the case that a trace is written as.
+
+    Its diagram and its picture are valid. Its calls, which every finding has, lead where the trace
+    leads, unless a defect leads it elsewhere or a vnode is added, for which there is no call.
+    """
+    scope = scope_named(world.scope)
+    assert scope is not None
+    case = parse(written(case_of(trace, world, scope.show, "case")))
+    scene = scene_of(stage_of(world).model, trace, scope.roles)
+    assert faults_of(sequence_diagram(scene, ["the end"])) == []
+    ET.fromstring(sequence_svg(scene, "case", ["the end"]))  # noqa: S314 - our own
+    exported = export_case(case)
+    is_moved = any(" moves to a new " in each.label for each in trace.moves)
+    assert exported.departs_at is None or world.defect is not None or is_moved
+    assert exported.calls is not None or world.finding is None
+    if is_scripted(world.scope):
+        assert run_case(parse(exported.case)).verdict == "as expected"
+    if name := world.defect or world.finding:
+        assert_explorer_plays(name, trace)
+    return run_case(case).verdict
+
+
+def assert_explorer_plays(name: str, trace: Trace) -> None:
+    """The link to a defect or a finding leads through the states that the search found."""
+    with patch.object(subjects, "search", return_value=Mock(trace=trace)):  # once is enough
+        screen = screen_for(Request(name, at=len(trace.moves)))
+    walk, shown = Walk(link_of(screen.link)), screen.sides[0].violations[0]
+    assert walk.notices == []
+    assert [each.parts for each in walk.past] == [trace.initial, *(e.parts for e in trace.moves)]
+    assert (shown.step, shown.sentence) == (len(trace.moves), trace.law.sentence)
+    assert shown.rule
+    assert shown.cost

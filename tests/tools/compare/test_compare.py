@@ -1,0 +1,232 @@
+"""`malachi-model compare` on edited copies of the project, and on its defects and remedies."""
+
+import ast
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.findings.findings import finding_named
+from tests.support.schemas import validator
+
+ROOT = Path(__file__).resolve().parents[3]
+SMALL = "--scope=roll:batches=1+0,refreshes=0+0,faults=0"
+ALONE = ("--skip=findings", "--skip=scenarios")
+
+
+@pytest.fixture
+def copy(tmp_path):
+    for each in ("spec", "reference", "checker"):
+        ignored = shutil.ignore_patterns("__pycache__")
+        shutil.copytree(ROOT / each, tmp_path / "a copy" / each, ignore=ignored)
+    return tmp_path / "a copy"
+
+
+def edit(file, name, code):
+    """Put code at the beginning of a function, or at the end of a class."""
+    tree = ast.parse(file.read_text("utf-8"))
+    named = (x for x in ast.walk(tree) if isinstance(x, ast.FunctionDef | ast.ClassDef))
+    node = next(each for each in named if each.name == name)
+    at = 1 if isinstance(node, ast.FunctionDef) else len(node.body)
+    node.body[at:at] = ast.parse(code).body
+    file.write_text(ast.unparse(tree), "utf-8")
+
+
+@pytest.fixture
+def compared(capsys):
+    def compare(*arguments):
+        code = run(["compare", *map(str, arguments), "--format=json"])
+        report = json.loads(capsys.readouterr().out)
+        validator("compare").validate(report)
+        return code, report
+
+    return compare
+
+
+@pytest.mark.slow
+def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, capsys, golden):
+    if shutil.which("git") is None:
+        pytest.skip("git is not installed")
+    monkeypatch.chdir(copy)
+    git = ["git", "-c", "user.name=a", "-c", "user.email=a@b", "-c", "commit.gpgsign=false"]
+    for words in ("init -q", "add .", "commit -qm first"):
+        subprocess.run([*git, *words.split()], check=True)
+    edit(copy / "reference/rolling.py", "record_seal", "front = replace(front); print('noise')")
+    monkeypatch.chdir("reference")
+
+    assert run(["compare", "HEAD", SMALL, *ALONE]) == 0
+    golden("compare", capsys.readouterr().out)
+
+
+@pytest.mark.slow
+def test_a_difference_that_a_repair_makes_is_shown_under_its_clause(compared):
+    _, report = compared("--repairs=keep-edge", "--scope=open-single:acts=1", *ALONE)
+
+    assert report["differences"][0]["cause"]["clauses"] == ["REP-10"]
+
+
+@pytest.mark.slow
+def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, tmp_path):
+    rolling, out = copy / "reference/rolling.py", tmp_path / "out"
+    edit(rolling, "forget_sealed", "front = replace(front, fencing=type(front.fencing)())")
+    edit(rolling, "range_awaiting_fence", "assert now < 0")
+    edit(rolling, "record_seal", "assert end_offset != 1")
+    edit(copy / "checker/model/mechanisms/rolling.py", "wait", "return ()")
+    only = ("--scenario=roll-somebody-elses-seal", "--scenario=roll-a-fence-is-awaited-*")
+
+    code, report = compared(ROOT, copy, f"{SMALL[:-1]}1", *only, "--skip=findings", "--out", out)
+
+    told = [(x["cause"]["function"].split(".")[-1], x["kind"]) for x in report["differences"]]
+    assert (code, report["direction"]) == (1, "neither")
+    assert sorted(told) == [
+        ("forget_sealed", "replaced"),
+        ("range_awaiting_fence", "replaced"),
+        ("record_seal", "raises"),
+        ("wait", "removed"),
+    ]
+    at = told.index(("forget_sealed", "replaced"))
+    assert "ROL-20" in report["differences"][at]["cause"]["clauses"]
+    assert report["differences"][at]["scenarios"] == ["roll-somebody-elses-seal"]
+    verdicts = {(x["suite"], x["old"] == "pass", x["new"] == "pass") for x in report["scenarios"]}
+    assert "roll-a-fence-is-awaited-for-a-while" in {x["name"] for x in report["scenarios"]}
+    assert verdicts == {("old", True, False), ("new", False, True)}
+    assert [run(["run", str(each)]) for each in out.glob("*-old.toml")] == [0] * 4
+    assert run(["run", str(out / f"difference-{at + 1}-new.toml")]) == 1
+
+
+@pytest.mark.slow
+def test_what_was_not_compared_is_listed_and_is_no_success(copy, compared):
+    edit(copy / "reference/rolling.py", "record_seal", "if end_offset > 99: end_offset = 99")
+    edit(copy / "reference/frontend.py", "Frontend", "epoch: int = 0")
+    edit(copy / "spec/laws/rolling.py", "a_sealed_length_is_what_closing_answered", "return True")
+    caller = copy / "checker/model/mechanisms/rolling.py"
+    caller.write_text(caller.read_text("utf-8").replace("records that", "notes that"), "utf-8")
+    new = f"ROL-{999}"  # written out, it would count as a citation
+    with (copy / "spec/rolling.md").open("a") as chapter:
+        chapter.write(f"\n### {new} More\n\nA frontend is polite.\n")
+    with (copy / "checker/model/scopes/scopes.py").open("a") as file:
+        file.write("scope_named = lambda name, f=scope_named: replace(f(name), findings=('F1',))\n")
+
+    code, report = compared(ROOT, copy, SMALL, *ALONE)
+
+    assert (code, report["verdict"], report["differences"]) == (3, "undetermined", [])
+    assert {(each["subject"], each["name"]) for each in report["not_compared"]} == {
+        ("code", "record_seal"),
+        ("declaration", "Frontend"),
+        ("declaration", "Frontend.epoch"),
+        ("law", "spec/laws/rolling.py"),
+        ("law", "checker/model/scopes/scopes.py"),
+        ("law", SMALL.removeprefix("--scope=")),
+        ("label", "record"),
+        ("clause", new),
+    }
+
+
+def test_a_defect_is_saved_as_cases_that_run(compared, tmp_path):
+    code, report = compared("D09", *ALONE, "--max-states=500", "--out", tmp_path)
+
+    (found,) = report["differences"]
+    assert (code, found["cause"]["clauses"], found["old"]["breaks"]) == (1, ["ROL-6"], [])
+    assert found["new"]["breaks"]
+    assert [run(["run", str(each)]) for each in tmp_path.glob("*.toml")] == [0, 0]
+
+
+@pytest.mark.slow
+def test_a_remedy_closes_its_finding_and_taking_it_away_opens_it(compared):
+    title = f"F26 {finding_named('F26').title}"
+
+    _, there = compared("F26", "--skip=scenarios")
+    _, back = compared("F26", ROOT, "--skip=scenarios")
+
+    assert there["differences"]
+    assert {"name": title, "old": "open", "new": "closed"} in there["findings"]
+    assert {"name": title, "old": "closed", "new": "open"} in back["findings"]
+
+
+@pytest.mark.slow
+def test_a_finding_that_left_the_list_is_still_searched(copy, compared):
+    finding = finding_named("F26")
+    with (copy / "checker/model/findings/findings.py").open("a") as file:
+        file.write("FINDINGS = ()\n")
+    laws = (copy / "spec/laws").glob("*.py")
+    (page,) = (each for each in laws if f"def {finding.law}(" in each.read_text("utf-8"))
+    edit(page, finding.law, "return True")
+
+    _, report = compared(ROOT, copy, "--scope", finding.scope, "--skip=scopes", "--skip=scenarios")
+
+    assert {"name": f"F26 {finding.title}", "old": "open", "new": "closed"} in report["findings"]
+
+
+def test_a_defect_is_put_into_the_worlds_of_findings(compared, golden):
+    scope = finding_named("F26").scope
+
+    _, report = compared("D09", "--scope", scope, "--skip=scopes", "--skip=scenarios")
+
+    assert "F26" in report["compared"]["findings"]
+    assert (report["findings"], report["verdict"]) == ([], "undetermined")
+    golden("compare", [each["reason"] for each in report["not_compared"]], "--skip")
+
+
+def test_a_search_that_stops_early_is_no_success(compared):
+    code, report = compared("D09", *ALONE, "--max-states=1")
+
+    assert (code, report["verdict"]) == (4, "undetermined")
+    assert [each["is_finished"] for each in report["compared"]["scopes"]] == [False]
+
+
+@pytest.mark.parametrize(
+    ("words", "code"),
+    [
+        ("D999", 2),
+        ("no/such/place", 2),
+        ("-- --all", 2),
+        ("D09 --scope rol", 2),
+        ("D09 --scope fencecore-2-1-1", 2),
+        ("F26 --scope fencecore-2-1-1", 2),
+        ("D09 --scenario nothing*", 2),
+        ("D09 --skip scopes --skip findings --skip scenarios", 5),
+    ],
+)
+def test_bad_arguments_get_one_line(words, code, capsys, golden):
+    assert run(["compare", *words.split()]) == code
+
+    (line,) = capsys.readouterr().err.splitlines()
+    golden("compare", line)
+
+
+@pytest.mark.slow
+def test_another_answer_to_a_client_is_a_difference_and_another_script_is_none(copy, compared):
+    for name, old, new in (
+        ("reference/producing.py", "(range_id, first, last)", "(range_id, first, last + 1)"),
+        ("checker/model/scopes/scopes.toml", '"f1 produces p0"', '"f1 produces p1"'),
+    ):
+        (copy / name).write_text((copy / name).read_text("utf-8").replace(old, new), "utf-8")
+
+    code, report = compared(ROOT, copy, "--scope=client-waiting", "--scope=client-roll", *ALONE)
+
+    (found,) = report["differences"]
+    assert (code, found["kind"], found["cause"]["function"]) == (1, "reply", "_produce_group")
+    assert found["new"]["breaks"] == ["a_producer_is_told_where_its_records_are"]
+    assert {each["name"] for each in report["not_compared"]} == {"client-roll"}
+
+
+def test_a_defect_that_shows_no_difference_outside_its_scope_is_not_called_the_same(compared):
+    code, report = compared("D09", "--scope=served-raft", *ALONE)
+
+    assert (code, report["verdict"]) == (3, "undetermined")
+    assert "add --scope roll" in report["not_compared"][0]["reason"]
+
+
+@pytest.mark.slow
+def test_an_edit_is_blamed_once_with_the_invariants_that_it_breaks_in_any_scope(copy, compared):
+    edit(copy / "reference/rolling.py", "record_seal", "end_offset -= end_offset > 0")
+    scopes = (f"--scope={each}" for each in ("race", "client-served", "split-again"))
+
+    (found,) = compared(ROOT, copy, *scopes, *ALONE)[1]["differences"]
+
+    broken = {*found["new"]["breaks"], *dict(found["also_breaks"])}
+    assert found["cause"]["function"] == "record_seal"
+    assert broken >= {"a_sealed_length_is_what_closing_answered", "a_queue_grows_at_its_back_alone"}

@@ -1,0 +1,277 @@
+"""The parts of `compare`, on toy models, values and folders."""
+
+import random
+from dataclasses import make_dataclass, replace
+
+import pytest
+from markdown_it import MarkdownIt
+
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Guard, Law, Model, Outcome, Step, StepLaw
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.tools.compare.changed_scopes import changes_of
+from malachi_model.checker.tools.compare.comparison import Task, attempt
+from malachi_model.checker.tools.compare.comparison_report import COMMENT, Report
+from malachi_model.checker.tools.compare.product import Product
+from malachi_model.checker.tools.compare.results import (
+    Cause,
+    Difference,
+    Ending,
+    Gap,
+    Result,
+    Verdicts,
+)
+from malachi_model.checker.tools.compare.structural import Values
+from malachi_model.checker.tools.compare.versions import opened
+from malachi_model.spec.vocabulary import RangeId, SegmentId
+
+
+def parted(old, new, laws=()):
+    """By kind of parting, how many steps lead to the nearest."""
+    product = Product(old, new, Values(), set(), laws)
+    search(product.model)
+    kinds = [each.kind for each in product.partings.values()]
+    groups = {key: kinds.index(each.kind) for key, each in product.partings.items()}
+    return {parting.kind: len(run) for _, run, parting in product.shortest(groups)}
+
+
+def graph(edges):
+    """The model whose steps follow edges: (source, step, target)."""
+
+    def step(name):
+        def rule(at):
+            return [Outcome(name, (to,)) for *rest, to in sorted(edges) if rest == [at, name]]
+
+        return Step(name, name, ("at",), ("at",), rule)
+
+    return Model("graph", {"at": 0}, tuple(map(step, sorted({name for _, name, _ in edges}))))
+
+
+def simple_runs(edges, run=(), at=0):
+    """Every run, up to the first state that it comes back to."""
+    if any(source == at for source, _, _ in run):
+        return {run}
+    return {run}.union(*(simple_runs(edges, (*run, x), x[2]) for x in edges if x[0] == at))
+
+
+@pytest.mark.slow
+def test_partings_are_those_of_the_sets_of_runs():
+    chance, seen = random.Random(1), set()
+    every = [(at, name, to) for at in range(6) for name in "abc" for to in range(6)]
+    for _ in range(300):
+        old = set(chance.sample(every, 10))
+        new = old - set(chance.sample(sorted(old), chance.randrange(3)))
+        new |= set(chance.sample(every, chance.randrange(3)))
+        before, after = simple_runs(old), simple_runs(new)
+
+        found = parted(graph(old), graph(new))
+
+        for kind, runs in (("removed", before - after), ("added", after - before)):
+            depths = [found[each] + 1 for each in (kind, "replaced") if each in found]
+            assert min(depths, default=None) == min(map(len, runs), default=None)
+        seen |= found.keys() or {"nothing"}
+    assert seen == {"added", "removed", "replaced", "nothing"}
+
+
+def flipping(rule, **more):
+    parts = {"bit": 0, **more}
+    return Model("flip", parts, (Step("flip", "flip", (*parts,), (*parts,), rule),))
+
+
+FLIP = flipping(lambda bit: [Outcome("flips", (1 - bit,))])
+
+
+def test_state_that_one_version_lacks_shows_when_it_has_an_effect():
+    idle = flipping(lambda bit, n: [Outcome("flips", (1 - bit, min(n + 1, 9)))], n=0)
+    tiring = flipping(lambda bit, n: [Outcome("flips", (1 - bit, n + 1))] * (n < 7), n=0)
+
+    assert parted(FLIP, idle) == {}
+    assert parted(FLIP, tiring) == {"removed": 7}
+    assert parted(tiring, FLIP) == {"added": 7}
+
+
+def test_guards_labels_and_exceptions_are_compared():
+    guarded = replace(FLIP.steps[0], guard=Guard(("bit",), lambda bit: bit == 0))
+
+    assert parted(FLIP, replace(FLIP, steps=(guarded,))) == {"removed": 1}
+    assert parted(FLIP, flipping(lambda bit: [Outcome("fails", (1 - bit,))])) == {"reply": 0}
+    assert parted(FLIP, flipping(lambda x: [Outcome("flips", (1 // (1 - x),))])) == {"raises": 1}
+
+
+def test_a_law_that_holds_in_one_version_alone_is_a_parting():
+    states = [Law("low", "", "", ("bit",), most.__ge__) for most in (1, 0)]
+    asks = (lambda *_: True, lambda _, before, after: before["bit"] < after["bit"])
+    steps = [StepLaw("up", "", "", frozenset(), each) for each in asks]
+
+    assert parted(*(replace(FLIP, laws=(each,)) for each in states), {"low"}) == {"law": 1}
+    assert parted(*(replace(FLIP, step_laws=(each,)) for each in steps), {"up"}) == {"law": 1}
+
+
+def value(name, **held):
+    return make_dataclass(name, held, frozen=True)(**held)
+
+
+def test_values_are_compared_by_the_fields_that_both_have():
+    values = Values()
+    old = {value("Id", seq=1): value("Head", start=0, end=1)}
+    new = {value("Id", seq=1): value("Head", end=2, start=0, epoch=5)}
+
+    assert values.places(old, new) == (("[Id(seq=1)].end", 1, 2),)
+    assert [each.name for each in values.gaps] == ["Head.epoch"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [(value("Ok"), value("Eof")), (1, True), ((1,), (1, 2)), ({1}, {2}), ({}, {1: None}), (len, 0)],
+)
+def test_unlike_values_differ(old, new):
+    assert Values().places(old, new)
+    assert Values().places(new, old)
+
+
+RULE = '''MOST = 9
+def rule(n: int, by=1):
+    """Count."""
+    if n > MOST:
+        return 0
+    return n + by if n else -1
+'''
+
+
+def folders(tmp_path, was, now, path="reference/toy.py"):
+    """Two tiny versions that differ in one text."""
+    assert was in RULE
+    for side, text in (("old", RULE), ("new", RULE.replace(was, now))):
+        for each in ("spec", "spec/laws", "reference", "checker"):
+            (tmp_path / side / each).mkdir(parents=True)
+            (tmp_path / side / each / "__init__.py").touch()
+        (tmp_path / side / path).write_text(text, "utf-8")
+    return opened(str(tmp_path / "old"), str(tmp_path / "new"))
+
+
+@pytest.mark.parametrize(
+    ("was", "now", "subjects"),
+    [
+        ("Count.", "Add.", []),
+        ("n: int", "n: float", []),
+        ("MOST = 9\n", "\ufeffMOST = 9  # why\r\n", []),
+        ("n + by", "by + n", []),
+        ("return 0", "return 1", ["code"]),
+        ("    return n +", "    if n < 5: return n +", ["code"]),
+        ("n + by", "n + by + (n == 7)", ["code"]),
+        ("else -1", "else -2", ["code"]),
+        ("n > MOST", "n >= MOST", ["code"]),
+        ("    if n > MOST:\n        return 0\n", "", ["code"]),
+        ("    if", "    if n == 5:\n        return 0\n    if", ["code"]),
+        ("if n else", "if n or by > 3 else", ["code"]),
+        ("MOST = 9", "MOST = 9\ndef unused(): return 1", ["code"]),
+        ("MOST = 9", "MOST = 10", ["declaration"]),
+        ("MOST = 9", "from sys import maxsize as MOST", ["declaration"]),
+        ("by=1", "by=2", ["declaration"]),
+        ("by=1", "by=1, more=0", ["declaration"]),
+    ],
+)
+def test_a_change_that_the_runs_do_not_settle_is_a_gap(tmp_path, was, now, subjects):
+    with folders(tmp_path, was, now) as pair:
+        assert [each.module("reference.toy").rule(1, 1) for each in pair] == [2, 2]
+
+        gaps = pair.sources.gaps(pair.sources.ran, pair.new.has_imported)
+
+        assert [each.subject for each in gaps] == subjects
+    assert not [*tmp_path.rglob("*.pyc")]
+
+
+@pytest.mark.parametrize(("path", "subject"), [("laws/toy", "law"), ("freedoms", "suite")])
+def test_a_change_of_what_judges_is_always_a_gap(tmp_path, path, subject):
+    with folders(tmp_path, "n + by", "by + n", f"spec/{path}.py") as pair:
+        (gap,) = pair.sources.gaps(range(99), pair.new.has_imported)
+
+    assert gap == Gap(subject, f"spec/{path}.py", "changes in rule")
+
+
+def test_a_changed_condition_is_covered_once_it_was_true_and_false(tmp_path):
+    with folders(tmp_path, "n > MOST", "by and MOST < n") as pair:
+        missed = []
+        for given in ((1, 1), (10, 1), (1, 0)):
+            assert len({each.module("reference.toy").rule(*given) for each in pair}) == 1
+            missed += [x.reason for x in pair.sources.gaps(pair.sources.ran, pair.new.has_imported)]
+
+    assert [each.partition("never ")[2] for each in missed] == ["ran", "was false"]
+
+
+def test_the_short_names_of_the_first_release_lead_into_their_own_version(tmp_path):
+    with folders(tmp_path, "MOST = 9", "from spec import laws") as pair:
+        assert pair.new.module("reference.toy").laws is pair.new.module("spec.laws")
+
+
+@pytest.mark.parametrize("line", ["MOST = (", "import nothing_like_it", "raise SystemExit(0)"])
+def test_a_version_that_does_not_import_is_refused_with_its_line(tmp_path, line):
+    with (
+        pytest.raises(CommandError, match=r"new.*reference/toy\.py:1"),
+        folders(tmp_path, "MOST = 9", line) as pair,
+    ):
+        pair.new.module("reference.toy")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "while True: pass",
+        "raise SystemExit",
+    ],
+)
+def test_a_task_that_raises_or_never_ends_is_a_gap(tmp_path, line, golden):
+    with folders(tmp_path, "return 0", line) as pair:
+        rule = pair.new.module("reference.toy").rule
+
+        found = attempt(pair, 0.1 if "while" in line else 60, Task("scope", "s", lambda: rule(10)))
+
+    (gap,) = found.gaps
+    assert (found.verdict, gap) == ("undetermined", Gap("scope", "s", gap.reason))
+    golden("compare", gap.reason)
+
+
+def difference(kind, text="x"):
+    return Difference(kind, Cause(text, text), (text,), Ending(text), Ending(None))
+
+
+@pytest.mark.parametrize(
+    ("kinds", "verdicts", "direction"),
+    [
+        (["removed"], [], "stricter"),
+        (["added"], [], "looser"),
+        (["added", "removed"], [], "neither"),
+        (["replaced"], [], "neither"),
+        (["free"], [], None),
+        (["added"], [Verdicts("s", "new", "fail/reply", "pass")], "neither"),
+    ],
+)
+def test_the_direction_follows_from_runs_and_verdicts(kinds, verdicts, direction):
+    assert Result([*map(difference, kinds)], verdicts).direction == direction
+
+
+def test_text_stays_text_and_the_page_fits_in_a_comment():
+    text = "<b>[a](b) ``` \x1b[2J\n# *c*"
+    result = Result([difference("removed", text)], gaps=[Gap("code", text, text)])
+    report = Report(text, text, result, {})
+
+    page = MarkdownIt().render(report.markdown())
+    result.differences *= 1000
+
+    assert not [tag for tag in ("<b>", "<a ", "<h1>", "<em>") if tag in page]
+    assert "\x1b" not in report.text()
+    assert len(report.markdown()) < COMMENT + 100
+    assert "left out" in report.markdown().splitlines()[-1]
+
+
+def test_differing_values_are_printed_in_words_and_a_subclass_by_the_fields_that_differ():
+    plain = make_dataclass("Segment", ["replicas", "length"])
+    moved = make_dataclass("MovedSegment", ["moves"], bases=(plain,))
+    first, second = (SegmentId(RangeId("t", 0), seq) for seq in (0, 1))
+    old = {first: plain(("b1",), 1)}
+    new = {first: moved(("b1",), 1, 2), second: plain(("b1", "b2"), None)}
+
+    assert [(e.name, e.old, e.new) for e in changes_of(Values().places(old, new, "listed"))] == [
+        ("listed[t.0.0].moves", "nothing", "2"),
+        ("listed[t.0.1]", "nothing", "segment (replicas [b1, b2], length none)"),
+    ]

@@ -1,0 +1,148 @@
+"""`explain` takes every id that a command prints, in any letter case."""
+
+import json
+from typing import get_args
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.tools import explain
+from malachi_model.checker.commands.tools.explain import resolved
+from malachi_model.checker.conform.faulty import ACCEPTED, FAULTY_BROKERS
+from malachi_model.checker.conform.messages import LEVELS
+from malachi_model.checker.conform.scenarios import shipped_names
+from malachi_model.checker.model.calls.calls import PROFILES
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cases.deviations import known_deviations
+from malachi_model.checker.model.cases.machine import CALLS
+from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.defects.harms import HARMS
+from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.observe.histories import anomalies
+from malachi_model.checker.observe.live.live_run import Generation
+from malachi_model.checker.observe.logs.log_format import KIND_OF
+from malachi_model.checker.observe.logs.log_report import LAWS
+from malachi_model.checker.prove.durability.invariant import PARTS
+from malachi_model.checker.prove.obligations import law_names
+from malachi_model.checker.report.citations import laws_written
+from malachi_model.checker.report.spec_lookup import properties
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.explorer.lessons import lessons
+from malachi_model.spec.clauses import CHAPTERS, clauses
+from malachi_model.spec.freedoms import FREEDOMS
+from tests.support.schemas import validator
+
+
+def names(things):
+    return [each.name for each in things]
+
+
+def with_titles(things):
+    return [name for each in things for name in (each.name, each.title)]
+
+
+IDS = {
+    "clause|law": [each.id for each in clauses()],
+    "property|law": properties(),
+    "law": [
+        *laws_written(),
+        *law_names(),
+        *HARMS,
+        *(each.law for each in (*FINDINGS, *ASSUMPTIONS) if each.law),
+        *(each.caught_by for each in DEFECTS),
+    ],
+    "invariant of the proof|law": [each.__name__ for each in PARTS],
+    "defect": with_titles(DEFECTS),
+    "finding": with_titles(FINDINGS),
+    "hole": names(CAUSES),
+    "repair": REPAIRS,
+    "remedy": [f"{each.name}-remedy" for each in FINDINGS if each.remedy],
+    "assumption": with_titles(ASSUMPTIONS),
+    "scope": [*names(SCOPES), *(each.scope for each in (*FINDINGS, *DEFECTS, *ASSUMPTIONS))],
+    "chapter": CHAPTERS,
+    "lesson": lessons(),
+    "conformance scenario": [*shipped_names(), "walk-mixed-7", "local-race-3", "local-read-3-1"],
+    "conformance profile": [*PROFILES, "defensive"],
+    "conformance level": LEVELS,
+    "defective broker|defect": with_titles((*FAULTY_BROKERS, *ACCEPTED)),
+    "freedom": names(FREEDOMS),
+    "known deviation": names(known_deviations().kinds),
+    "check of event logs": LAWS,
+    "event|call": KIND_OF,
+    "anomaly in a client history": get_args(anomalies.Kind),
+    "call": [*OPERATIONS, *CALLS],
+    "function|call": [name for each in clauses() for name in each.functions],
+    "control plane command": [name for each in clauses() for name in each.commands],
+    "mode": ["raft", "authoritative", "memory"],
+    "protocol generation": get_args(Generation),
+    "word": ["latch", "head", "control plane", "tally", "edge", "hole", "claim", "invariant"],
+    "reply": [name for each in clauses() for name in each.replies],
+}
+"""Every id, taken from where the commands take it, under the kinds that it may be explained as."""
+
+
+@pytest.mark.slow_except(every=4)
+@pytest.mark.parametrize("kinds", IDS)
+def test_every_id_resolves_in_any_letter_case(kinds):
+    assert IDS[kinds]
+    for name in dict.fromkeys(IDS[kinds]):
+        found, entries = resolved(name.swapcase())
+
+        meanings = {each.kind for each in (found, *entries) if each}
+        assert meanings & {*kinds.split("|")}, name
+        assert all(each.facts and each.name.lower() == name.lower() for each in entries), name
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [("d2", "D02"), ("F06", "F6"), ("rol-06", "ROL-6"), ("A01", "A1"), ("lesson-01", "lesson-1")],
+)
+def test_leading_zeros_do_not_matter(typed, meant):
+    (found, entries), (expected, others) = resolved(typed), resolved(meant)
+
+    assert (found, entries) == (expected, others)
+
+
+def test_an_id_with_several_meanings_gets_all_in_every_format(capsys, monkeypatch):
+    assert run(["explain", "read", "--format", "json"]) == Exit.OK
+    report = json.loads(capsys.readouterr().out)
+
+    validator("explain-id").validate(report)
+    kinds = [each["kind"] for each in report["entries"]]
+    assert {"scope", "call", "check of event logs"} <= {*kinds}
+    for form, is_watched in (("markdown", False), ("text", False), ("text", True)):
+        monkeypatch.setattr(explain, "is_watched", lambda found=is_watched: found)
+        assert run(["explain", "read", "--format", form]) == Exit.OK
+        said = capsys.readouterr().out
+        assert all(f"read ({kind})" in said for kind in kinds)
+
+
+def test_a_clause_with_several_invariants_or_none_is_explained_itself():
+    (_, (several,)), (_, (none,)) = resolved("plc-15"), resolved("[HEA-27]")
+
+    invariants = dict(several.facts)["invariants"].split(", ")
+    assert [resolved(each)[0].law.clause for each in invariants] == ["PLC-15"] * 2
+    assert (none.kind, none.name) == ("clause", "HEA-27")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "said"),
+    [
+        (["expired-rang"], "expired-range"),
+        (["lesson1"], "lesson-1"),
+        (["record_sael"], "record_seal"),
+        (["roll:colour=2"], "faults=N"),
+        ([""], "spec"),
+        (["roll", "--format", "mermaid"], "diagram"),
+    ],
+)
+def test_what_cannot_be_explained_gets_one_line_that_helps(arguments, said, capsys):
+    code = run(["explain", *arguments])
+
+    out, err = capsys.readouterr()
+    assert (code, out, err.count("\n")) == (Exit.USAGE, "", 1)
+    assert said in err

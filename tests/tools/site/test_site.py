@@ -1,0 +1,440 @@
+"""The site: every link leads somewhere, nothing comes from outside, and the search ranks well."""
+
+import os
+import shutil
+import subprocess
+import sys
+from collections import defaultdict
+from functools import cache, partial
+from html.parser import HTMLParser
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from threading import Thread
+from urllib.parse import unquote, urlsplit
+
+import pytest
+import yaml
+from playwright.sync_api import sync_playwright
+
+from malachi_model.checker.commands.main import run as main
+from malachi_model.checker.report.citations import ROOT
+from malachi_model.checker.report.stories import everything
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.tools import site
+from malachi_model.checker.tools.explorer import bundle
+from malachi_model.checker.tools.explorer.subjects import catalog
+from malachi_model.checker.tools.site import manual, streams, table
+from malachi_model.checker.tools.site.book import Book, Page
+from malachi_model.checker.tools.site.folder import LIST, replace_site
+from malachi_model.spec.clauses import clauses
+from tests.support.installs import environment, once, run_there
+from tests.support.releases import DATA
+
+slow = pytest.mark.slow
+
+
+class Html(HTMLParser):
+    """The anchors, links, tags and words of a page."""
+
+    def __init__(self, path):
+        super().__init__()
+        self.ids, self.links, self.loaded, self.words = [], [], [], ""
+        self.tags = defaultdict(list)
+        self.feed(path.read_text("utf-8"))
+
+    def handle_starttag(self, tag, attrs):
+        """Note a tag."""
+        given = dict(attrs)
+        self.tags[tag].append(given)
+        self.ids += [given["id"]] if "id" in given else []
+        addresses = [given[name] for name in ("src", "href") if name in given]
+        (self.links if tag == "a" else self.loaded).extend(addresses)
+
+    def handle_data(self, data):
+        """Note text."""
+        self.words += data
+
+
+parsed = cache(Html)
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text, "utf-8")
+    return folder
+
+
+def broken_links(folder):
+    """Every link, script, style sheet and picture whose file or anchor the site lacks."""
+    opened, broken = {"", *(each.name for each in catalog())}, []
+    for path in folder.rglob("*.html"):
+        page = parsed(path)
+        broken += [each for each in page.loaded if urlsplit(each).netloc]
+        for link in {*page.links, *page.loaded}:
+            target = urlsplit(link)
+            if target.scheme:
+                continue
+            file = Path(os.path.normpath(path.parent / unquote(target.path or path.name)))
+            if not (file.is_relative_to(folder) and file.is_file()):
+                broken.append(f"{path.name}: {link}")
+            elif target.fragment:
+                anchors = opened if file.parent.name == "explorer" else parsed(file).ids
+                broken += [] if unquote(target.fragment) in anchors else [f"{path.name}: {link}"]
+    return broken
+
+
+TEXT = "<b>bold</b> {ref}`x` --strict 'quoted' [^1] $a$ (c)"
+SMALL = {
+    "README.md": "# Start\n\n[run](docs/guides/a.md#1-run-a_b) [code](code/a.py#L2) [all](code)\n",
+    "docs/index.md": "# Manual\n\n[Not listed](b.md)\n\n## Guides\n\n- [`A`](guides/a.md): why\n",
+    "docs/b.md": "# B\n\n[a](gone.md) [b](guides/a.md#nowhere) ![far](//pictures.invalid/a)",
+    "docs/guides/a.md": f"# A\n\n## 1. Run `a_b`\n\n{TEXT}\n\n% of all\n\n<!-- hidden -->\n\n"
+    "![dot](../../dot.svg)\n\n```mermaid\n<!-- shown -->\n```\n\n```{raw} html\n<u>\n```\n",
+    "dot.svg": '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 8 8"/>',
+    "code/a.py": "x = 1\ny = '<i>'\n",
+}
+
+
+def test_the_command_builds_a_small_manual_and_reports_its_broken_links(
+    tmp_path, monkeypatch, capsys
+):
+    root, made = write(tmp_path / "project", SMALL), tmp_path / "site"
+    pages = {manual.page_name(file): Page(file) for file in manual.files(root)}
+    book = Book(root, pages, {"Guides": {"docs/guides/a": "A"}})
+    monkeypatch.setattr("malachi_model.checker.tools.site.contents.contents", lambda *_: book)
+    monkeypatch.setattr(site, "everything", tuple)
+    monkeypatch.setattr(bundle, "pyodide", lambda: None)
+
+    assert main(["site", str(made)]) == Exit.OK
+
+    reported = [line.split()[4].rstrip(",") for line in capsys.readouterr().err.splitlines()]
+    assert reported == ["//pictures.invalid/a", "gone.md", "docs/guides/a.html#nowhere"]
+    assert broken_links(made) == ["b.html: guides/a.html#nowhere"]
+    assert manual.groups(root) == {"Guides": {"docs/guides/a.md": "A"}}
+    assert {"docs/guides/a.html#1-run-a_b", "source/code/a.py.html#L-2", "source/code.html"} <= {
+        *parsed(made / "index.html").links
+    }
+    guide = parsed(made / "docs/guides/a.html")
+    assert all(each in guide.words for each in (TEXT.replace("`", ""), "% of", "<!-- shown -->"))
+    assert "hidden -->" not in guide.words
+    assert "<u>" in guide.words
+    assert [each["alt"] for each in guide.tags["img"]] == ["dot"]
+    assert "y = '<i>'" in parsed(made / "source/code/a.py.html").words
+
+
+@pytest.mark.parametrize("module", site.EXTRA)
+def test_without_the_extra_one_line_says_what_to_install(module, tmp_path, monkeypatch, capsys):
+    monkeypatch.setitem(sys.modules, module, None)
+
+    assert main(["site", str(tmp_path / "site")]) == Exit.USAGE
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert "malachi-model[site]" in line
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_folder_with_files_of_others_is_refused(tmp_path):
+    write(tmp_path, {"index.html": "mine"})
+
+    assert main(["site", str(tmp_path)]) == Exit.USAGE
+    assert [each.read_text() for each in tmp_path.iterdir()] == ["mine"]
+
+
+def files_in(folder):
+    found = (each for each in folder.rglob("*") if each.is_file() and each.name != LIST)
+    return {each.relative_to(folder).as_posix(): each.read_text() for each in found}
+
+
+def test_a_second_site_replaces_the_first_and_keeps_added_files(tmp_path):
+    folder, mine = tmp_path / "site", {"CNAME": "mine", "old/notes.html": "mine"}
+    replace_site(folder, write(tmp_path / "first", {"index.html": "1", "old/page.html": "1"}))
+    write(folder, mine)
+    outside = write(tmp_path, {"outside": "mine"}) / "outside"
+    (folder / LIST).write_text(f"{(folder / LIST).read_text()}../outside\n{outside}\n")
+
+    replace_site(folder, write(tmp_path / "second", {"index.html": "2"}))
+    with pytest.raises(CommandError, match="CNAME"):
+        replace_site(folder, write(tmp_path / "third", {"index.html": "3", "CNAME": "3"}))
+
+    assert files_in(folder) == {"index.html": "2", **mine}
+    assert outside.exists()
+
+
+def test_the_site_of_an_earlier_release_is_overwritten(tmp_path):
+    folder = write(tmp_path / "site", {"index.html": "old", "CNAME": "mine"})
+
+    replace_site(folder, write(tmp_path / "new", {"index.html": "new"}))
+
+    assert files_in(folder) == {"index.html": "new", "CNAME": "mine"}
+
+
+def test_each_old_page_of_the_manual_has_a_page_with_its_subject():
+    moved = manual.redirects(map(manual.page_name, manual.files(ROOT)))
+
+    assert [old for old, new in moved.items() if new == "docs/index"] == []
+
+
+@pytest.mark.skipif(not shutil.which("actionlint"), reason="needs actionlint: see .ci/run")
+def test_the_workflow_passes_actionlint_and_uploads_the_folder_that_it_builds():
+    workflow = ROOT / ".github" / "workflows" / "site.yml"
+
+    done = subprocess.run(["actionlint", workflow], capture_output=True, text=True, check=False)  # noqa: S607
+
+    assert (done.returncode, done.stdout) == (0, "")
+    *_, build, upload = yaml.safe_load(workflow.read_text())["jobs"]["build"]["steps"]
+    assert build["run"].split() == ["malachi-model", "site", upload["with"]["path"]]
+
+
+def run_in(folder, *arguments):
+    """Run Python in a folder, and keep what it prints on standard error there."""
+    command = [sys.executable, *arguments]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    (folder / "stderr").write_text(done.stderr)
+
+
+def from_the_checkout(folder):
+    """Build the site with one counterexample, and with the results of a conformance run."""
+    folder.mkdir(exist_ok=True)
+    events = str(folder / "run.jsonl")
+    conform = ["conform", "run", "--walks", "0", "--only", "roll-*", "--reference"]
+    assert main([*conform, "--events", events]) == Exit.OK
+    program = """
+from pathlib import Path
+from malachi_model.checker.report.explanations import explanation_of
+from malachi_model.checker.tools.site import build
+build(Path("site"), [explanation_of("D02")], results=[Path("run.jsonl")])
+"""
+    run_in(folder, "-c", program)
+
+
+@pytest.fixture(scope="module")
+def whole(tmp_path_factory):
+    """The whole site, as the wheel builds it with the extra `site` alone."""
+
+    def build(folder):
+        folder.mkdir(exist_ok=True)
+        done = run_there(
+            environment(tmp_path_factory, "site"), folder, "malachi-model", "site", "site"
+        )
+        assert done.returncode == 0, done.stderr
+        (folder / "stderr").write_text(done.stderr)
+
+    return once(tmp_path_factory, "whole-site", build) / "site"
+
+
+@pytest.fixture(scope="module")
+def of_checkout(tmp_path_factory):
+    """A site that shows the tests too, as only a checkout can."""
+    return once(tmp_path_factory, "checkout-site", from_the_checkout) / "site"
+
+
+@slow
+def test_no_link_of_the_manual_or_of_a_generated_page_is_broken(of_checkout):
+    assert (of_checkout.parent / "stderr").read_text() == ""
+    assert broken_links(of_checkout) == []
+
+
+@slow
+def test_an_installed_package_builds_all_but_the_tests_and_says_so(
+    whole, of_checkout, tmp_path_factory
+):
+    said = (whole.parent / "stderr").read_text()
+
+    assert "tests of each clause are left out" in said
+    assert "links to" not in said
+    assert "WARNING" not in said
+    assert broken_links(whole) == []
+    assert not (whole / "source" / "tests").exists()
+    assert list(environment(tmp_path_factory, "site").glob("lib/*/site-packages/*.md")) == []
+    pages = [*map(manual.page_name, manual.files(ROOT)), *(each.name for each in everything())]
+    assert [each for each in pages if not (whole / f"{each}.html").is_file()] == []
+    for name in (f"{manual.page_name(each)}.html" for each in manual.files(ROOT)):
+        assert parsed(whole / name).tags["img"] == parsed(of_checkout / name).tags["img"], name
+    assert "only in a checkout)" not in parsed(whole / "docs" / "index.html").words
+
+
+@slow
+def test_the_addresses_of_the_last_release_still_exist(whole):
+    addresses = (DATA / "9734c5a" / "site.txt").read_text().split()
+    places = [each.partition("#") for each in addresses]
+
+    assert len(places) > len(everything())
+    assert [page for page, _, _ in places if not (whole / page).is_file()] == []
+    assert [name for page, _, name in places if name and name not in parsed(whole / page).ids] == []
+
+
+@slow
+def test_a_page_has_one_title_a_language_and_no_anchor_twice(whole):
+    for path in whole.rglob("*.html"):
+        page = parsed(path)
+
+        assert [each["lang"] for each in page.tags["html"]] == ["en"], path
+        assert len(page.ids) == len(set(page.ids)), path
+        assert len(page.tags["h1"]) == 1 or path.stem in {"search", *manual.RELEASED}, path
+
+
+@slow
+def test_every_clause_is_in_its_chapter_word_for_word(whole):
+    for clause in clauses():
+        page = parsed(whole / f"{clause.chapter}.html")
+        plain = str.maketrans("", "", "`* \n")
+
+        assert clause.id in page.ids
+        assert (clause.sentence + clause.why).translate(plain) in page.words.translate(plain)
+
+
+@slow
+def test_the_sidebar_follows_the_index_of_the_manual(whole):
+    listed = [file for group in manual.groups(ROOT).values() for file in group]
+    wanted = [f"{manual.page_name(file)}.html" for file in listed]
+
+    links = parsed(whole / "deviations.html").links
+
+    assert [each for each in links if each in wanted] == wanted
+    assert len(wanted) == (ROOT / manual.INDEX).read_text().count("\n- [")
+
+
+@slow
+def test_the_lessons_are_one_link_from_the_front_page(whole):
+    assert "lessons.html" in parsed(whole / "index.html").links
+    assert {f"explorer/index.html#lesson-{n}" for n in range(1, 6)} <= {
+        *parsed(whole / "lessons.html").links
+    }
+
+
+@slow
+def test_the_tests_of_its_chapter_are_first_beside_a_clause(of_checkout):
+    beside = (of_checkout / "rolling.html").read_text().partition('id="ROL-6"')[2]
+
+    assert beside.partition('href="source/tests/')[2].startswith("test_rolling.py.html#L-")
+
+
+@slow
+def test_results_have_a_page_only_if_they_are_given(whole, of_checkout):
+    assert "passes in" in parsed(of_checkout / "results.html").words
+    assert "results.html" in parsed(of_checkout / "index.html").links
+    assert not (whole / "results.html").exists()
+
+
+@slow
+def test_results_of_implementations_are_listed_clause_by_clause(tmp_path):
+    run = ["conform", "run", "--walks", "0", "--only", "roll-*"]
+    good, bad = tmp_path / "good.jsonl", tmp_path / "bad.jsonl"
+    wrong = [sys.executable, "-m", "malachi_model.checker", "conform", "serve", "--wrong", "D02"]
+
+    assert main([*run, "--reference", "--events", str(good)]) == Exit.OK
+    assert main([*run, "--events", str(bad), "--", *wrong]) == Exit.BROKEN
+    rows = {row.id: row.cells for row in table(list(streams([good, bad]).values()))}
+
+    failing = [cells for cells in rows.values() if cells[1][0].startswith("fails in ")]
+    assert failing
+    assert all(cells[0][0].startswith("passes in ") for cells in failing)
+
+
+class Quiet(SimpleHTTPRequestHandler):
+    """Serves files without a log."""
+
+    def log_message(self, *_):
+        """Print nothing."""
+
+
+@pytest.fixture
+def page(whole):
+    """A browser on the whole site, which must not complain, nor ask for anything else."""
+    chromium, faults = shutil.which("chromium"), []
+    if chromium is None:
+        pytest.skip("needs Chromium: apt install chromium")
+    server = ThreadingHTTPServer(("127.0.0.1", 0), partial(Quiet, directory=whole))
+    server.handle_error = lambda *_: None  # the browser leaves pages that are still loading
+    address = f"http://127.0.0.1:{server.server_port}/"
+    with server, sync_playwright() as driver:
+        Thread(target=server.serve_forever, daemon=True).start()
+        opened = driver.chromium.launch(executable_path=chromium).new_page(base_url=address)
+        opened.set_default_timeout(120_000)
+        opened.on("console", lambda message: faults.append(message.text))
+        opened.on("pageerror", lambda error: faults.append(error.message))
+        opened.route(
+            lambda url: not url.startswith((address, "file:", "blob:")),
+            lambda route: (faults.append(route.request.url), route.abort()),
+        )
+        yield opened
+        server.shutdown()
+    assert faults == []
+
+
+def results(page, query, site=""):
+    page.goto(f"{site}search.html?q={query}")
+    page.wait_for_selector("text=/Search finished|did not match/")
+    page.wait_for_load_state("networkidle")
+    return [each.get_attribute("href") for each in page.locator("ul.search > li > a").all()]
+
+
+@slow
+def test_the_search_finds_the_page_about_a_word_first(page):
+    wanted = {
+        "junit": "docs/reference/ci.html",
+        "fence": "rolling.html",
+        "Fences": "rolling.html",
+        "refresh journal": "refreshing.html",
+        "split merge": "ranges.html",
+        "exit codes": "docs/reference/exit-codes.html",
+        "ROL-1": "rolling.html#ROL-1",
+        "F6": "F6.html",
+    }
+
+    assert {query: results(page, query)[0] for query in wanted} == wanted
+    assert results(page, "zebra <script>") == []
+
+
+@slow
+def test_the_search_and_old_addresses_work_from_a_disk(page, whole):
+    assert results(page, "fence", f"{whole.as_uri()}/")[0] == "rolling.html"
+
+    page.goto(f"{whole.as_uri()}/ci.html#anchor")
+    page.wait_for_url("**/docs/reference/ci.html#anchor")
+
+
+@slow
+def test_a_clause_leads_to_its_code_its_invariant_and_its_counterexample(page):
+    page.set_viewport_size({"width": 1400, "height": 900})
+    for words, line in (
+        ("record_seal", "def record_seal("),
+        ("a sealed length is what closing answered", "def a_sealed_length_is_what_closing"),
+    ):
+        page.goto("rolling.html#ROL-3")
+        rule, beside = (page.locator(f"#ROL-3 {each}") for each in (".statement", ".evidence"))
+        assert beside.bounding_box()["x"] > rule.bounding_box()["x"] + rule.bounding_box()["width"]
+        beside.get_by_role("link", name=words, exact=True).click()
+        page.wait_for_url("**/source/**")
+        assert line in page.inner_text(":target")
+
+    page.goto("rolling.html#ROL-3")
+    assert page.is_visible(".sidebar-tree .current-page")
+    assert page.is_visible(".toc-tree >> text=ROL-3 Take")
+    page.click("#ROL-3 .evidence >> text=D02")
+    page.wait_for_url("**/D02.html")
+    assert page.locator(".steps > li").count() == 3
+    assert "f1 counter none 1" in " ".join(page.inner_text(".steps > li").split())
+    assert "a_sealed_length_is_what_closing_answered" in page.inner_text(".verdict")
+    page.click("text=Open it in the explorer")
+    page.wait_for_url("**/explorer/index.html#*D02*")
+
+
+@slow
+def test_no_page_of_the_sidebar_is_wider_than_a_phone(page):
+    page.set_viewport_size({"width": 390, "height": 800})
+    page.goto("index.html")
+    listed = [each.get_attribute("href") for each in page.locator(".sidebar-tree a").all()]
+    too_wide = []
+
+    for address in ["index.html", "F6.html", "source/reference/rolling.py.html", *listed]:
+        page.goto(address)
+        too_wide += [address] * page.evaluate(
+            "[document.documentElement, ...document.querySelectorAll('article, .table-wrapper')]"
+            ".some((each) => each.scrollWidth > 390)"
+        )
+
+    assert "rolling.html" in listed
+    assert too_wide == []

@@ -1,0 +1,162 @@
+"""Each law notices a change that nothing else notices, or the list says why it stays."""
+
+import json
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.prove.obligations import law_names
+from malachi_model.checker.report.citations import laws_written
+from malachi_model.checker.report.explanations import laws
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.traceability.necessity import (
+    PAGE,
+    UNCOUNTED,
+    Entry,
+    Tried,
+    entries,
+    first_of_each,
+    found,
+    problems,
+    to_list,
+    tried,
+    written,
+)
+from malachi_model.checker.tools.traceability.necessity_report import (
+    MEASURE,
+    PROVED,
+    TEMPTING,
+    apart,
+)
+
+SMALL = 2_000
+"""Worlds of fewer states are tried at each run of the tests; the command tries all."""
+SAMPLE = [each for each in entries().values() if each.change and each.states < SMALL]
+
+
+def listed(law: str) -> Entry:
+    """What is listed for a law."""
+    return entries()[law]
+
+
+def test_every_law_has_a_change_or_a_reason() -> None:
+    assert list(problems()) == []
+
+
+def test_every_other_law_stands_apart_by_a_rule() -> None:
+    """What only looks true, what the prover alone asks, and the laws of FenceCore."""
+    standing = {each.law: each.why for each in apart()}
+    broken = {finding.law for finding in FINDINGS}
+
+    assert not standing.keys() & entries().keys()
+    assert set(laws_written()) | laws().keys() == standing.keys() | entries().keys()
+    assert Counter(standing.values()) == {TEMPTING: 18, PROVED: 27, MEASURE: 8}
+    assert {law for law, why in standing.items() if why == TEMPTING} <= broken
+    assert {law for law, why in standing.items() if why == PROVED} <= set(law_names())
+
+
+def test_the_command_says_why_a_law_stands_apart(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run(["defects", "--only", "a_refresh_never_takes_the_view_back"])
+
+    said = capsys.readouterr().out
+    assert code == Exit.NOTHING
+    assert said.startswith(f"apart, for {TEMPTING}:\n  a_refresh_never_takes_the_view_back: ")
+    golden("defects", said)
+
+
+def test_the_page_is_as_it_is_written() -> None:
+    in_order = [listed(law.name) for law in to_list() if listed(law.name).states != UNCOUNTED]
+
+    assert PAGE.read_text("utf-8") == written(in_order)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("entry", SAMPLE, ids=lambda entry: entry.law)
+def test_a_law_alone_notices_its_change(entry: Entry) -> None:
+    assert list(tried(entry).problems()) == []
+
+
+def test_most_laws_notice_something_alone() -> None:
+    stays = [each for each in entries().values() if each.stays]
+
+    assert len(stays) * 3 < len(entries())
+
+
+def test_a_reason_says_more_than_a_word() -> None:
+    assert [each.law for each in entries().values() if each.stays and len(each.stays) < 40] == []
+
+
+def test_a_change_that_is_noticed_twice_shows_nothing() -> None:
+    """D50 takes a record in a retired range, and the control plane lists a head of it."""
+    assert found(FAULTS["D50"], "split") is None
+
+
+def test_an_entry_that_is_wrong_is_told(golden) -> None:
+    entry = Entry("a_restart_keeps_nothing", "D116", "recover", 1)
+    good = Tried(entry, falls=True, others=None, states=1, is_whole=True)
+    where = "a_restart_keeps_nothing: D116 in recover"
+
+    wrong = [
+        replace(good, falls=False),
+        replace(good, others="a_law"),
+        replace(good, is_whole=False),
+        replace(good, states=2),
+    ]
+
+    assert list(good.problems()) == []
+    for each in wrong:
+        (problem,) = each.problems()
+        golden("defects", problem, where)
+
+
+def test_a_defect_is_taken_before_what_has_no_number_and_a_small_world_first() -> None:
+    nameless, large, small = (
+        Entry("a_law", "short_words", "read", 5),
+        Entry("a_law", "D09", "roll", 9),
+        Entry("a_law", "D10", "batches", 7),
+    )
+
+    assert first_of_each([nameless, large, small]) == {"a_law": small}
+
+
+@pytest.mark.slow
+def test_the_command_tries_the_change_of_a_law(capsys: pytest.CaptureFixture[str], golden) -> None:
+    code = run(["defects", "--only", SAMPLE[0].law])
+
+    said = capsys.readouterr().out
+    assert code == Exit.OK
+    assert f"{SAMPLE[0].change} in {SAMPLE[0].scope}: " in said
+    golden("defects", said)
+
+
+def test_the_command_says_why_a_law_stays(capsys: pytest.CaptureFixture[str]) -> None:
+    staying = next(each for each in entries().values() if each.stays)
+
+    code = run(["defects", "--only", staying.law, "--format", "json"])
+
+    (row,) = json.loads(capsys.readouterr().out)["only"]
+    assert code == Exit.NOTHING
+    assert (row["change"], row["stays"], row["problems"]) == (None, staying.stays, [])
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ["--only", "a_law_of_nobody"],
+        ["--only", "--strength"],
+        ["--look", "D09"],
+    ],
+)
+def test_a_wrong_call_is_one_line(
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run(["defects", *arguments])
+
+    assert code == Exit.USAGE
+    golden("defects", capsys.readouterr().err)
