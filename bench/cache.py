@@ -29,8 +29,8 @@ SCOPES = (
 FILES = (
     "reference/*.py",
     "spec/vocabulary.py",
-    "checker/model/mechanisms/[pr][au]*.py",
-    "checker/world/clients/*.py",
+    "checker/model/mechanisms/variables.py",
+    "checker/model/mechanisms/rule_variants.py",
 )
 
 

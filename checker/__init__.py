@@ -1,4 +1,4 @@
-"""The checker: protocol, worlds, search, cases, conformance, pages and the command line."""
+"""The checker. docs/architecture.md says what each folder holds, and where to begin."""
 
 if __name__ == "checker":
     # Imported by its short name from a checkout that is not installed: see malachi_model.old_names.

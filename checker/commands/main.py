@@ -39,20 +39,23 @@ def say_all_commands(context: click.Context, _option: click.Parameter, is_asked:
         context.exit()
 
 
-PLACES = MappingProxyType(
-    {
-        "simulate": "malachi_model.checker.commands.core.simulate_and_graph:simulate_command",
-        "graph": "malachi_model.checker.commands.core.simulate_and_graph:graph_command",
-        "assumptions": "malachi_model.checker.commands.core.findings:assumptions",
-        "replay": "malachi_model.checker.commands.core.run_and_replay:replay",
-        "schema": "malachi_model.checker.commands.core.spec:schema",
-        "draw": "malachi_model.checker.commands.tools.site:draw",
-        "run": "malachi_model.checker.commands.core.run_and_replay:run_command",
-        "conform": "malachi_model.checker.commands.conform.group:conform",
-        "spec": "malachi_model.checker.commands.core.spec:spec_command",
-    }
-)
-"""The import path of each command whose module or function is not named after it."""
+PLACES = {
+    **{name: f"core.{name}:{name}" for name in ("check", "defects", "findings", "scopes")},
+    **{name: f"observe.{name}:{name}" for name in ("cluster", "judge")},
+    **{name: f"tools.{name}:{name}" for name in ("compare", "explain", "explore", "mutants")},
+    "assumptions": "core.findings:assumptions",
+    "simulate": "core.simulate_and_graph:simulate_command",
+    "graph": "core.simulate_and_graph:graph_command",
+    "run": "core.run_and_replay:run_command",
+    "replay": "core.run_and_replay:replay",
+    "spec": "core.spec:spec_command",
+    "schema": "core.spec:schema",
+    "prove": "proofs.prove:prove",
+    "conform": "conform.group:conform",
+    "site": "tools.site:site",
+    "draw": "tools.site:draw",
+}
+"""The module in this package and the function of each command."""
 
 GROUPS = MappingProxyType(
     {
@@ -96,13 +99,7 @@ COMMON = frozenset(
 )
 """The commands that `--help` lists. `--help-all` lists the others too."""
 
-COMMANDS = MappingProxyType(
-    {
-        name: PLACES.get(name, f"malachi_model.checker.commands.{name}:{name}")
-        for group in GROUPS.values()
-        for name in group
-    }
-)
+COMMANDS = {name: f"{__package__}.{PLACES[name]}" for group in GROUPS.values() for name in group}
 """The import path of every command, by name."""
 OF_MODELS = frozenset({"check", "prove", "simulate", "defects", "findings", "assumptions"})
 """The commands that warn if they are run in a checkout, but use another installed copy."""

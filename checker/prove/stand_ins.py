@@ -25,6 +25,7 @@ from malachi_model.checker.model.invariants.projection import (
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.integers import is_unknown, value_of
 from malachi_model.checker.prove.paths import Draw, current
+from malachi_model.checker.support.checkouts import SCOPED
 from malachi_model.reference import store
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
@@ -263,13 +264,15 @@ class LazySeen:
         raise TypeError("a lazy symbolic value cannot be hashed")
 
 
-MEASURED = (
-    "malachi_model.reference.",
-    "malachi_model.spec.",
-    "malachi_model.checker.model.invariants.",
-    "malachi_model.checker.model.scopes.",
-    "malachi_model.checker.prove.",
+KEEPING = tuple(
+    f"malachi_model.{each.replace('/', '.')}."
+    for each in ("checker/model/invariants", "checker/model/promises", *SCOPED, "checker/prove")
 )
+"""The name prefixes of the modules whose caches symbolic execution must bypass.
+
+Their cached results depend on integers, so they may be wrong on another execution path.
+"""
+MEASURED = ("malachi_model.reference.", "malachi_model.spec.", *KEEPING)
 """The name prefixes of the modules in which symbolic execution replaces `len`.
 
 The new `len` counts a `Run` (one value for many records) as that many records.
@@ -290,15 +293,6 @@ UNMEASURED = frozenset(
 """The modules that symbolic execution does not patch, although `MEASURED` matches them.
 
 They handle no records, and their cached results are valid on every execution path.
-"""
-KEEPING = (
-    "malachi_model.checker.model.invariants.",
-    "malachi_model.checker.model.scopes.",
-    "malachi_model.checker.prove.",
-)
-"""The name prefixes of the modules whose caches symbolic execution must bypass.
-
-Their cached results depend on integers, so they may be wrong on another execution path.
 """
 JUDGING = "malachi_model.spec.laws."
 """The name prefix of the invariants' modules, in which symbolic execution patches `replace`.

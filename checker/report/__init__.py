@@ -1,1 +1,1 @@
-"""Output for human readers: explanations, counterexamples, pictures and the site."""
+"""Counterexamples, defects and findings as text and pictures."""

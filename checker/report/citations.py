@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
+from malachi_model.checker.support.checkouts import SCOPED
 from malachi_model.checker.support.exits import CommandError
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -19,12 +20,12 @@ FOLDERS = ("spec", "reference", "checker", "tests")
 APART = frozenset(
     (
         # What is wrong on purpose, or is no part of the protocol.
-        "assumptions.py",
+        *("assumptions.py", "freedoms.py", "remedies.py"),
         # What judges, and what chooses the worlds that are judged.
         *("goals.py", "judging.py", "moving.py", "progress.py", "scopes.py"),
     )
 )
-"""Modules of `checker/model/scopes` that never count as implementing a clause, even if they cite one."""
+"""Modules in `SCOPED` that never count as implementing a clause, even if they cite one."""
 OVERLAY = "An overlay: "
 """The docstring prefix that marks a function as a change of the protocol that fixes a finding."""
 
@@ -54,7 +55,7 @@ class NoCheckoutError(CommandError):
 
 def is_checkout(root: Path = ROOT) -> bool:
     """Return whether `root` is a source checkout, which also contains the tests."""
-    return (root / "tests" / "test_architecture.py").is_file()
+    return (root / "tests" / "conftest.py").is_file()
 
 
 def needs_checkout(what: str, root: Path = ROOT) -> None:
@@ -67,9 +68,9 @@ def needs_checkout(what: str, root: Path = ROOT) -> None:
 def keeping(clause: str) -> tuple[Place, ...]:
     """Return the functions that implement a clause.
 
-    These are the functions of the reference or, if there are none, those of `checker/model/scopes`.
+    These are the functions of the reference or, if there are none, those in `SCOPED`.
     """
-    cited = gathered(ROOT, _mentioning(clause, "reference", "checker/model/scopes")).get(clause, ())
+    cited = gathered(ROOT, _mentioning(clause, "reference", *SCOPED)).get(clause, ())
     places = [place for place in cited if place.line > 1 and is_keeper(place)]
     own = tuple(place for place in places if place.file.startswith("reference/"))
     return own or tuple(places)
@@ -105,11 +106,8 @@ def _laws() -> Mapping[str, Place]:
 
 @cache
 def by_code(root: Path = ROOT) -> Cited:
-    """Map each clause to the functions that implement it, the reference's first.
-
-    The functions of `checker/model/scopes` follow.
-    """
-    pages = (*pages_of(root, "reference"), *pages_of(root, "checker/model/scopes"))
+    """Map each clause to the functions that implement it, the reference's first."""
+    pages = (page for folder in ("reference", *SCOPED) for page in pages_of(root, folder))
     return only(is_keeper, gathered(root, pages))
 
 
@@ -130,7 +128,7 @@ def is_keeper(place: Place) -> bool:
     Code that only checks, or that differs from the protocol on purpose, does not count.
     """
     folder, _, page = place.file.rpartition("/")
-    is_right = not folder.endswith("/faults") and not place.said.startswith(OVERLAY)
+    is_right = not folder.endswith("/defects") and not place.said.startswith(OVERLAY)
     return is_right and page not in APART
 
 

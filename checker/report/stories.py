@@ -20,7 +20,7 @@ from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import differences, shown
 from malachi_model.checker.support.processes import side_by_side
 
-UNBROKEN = "No named defect or finding breaks it: the tests of the invariants do (tests/spec/test_invariants_can_fail.py)."
+UNBROKEN = "No named defect or finding breaks it: the tests of the invariants do (tests/spec)."
 
 FOREVER = "And for ever:"
 

@@ -4,7 +4,9 @@ from contextlib import suppress
 from pathlib import Path
 
 FOLDERS = ("spec", "reference", "checker")
-MODELLED = ("spec", "reference", "checker/model/scopes")
+SCOPED = tuple(f"checker/model/{each}" for each in ("mechanisms", "scopes", "defects", "findings"))
+"""The folders of the scopes, with their steps, defects and findings."""
+MODELLED = ("spec", "reference", *SCOPED)
 """The source folders that define the models."""
 INSTALLED = Path(__file__).resolve().parents[2]
 

@@ -468,7 +468,8 @@ def test_a_check_loads_no_other_command() -> None:
     probe = (
         "import sys; from malachi_model.checker.commands.main import run;"
         "run(['check', 'fencecore-1-1-1']);"
-        "names = [f'malachi_model.checker.commands.{each}' for each in ('replay', 'prove')];"
+        "names = [f'malachi_model.checker.commands.{each}' for each in"
+        " ('core.run_and_replay', 'proofs.prove')];"
         "sys.exit(any(name in sys.modules for name in names))"
     )
 

@@ -77,12 +77,15 @@ RUNS = {
 """For each command: lines that all pass, and a string that the last one prints."""
 
 ELSEWHERE = {
-    "site": "test_site::test_the_command_builds_a_small_manual_and_reports_its_broken_links",
-    "conform demo-server": (
-        "test_live_demo_server::test_the_server_alone_prints_its_addresses_and_ends_with_ctrl_c"
+    "site": (
+        "tools.site.test_site::test_the_command_builds_a_small_manual_and_reports_its_broken_links"
     ),
-    "conform live": "test_live_demo::test_the_demo_passes_under_every_fault",
-    "conform trace": "test_tracer::test_a_seal_below_the_fence_is_found_in_the_log",
+    "conform demo-server": (
+        "observe.live.test_live_demo_server::"
+        "test_the_server_alone_prints_its_addresses_and_ends_with_ctrl_c"
+    ),
+    "conform live": "observe.live.test_live_demo::test_the_demo_passes_under_every_fault",
+    "conform trace": "observe.tracer.test_tracer::test_a_seal_below_the_fence_is_found_in_the_log",
 }
 """The commands that need a server, a node or a long build, each with the test that has it."""
 
@@ -100,14 +103,14 @@ def names_in(group):
 
 def shorten_draw(monkeypatch):
     """Draw one graph and one counterexample."""
-    site = import_module(f"{COMMANDS}.site")
+    site = import_module(f"{COMMANDS}.tools.site")
     monkeypatch.setattr(site, "drawings", lambda: [lineage()])
     monkeypatch.setattr(site, "everything", lambda: [explanation_of("D02")])
 
 
 def shorten_mutants(monkeypatch):
     """Try one mutant with one file of tests, without asking mypy about it."""
-    mutants = import_module(f"{COMMANDS}.mutants")
+    mutants = import_module(f"{COMMANDS}.tools.mutants")
     chosen = tuple(each for each in mutants.found(mutants.Plan()) if each.name == MUTANT)
     monkeypatch.setattr(mutants, "mutants_of", lambda _: chosen)
     monkeypatch.setattr(mutants, "survivors", tuple)
@@ -119,7 +122,7 @@ def shorten_mutants(monkeypatch):
 
 def shorten_prove(monkeypatch):
     """Prove one step."""
-    prove = import_module(f"{COMMANDS}.prove")
+    prove = import_module(f"{COMMANDS}.proofs.prove")
     every = prove.obligations
     monkeypatch.setattr(prove, "obligations", lambda *given: {STEP: every(*given)[STEP]})
 

@@ -1,6 +1,12 @@
 """The architecture: imports point down, and nothing imports itself in a circle."""
 
 import ast
+import os
+import re
+import shutil
+import subprocess
+import sys
+from collections import Counter
 from functools import cache
 from pathlib import Path
 
@@ -9,7 +15,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 FLOORS = ("spec", "reference", "checker")
-FORBIDDEN_NAMES = {"utils", "helpers", "common", "types"}
+FORBIDDEN_NAMES = {"utils", "helpers", "common", "types", "runs", "running"}
 
 
 def modules() -> list[Path]:
@@ -60,7 +66,7 @@ def test_a_module_imports_only_from_its_own_floor_or_below(path: Path) -> None:
 def test_the_reference_knows_no_law_and_the_search_knows_no_broker(path: Path) -> None:
     banned = {
         "reference": ("spec.laws",),
-        "checker.search": ("spec", "reference", "checker.model.scopes"),
+        "checker.search": ("spec", "reference", "checker.model"),
     }
     mine = next((banned[floor] for floor in banned if dotted(path).startswith(floor)), ())
 
@@ -82,27 +88,77 @@ def test_no_module_is_called_by_a_name_that_says_nothing(path: Path) -> None:
     assert path.stem not in FORBIDDEN_NAMES
 
 
-def allowed() -> dict[str, set[str]]:
-    """What the manual lets each folder import."""
+CORE = ("support", "search", "model", "report")
+
+
+def allowed(table: int) -> dict[str, set[str]]:
+    """What one of the manual's two tables of folders lets each folder import."""
+    section = (ROOT / "docs" / "architecture.md").read_text("utf-8").partition("## Folders")[2]
     found: dict[str, set[str]] = {}
-    for line in (ROOT / "docs" / "architecture.md").read_text("utf-8").splitlines():
-        if line.startswith("| `") and line.count("|") == 4:
-            folder, _, others = (each.strip() for each in line.strip("|").split("|"))
-            name = folder.strip("`/").removeprefix("checker/")
-            above = set(found) if "all of the above" in others else set()
-            found[name] = {name, *above, *others.split("`")[1::2]}
+    for line in re.findall(r"(?m)(?:^\| `.*\n)+", section)[table].splitlines():
+        folders, _, others = line.strip("|").split("|")
+        names = re.findall(r"(\w+)/`", folders)
+        above = set(found) if "all of the above" in others else set()
+        core = {"spec", "reference", *CORE} if "the core" in others else set()
+        found |= {name: {*names, *above, *core, *others.split("`")[1::2]} for name in names}
     return found
 
 
-def test_a_folder_imports_only_what_the_manual_says() -> None:
-    may, found = allowed(), set()
+@pytest.mark.parametrize(("table", "inside"), [(0, "checker"), (1, "checker.model")])
+def test_a_folder_imports_only_what_the_manual_says(table, inside) -> None:
+    may, found = allowed(table), set()
 
     for path in modules():
-        parts = dotted(path).split(".")
-        folder = parts[1] if parts[0] == "checker" and len(parts) > 1 else parts[0]
+        folder = dotted(path).removeprefix(f"{inside}.").split(".")[0]
         for name in imports(path) if folder in may else ():
-            other = name.removeprefix("checker.").split(".")[0]
+            other = name.removeprefix(f"{inside}.").split(".")[0]
             if other in may and other not in may[folder]:
-                found.add((folder, name, str(path.relative_to(ROOT))))
+                found.add((folder, name, name_of(path)))
 
     assert not found
+    assert {each.parent.name for each in ROOT.glob(f"{inside.replace('.', '/')}/*/*.py")} <= {*may}
+
+
+def test_no_two_test_files_have_one_name() -> None:
+    """A golden file names a test without its folder."""
+    names = Counter(each.name for each in (ROOT / "tests").rglob("test_*.py"))
+
+    assert [name for name, count in names.items() if count > 1] == []
+
+
+@pytest.fixture(scope="module")
+def core(tmp_path_factory):
+    """A copy of the sources that has only the core and its commands."""
+    root = tmp_path_factory.mktemp("core")
+    for folder in ("spec", "reference", *(f"checker/{each}" for each in (*CORE, "commands/core"))):
+        shutil.copytree(ROOT / folder, root / folder)
+    for folder in ("checker", "checker/commands", "src/malachi_model"):
+        (root / folder).mkdir(parents=True, exist_ok=True)
+        for file in filter(Path.is_file, (ROOT / folder).iterdir()):
+            shutil.copy(file, root / folder)
+    return root
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("line", "code", "printed"),
+    [
+        ("check race client-retry", 0, "client-retry"),
+        ("findings F1", 0, "F1 "),
+        ("defects D02", 0, "1 defect, 0 survivors"),
+        ("scopes", 0, "race"),
+        ("prove --list", 70, "No module named 'malachi_model.checker.commands.proofs"),
+    ],
+)
+def test_the_core_works_without_the_other_parts(core, line, code, printed) -> None:
+    done = subprocess.run(
+        [sys.executable, "-m", "malachi_model.checker", *line.split()],
+        cwd=core,
+        env={**os.environ, "PYTHONPATH": str(core / "src")},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.returncode == code, done.stderr
+    assert printed in done.stdout + done.stderr

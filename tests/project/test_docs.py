@@ -33,7 +33,7 @@ SHELLS = frozenset({"sh", "bash", "shell", "yaml"})
 """The kinds of block that always hold commands. The manual's YAML is workflows."""
 COMMAND = re.compile(r"""^\$ |(?:^\s*|["'])(?:malachi-model|docker|kubectl) """, re.MULTILINE)
 NOT_RUN = re.compile(r"not\s+run\s+by\s+the\s+tests|tests\s+do\s+not\s+run")
-RUN_BY = re.compile(r"<!-- run by (tests/\w+\.py)::(\w+) -->")
+RUN_BY = re.compile(r"<!-- run by (tests/[\w/]+\.py)::(\w+) -->")
 CALL = re.compile(r"(?:^|[\s(]|bin/)malachi-model ([^|;&<>#)\n]*)")
 
 

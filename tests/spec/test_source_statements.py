@@ -26,7 +26,7 @@ def written_in(path):
 
 @cache
 def all_tests():
-    return set().union(*map(written_in, HERE.glob("test_*.py")))
+    return set().union(*map(written_in, HERE.rglob("test_*.py")))
 
 
 EXISTS = {

@@ -111,7 +111,7 @@ def orphans(files):
 
     @cache
     def users(file):
-        source = (TESTS / file).read_text("utf-8") if (TESTS / file).is_file() else ""
+        source = "".join(each.read_text("utf-8") for each in TESTS.rglob(file))
         return re.findall(r"(?ms)^def (test_\w+)\((?:(?!:\n).)*?\bgolden\b", source)
 
     return [

@@ -92,13 +92,8 @@ def defects(  # noqa: C901 - one case for each option
             raise click.UsageError(f"--look looks at every invariant: leave out {names[0]}")
         from malachi_model.checker.tools.traceability import necessity_report  # noqa: PLC0415 - not of the core
 
-        if is_looking:
-            return necessity_report.look()
-        return (
-            necessity_report.show_only(names, form)
-            if is_only
-            else necessity_report.show_negated(names, form)
-        )
+        show = necessity_report.show_only if is_only else necessity_report.show_negated
+        return necessity_report.look() if is_looking else show(names, form)
     searched = search_recorded(
         [record_of(each) for each in named("defect", names, DEFECTS, defect_named)]
     )

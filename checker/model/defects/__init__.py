@@ -1,1 +1,1 @@
-"""The seeded defects, grouped by subject, and the remedies that remove findings."""
+"""The defects: bugs that are seeded on purpose, to show that an invariant catches each."""

@@ -1,8 +1,8 @@
-"""The behaviours (producing, rolling, refreshing and so on) from which a scope's model is built.
+"""The small models: the behaviours (producing, rolling and so on) that a scope selects.
 
 `settings.World` holds a scope's settings, `rules.Rules` holds the functions that its steps run, and
-`model.model_of` builds the model that is searched. Most rules are the reference's own functions; a
-defect or a remedy replaces one of them. The code calls one component of the state a *part*.
+`scopes.building` builds the model that is searched. Most rules are the reference's own functions; a
+defect or a remedy replaces one of them. The code calls a state variable a *part*.
 
 To add a behaviour:
 
@@ -10,7 +10,7 @@ To add a behaviour:
 2. Write a module with a function `(world, rules) -> Iterator[Step]`, which yields nothing if the
    settings turn the behaviour off. `stepping.step` and `stepping.fault` make a step from a rule
    and from conditions on the variables that it reads. The rule runs only if all of them hold.
-3. List that function in `model.BEHAVIOURS`, and its state variables in `model.initial_parts`.
+3. List that function in `building.BEHAVIOURS`, and its state variables in `building.initial_parts`.
 4. Add a field to `Rules` for each thing that a defect may change, or that callers may decide.
 
 Always read and write the copies of segments through `storing.Place`, which knows where they are.

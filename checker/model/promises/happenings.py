@@ -1,4 +1,4 @@
-"""The cluster's internal events, which clients do not see. `model/cluster/holes.py` inspects them."""
+"""The cluster's internal events, which clients do not see. `cluster/holes.py` inspects them."""
 
 from typing import Literal, NamedTuple
 

@@ -1,1 +1,1 @@
-"""The finite worlds in which the reference is searched, with their scopes, defects and findings."""
+"""The scopes: their settings and recorded sizes, and how the model of each is built."""

@@ -20,6 +20,7 @@ from typing import Literal
 from malachi_model.checker.support.checkouts import FOLDERS
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.results import SIDES, Gap, Subject
+from malachi_model.old_names import MOVED
 
 PACKAGE = "malachi_model"
 PROBE = "__probe__"
@@ -28,14 +29,14 @@ SHORT_NAME = re.compile(r'(\bfrom |\bfiles\(")(?=(?:spec|reference|checker)(?:\.
 """Matches the imports of the first release, which lack the package's name."""
 
 ROLES: tuple[tuple[str, Subject | None], ...] = (
-    ("spec/freedoms.py checker/world/faults/remedies.py", "suite"),
-    ("checker/conform/* checker/protocol/*", "suite"),
-    ("spec/clauses.py spec/words.py", None),
-    ("checker/world/faults/* checker/world/formatting.py checker/world/limits.py", None),
-    ("spec/laws/* spec/premises.py spec/truth.py spec/ideal.py */behaviours/progress.py", "law"),
-    ("spec/* reference/* checker/world/behaviours/* checker/world/fencecore.py", "code"),
-    ("checker/system/* checker/world/clients/*", "code"),
-    ("checker/world/* checker/invariants/*", "law"),
+    ("spec/freedoms.py */findings/remedies.py checker/conform/* */model/calls/*", "suite"),
+    ("spec/clauses.py spec/words.py */findings/freedoms.py", None),
+    ("*/defects/defects.py */defects/seeding.py */defects/harms.py */mechanisms/goals.py", "law"),
+    ("*/model/defects/* */mechanisms/formatting.py */mechanisms/limits.py", None),
+    ("spec/laws/* spec/premises.py spec/truth.py spec/ideal.py */mechanisms/progress.py", "law"),
+    ("spec/* reference/* */model/cluster/* */model/mechanisms/*", "code"),
+    ("*/scopes/building.py */scopes/naming.py", "code"),
+    ("*/model/scopes/* */model/findings/* */model/invariants/* */model/promises/*", "law"),
 )
 """Path patterns that classify each source file, such as code, invariant or conformance suite.
 
@@ -49,8 +50,14 @@ def role_of(path: str) -> Subject | None:
 
     Returns None if the file does not affect the specification.
     """
-    fitting = (role for some, role in ROLES for each in some.split() if fnmatchcase(path, each))
-    return next(fitting, None)
+    now = path_today(path)
+    return next((role for some, role in ROLES for x in some.split() if fnmatchcase(now, x)), None)
+
+
+def path_today(path: str) -> str:
+    """Return the path that a module of any version has in this one."""
+    new = MOVED.places().get(f"{PACKAGE}.{path.removesuffix('.py').replace('/', '.')}")
+    return f"{new.partition('.')[2].replace('.', '/')}.py" if new else path
 
 
 def source_of(path: Path, package: str = PACKAGE) -> str:
@@ -122,8 +129,10 @@ def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, D
                 value = ast.unparse(node.value) if node.value else "no default"
                 yield prefix + name, Definition(value, node)
             case ast.Import() | ast.ImportFrom():
+                module = getattr(node, "module", "")
                 for each in node.names:
-                    origin = f"{getattr(node, 'module', '')}.{each.name}"
+                    origin = f"{MOVED.places().get(module, module)}.{each.name}"
+                    origin = MOVED.places().get(origin, origin)
                     yield prefix + (each.asname or each.name), Definition(origin, node)
             case _:
                 text = ast.unparse(node)
@@ -236,6 +245,11 @@ class Sources:
     def __init__(self, old: Path, new: Path) -> None:
         self.roots = old, new
         before, after = ({}, {}) if old == new else map(files_of, self.roots)
+        gone = {path_today(each): each for each in sorted(before.keys() - after.keys())}
+        added = sorted(after.keys() - before.keys())
+        self._older = {x: gone.pop(path_today(x)) for x in added if path_today(x) in gone}
+        """The old version's path of each file that has another one in the new version."""
+        before.update({path: before.pop(older) for path, older in self._older.items()})
         self.paths = sorted(each for each in before | after if before.get(each) != after.get(each))
         """The relative paths of the files that differ between the two versions."""
         self.probes: list[Probe] = []
@@ -251,11 +265,11 @@ class Sources:
             elif path.endswith(".py") and role_of(path) == "code":
                 for name, one, other in self._changed(path):
                     self.declarations += redeclared(path, name, one, other)
-                    self._probe(0, path, name, one, other)
+                    self._probe(0, self._older.get(path, path), name, one, other)
                     self._probe(1, path, name, other, one)
 
     def _defined(self, side: int, path: str) -> dict[str, Definition]:
-        file = self.roots[side] / path
+        file = self.roots[side] / (path if side else self._older.get(path, path))
         try:
             # The types of its parameters decide what a law is shown.
             tree = bare(source_of(file) if file.is_file() else "", is_typed="/laws/" in path)
@@ -324,12 +338,12 @@ class Sources:
         missed: dict[tuple[str, str], dict[int, Probe]] = {}
         for number, each in enumerate(self.probes):
             if number not in ran:
-                lines = missed.setdefault((each.path, each.function), {})
+                lines = missed.setdefault((path_today(each.path), each.function), {})
                 lines.setdefault(each.side, each)
-        for (path, function), lines in missed.items():
+        for (_, function), lines in missed.items():
             first = lines[max(lines)]
             what = "code" if first.event == "ran" else "a condition"
-            where = f"{path}:{first.position[1]} of the {SIDES[first.side]} version"
+            where = f"{first.path}:{first.position[1]} of the {SIDES[first.side]} version"
             yield Gap("code", function, f"{what} at {where} never {first.event}")
         yield from self.declarations
         for path in self.paths:

@@ -12,12 +12,15 @@ from dataclasses import dataclass
 from inspect import CO_GENERATOR, unwrap
 from types import CodeType, FrameType
 
+from malachi_model.checker.support.checkouts import MODELLED
+from malachi_model.checker.tools.compare.changed_code import path_today
 from malachi_model.checker.tools.compare.results import Cause
 from malachi_model.checker.tools.compare.structural import Values, field_names
 from malachi_model.checker.tools.compare.versions import Pair, Version
 
 CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
-RECORDED = ("spec/", "reference/", "checker/world/")
+RECORDED = (*MODELLED, "checker/world")
+FINDINGS = "checker/model/findings/findings.toml"
 REPAIRS = "reference/repairs.py"
 STEPS = "checker/world/clients/steps.py"
 """The file whose functions are never named as the cause of a difference between versions.
@@ -43,7 +46,7 @@ class Call:
     @property
     def function(self) -> tuple[str, str]:
         """The file and the qualified name of the called function."""
-        return self.path, self.code.co_qualname
+        return path_today(self.path), self.code.co_qualname
 
     def as_cause(self, fields: tuple[str, ...] = ()) -> Cause:
         """Return a `Cause` that names the called function."""
@@ -96,7 +99,7 @@ def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Ca
     if len(pair.overlays) == 1 and not pair.sources.paths:
         return cause_of_overlay(pair.new if pair.new.overlay else pair.old)
     values = Passed()
-    edited = {(each.path, each.function) for each in pair.sources.probes}
+    edited = {(path_today(each.path), each.function) for each in pair.sources.probes}
     called = {each.function: each for each in (*old, *new)}
     suspects = edited & called.keys()
     suspect = called[min(suspects)].as_cause() if len(suspects) == 1 else None
@@ -141,6 +144,6 @@ def is_twin(values: Values, old: Call, new: Call) -> bool:
 def cause_of_overlay(version: Version) -> Cause:
     """Return a `Cause` that names the seeded defect or the remedy applied to a version."""
     if version.defect is None:
-        return Cause(version.name, "checker/world/findings.toml", version.finding.remedy.amends)
+        return Cause(version.name, FINDINGS, version.finding.remedy.amends)
     code = unwrap(version.defect.function).__code__
     return Call(version.path_of(code.co_filename) or "", code, clauses_of(code), {}).as_cause()

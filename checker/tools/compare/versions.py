@@ -29,6 +29,7 @@ from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, is_versi
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.changed_code import PACKAGE, PROBE, Sources, source_of
 from malachi_model.checker.tools.compare.results import raised
+from malachi_model.old_names import MOVED
 
 PACKAGES = ("malachi_older", "malachi_newer")
 """The package names under which the old and the new version are imported.
@@ -37,29 +38,26 @@ They are as long as `malachi_model`, so that rewriting imports does not shift so
 """
 NUMBERED = re.compile(r"[DF][0-9]{1,3}[a-z]?", re.IGNORECASE)
 MODULES = {
-    "SCOPES scope_named repaired_scope is_scripted": "world.scopes",
-    "defect_named": "world.defects",
-    "FINDINGS finding_named closing": "world.findings",
-    "judged_by world_with": "world.seeding",
-    "owner_of": "world.behaviours.stepping",
-    "_play forget_steps": "system.stepping world.clients.steps",
-    "Bench": "conform.running",
+    "SCOPES scope_named repaired_scope is_scripted": "model.scopes.scopes",
+    "defect_named": "model.defects.defects",
+    "FINDINGS finding_named closing": "model.findings.findings",
+    "judged_by world_with": "model.defects.seeding",
+    "owner_of": "model.mechanisms.stepping",
+    "_play forget_steps": "model.cluster.stepping world.clients.steps",
+    "Bench": "conform.suite_run",
     "Limits": "conform.messages",
-    "InProcess": "conform.channel conform.transports.inprocess",
+    "InProcess": "conform.channel",
     "reference_adapter OPERATIONS": "conform.serving",
     "faulty_broker_named": "conform.faulty",
     "calls_of": "conform.ways",
-    "walk of_text": "conform.scenarios conform.walks conform.suite",
-    "PROFILES": "protocol.calls conform.operations",
-    "case_of UnwritableError": "conform.scenarios conform.writing",
-    "parse": "cases.files cases.parsing",
-    "begun": "cases.calls",
-    "written": "cases.files cases.writing",
+    "walk of_text case_of UnwritableError": "conform.scenarios conform.walks",
+    "PROFILES": "model.calls.calls model.calls.operations",
+    "parse written": "model.cases.case_files",
+    "begun": "model.cases.call_cases",
 }
 """For each name that is looked up in a version, the `checker` modules that may define it.
 
-Names have moved between releases, so each lists all its locations. When you move one of these
-names, add its new module here.
+Their former names, which `moved.txt` lists, are tried too.
 """
 
 
@@ -85,9 +83,11 @@ class Version:
     def __getitem__(self, name: str) -> Any:  # noqa: ANN401 - of that version
         """Look up one of the names in `MODULES` in this version. Raises CommandError if absent."""
         modules = next(found for names, found in MODULES.items() if name in names.split())
-        for each in modules.split():
-            if (self.root / "checker" / f"{each.replace('.', '/')}.py").is_file():
-                module = self.module(f"checker.{each}")
+        today = [f"{PACKAGE}.checker.{each}" for each in modules.split()]
+        former = [old for old, new in MOVED.places().items() if new in today]
+        for each in (full.partition(".")[2] for full in (*today, *former)):
+            if (self.root / f"{each.replace('.', '/')}.py").is_file():
+                module = self.module(each)
                 if hasattr(module, name):
                     return getattr(module, name)
         said = f"{self.name} has no {name} in checker.{modules.split()[0]}"
@@ -95,10 +95,10 @@ class Version:
 
     def forget_steps(self) -> None:
         """Clear this version's cache of client script steps, so that their rules run again."""
-        if (self.root / "checker" / "model" / "cluster").is_dir():
-            self["forget_steps"]()
-        else:
+        if (self.root / "checker/world/clients/steps.py").is_file():
             self["_play"].cache_clear()
+        else:
+            self["forget_steps"]()
 
     def module(self, name: str) -> ModuleType:
         """Import a module of this version. Raises CommandError if the import fails."""
@@ -110,7 +110,7 @@ class Version:
     def path_of(self, file: str) -> str | None:
         """Return a file's path relative to this version, or None if it is not one of its files."""
         path = file.removeprefix(f"{self.root}/")
-        return path if path.startswith(FOLDERS) and "checker/tools/compare/" not in path else None
+        return path if path.startswith(FOLDERS) and "/compare/" not in path else None
 
     def failure(self, error: BaseException) -> str:
         """Describe an exception, with the file and line of this version where it arose."""

@@ -5,8 +5,7 @@ from functools import cache
 
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.defects.harms import HARMS, witness_for
-from malachi_model.checker.model.defects.seeding import Defect
-from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
+from malachi_model.checker.model.findings.findings import FINDINGS, finding_named
 from malachi_model.checker.model.scopes.vacuity import why_idle
 from malachi_model.checker.report.citations import laws_written
 from malachi_model.checker.report.explanations import (
@@ -39,8 +38,7 @@ def explanation_of(name: str) -> Explanation | None:
 
 def known_names() -> Iterator[str]:
     """Yield every name that `explanation_of` accepts."""
-    named: list[Defect | Finding] = [*DEFECTS, *FINDINGS]
-    for each in named:
+    for each in DEFECTS + FINDINGS:
         yield each.name
         yield each.title
     yield from laws()
@@ -70,8 +68,7 @@ def of_law(law: KnownLaw) -> Explanation:
     defects = sorted((d for d in DEFECTS if d.caught_by == law.name), key=lambda d: d.steps)
     if law.name in HARMS and not defects:
         defects = list(witness_for(law.name))
-    breakers: list[Defect | Finding] = list(defects)
-    breakers += [each for each in FINDINGS if each.law == law.name]
+    breakers = defects + [each for each in FINDINGS if each.law == law.name]
     facts = [*speaking_facts(law), ("searched in", some_of(law.scopes) or "findings alone")]
     facts += [proof_of(law.name)]
     facts += [("broken by", titled(each.name, each.title)) for each in breakers]

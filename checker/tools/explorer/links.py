@@ -5,15 +5,13 @@ import zlib
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from dataclasses import dataclass, fields
 from functools import cache
-from importlib.resources import files
-from pathlib import Path
 from urllib.parse import quote, unquote
 
+from malachi_model.checker.support.checkouts import INSTALLED, MODELLED
 from malachi_model.checker.support.inputs import FILE_BYTES
 
 MOST_STEPS = 2_000
 DAMAGED = "this link is damaged or cut off ({}): ask for it again"
-RULES = ("spec", "reference", "checker.model.scopes")
 """The packages whose code determines the outcomes of steps."""
 
 
@@ -97,6 +95,5 @@ def version() -> str:
 
     It serves as their version, because most changes of the specification have no release number.
     """
-    roots = [Path(str(files(f"malachi_model.{package}"))) for package in RULES]
-    paths = (path for root in roots for path in sorted(root.rglob("*")))
+    paths = (path for each in MODELLED for path in sorted((INSTALLED / each).rglob("*")))
     return checksum("".join(p.read_text("utf-8") for p in paths if p.suffix in {".py", ".toml"}))

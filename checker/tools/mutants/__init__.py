@@ -1,1 +1,1 @@
-"""Tools for maintainers: mutation testing, clause traceability, and the need for each invariant."""
+"""Mutation testing: changes the reference in small ways, and sees that each change is caught."""

@@ -210,27 +210,13 @@ def _collected(answer: Answer) -> tuple[str, ...]:
 
 ROOT = Path(__file__).resolve().parents[3]
 FLOORS = ("spec", "reference", "checker", "tests")
-REACHES = (
-    "malachi_model.reference",
-    "tests.support.oracles",
-    "oracles",
-    "malachi_model.checker.model.cases",
-)
+REACHES = ("malachi_model.reference", "tests.support.oracles", "malachi_model.checker.model.cases")
 """The modules that run the reference. A test file is used on mutants only if it imports one."""
 OTHERS = (
-    "test_mutants",
-    "test_search",
-    "test_commands",
-    "test_replay_",
-    "test_laws",
-    "test_house",
-    "test_cluster",
-    "test_explorer",
-    "test_judge",
-    "test_harm",
-    "test_modes",
+    *("search/", "commands/", "observe/", "tools/mutants/", "tools/explorer/", "spec/test_invar"),
+    *("model/cases/test_replay_", "model/promises/test_harm", "model/scopes/test_modes"),
 )
-"""The name prefixes of the checker's own test files, which are not run against mutants.
+"""The path prefixes of the checker's own test files, which are not run against mutants.
 
 These tests run searches, and searching the scopes directly catches the same mutants sooner.
 """
@@ -474,7 +460,8 @@ def judging_files(root: Path) -> list[str]:
     return [
         str(path.relative_to(root))
         for path in found
-        if not path.name.startswith(OTHERS) and speaks(path.read_text("utf-8"))
+        if not path.relative_to(folder).as_posix().startswith(OTHERS)
+        and speaks(path.read_text("utf-8"))
     ]
 
 

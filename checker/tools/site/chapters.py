@@ -61,7 +61,7 @@ def _evidence(row: Row, told: Mapping[str, Story]) -> Iterator[tuple[str, list[I
     )
     if row.mutant is not None and not row.defects:
         yield "Mutant that a test catches", [code(row.mutant.change)]
-    own = f"tests/test_{clause.chapter}"
+    own = f"tests/reference/test_{clause.chapter}"
     tests = sorted(row.tests, key=lambda place: not place.file.startswith(own))
     lines: list[Inline] = [source_link(_sentence(each), each) for each in tests[:TESTS]]
     if len(tests) > TESTS:

@@ -63,7 +63,7 @@ def entries() -> Mapping[str, Entry]:
 
     An invariant that is not listed gets the first defect that was seeded for it.
     """
-    content = shipped_toml("malachi_model.checker.tools.mutants", PAGE.name)
+    content = shipped_toml("malachi_model.checker.tools.traceability", PAGE.name)
     found = [Entry(**each) for each in content.get("law", [])]
     assert len({each.law for each in found}) == len(found), "an invariant is listed once"
     listed = {each.law: each for each in found}

@@ -96,9 +96,9 @@ def test_a_page_that_loses_a_citation_leaves_a_hole(tmp_path: Path) -> None:
     assert "ROL-9" not in by_code(tmp_path)
 
 
-@pytest.mark.parametrize("page", ["goals.py", "progress.py", "../faults/rolling.py"])
+@pytest.mark.parametrize("page", ["goals.py", "progress.py", "../defects/rolling.py"])
 def test_what_judges_or_misbehaves_keeps_no_clause(page: str, tmp_path: Path) -> None:
-    world = tmp_path / "checker" / "world" / "sharing"
+    world = tmp_path / "checker" / "model" / "mechanisms"
     world.mkdir(parents=True)
     (world / page).parent.mkdir(exist_ok=True)
     (world / page).write_text('def judge():\n    """[ROL-7] Judge."""\n')
