@@ -11,18 +11,18 @@ from datetime import date
 from pathlib import Path
 
 from malachi_model.checker.conform.channel import InProcess
-from malachi_model.checker.conform.diagnosis import diagnosed
+from malachi_model.checker.conform.diagnosis import diagnose
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, PLAYED_AS, FaultyBroker
 from malachi_model.checker.conform.known_failures import (
-    known_failures_of,
-    listed,
+    compare_with_known,
+    index_entries,
+    known_failures_toml,
     read_known,
-    weigh,
 )
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.reports.summary import grouped
-from malachi_model.checker.conform.scenarios import shipped
-from malachi_model.checker.conform.suite_run import Bench, Result, run_one
+from malachi_model.checker.conform.reports.summary import group_by_cause
+from malachi_model.checker.conform.scenarios import shipped_scenarios
+from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_one
 from malachi_model.checker.model.defects.defects import FAULTS
 
 TODAY = date(2027, 1, 1)
@@ -38,27 +38,31 @@ def clauses_of(broker: FaultyBroker) -> list[str]:
     return re.findall(r"[A-Z]{3}-\d+", cited.partition("]")[0])
 
 
-def results_of(broker: FaultyBroker) -> list[Result]:
+def results_of(broker: FaultyBroker) -> list[ScenarioResult]:
     """Play the fixed scenarios that make a defective call of a broker."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
-    telling = (each for each in shipped() if each.ops & broker.calls.keys())
+    telling = (each for each in shipped_scenarios() if each.ops & broker.calls.keys())
     return [run_one(bench, each, "L3", shrink=False) for each in telling]
 
 
-def first_clause(results: Sequence[Result]) -> str:
+def first_clause(results: Sequence[ScenarioResult]) -> str:
     """Return the clause of the first cause in the report."""
-    weighed = [weigh(each, {}, TODAY) for each in results]
-    return grouped(weighed, diagnosed(results, "L3"))[0].clause
+    weighed = [compare_with_known(each, {}, TODAY) for each in results]
+    return group_by_cause(weighed, diagnose(results, "L3"))[0].clause
 
 
-def passes(first: Sequence[Result], second: Sequence[Result]) -> bool:
+def passes(first: Sequence[ScenarioResult], second: Sequence[ScenarioResult]) -> bool:
     """Return whether the list of one run puts up with the failures of another."""
-    text = known_failures_of([weigh(each, {}, TODAY) for each in first], {}, (), TODAY)
+    text = known_failures_toml(
+        [compare_with_known(each, {}, TODAY) for each in first], {}, (), TODAY
+    )
     with tempfile.TemporaryDirectory() as folder:
         (path := Path(folder) / "known.toml").write_text(text, "utf-8")
-        known = listed(read_known(path))
-    return all(weigh(each, known, TODAY).is_expected for each in second if each.finding)
+        known = index_entries(read_known(path))
+    return all(
+        compare_with_known(each, known, TODAY).is_expected for each in second if each.finding
+    )
 
 
 def main() -> None:

@@ -27,14 +27,14 @@ from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.model.calls.terms import write_line
 from malachi_model.checker.observe.logs.lines import events_of
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
-from malachi_model.checker.observe.logs.log_judge import Judge, judge_events
-from malachi_model.checker.observe.logs.log_report import Report
+from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.simulation.campaign import Campaign, Damage
-from malachi_model.checker.observe.simulation.event_log import log_of
-from malachi_model.checker.observe.simulation.implementations import Local
-from malachi_model.checker.observe.simulation.run_types import Run
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
+from malachi_model.checker.observe.simulation.implementations import LocalMember
+from malachi_model.checker.observe.simulation.run_types import SeedRun
 from malachi_model.checker.observe.simulation.schedule import Shape
-from malachi_model.checker.support.processes import side_by_side
+from malachi_model.checker.support.processes import map_in_workers
 from tests.support.cluster_logs import (
     anomalies_in,
     endless_log,
@@ -88,9 +88,9 @@ def main(context: click.Context) -> None:
 
 def hunt(seeds: int, enough: Damage, broker: FaultyBroker) -> tuple[dict[Damage, int], str]:
     """After how many seeds a broker first shows each damage, and its worst harm."""
-    campaign = Campaign([Local(broker), Local(broker), Local()], Shape())
+    campaign = Campaign([LocalMember(broker), LocalMember(broker), LocalMember()], Shape())
     first: dict[Damage, int] = {}
-    for _ in campaign.played("1", seeds):
+    for _ in campaign.play_seeds("1", seeds):
         for each in Damage:
             if campaign.damage is not None and campaign.damage >= each:
                 first.setdefault(each, campaign.runs)
@@ -110,7 +110,7 @@ def harm(brokers: Sequence[FaultyBroker], seeds: int, promises: bool, workers: i
     work = partial(hunt, seeds, Damage.PROMISE if promises else Damage.SERVICE)
     totals: Counter[Damage] = Counter()
     print("broker  departs    harm promise")
-    for at, (first, said) in side_by_side(work, brokers, workers):
+    for at, (first, said) in map_in_workers(work, brokers, workers):
         totals.update(first.keys())
         row = "".join(f"{first.get(each, '-'):>8}" for each in Damage)
         print(f"{brokers[at].name:<7}{row}  {said[:130]}", flush=True)
@@ -119,11 +119,11 @@ def harm(brokers: Sequence[FaultyBroker], seeds: int, promises: bool, workers: i
 
 def detected(brokers: Sequence[FaultyBroker], seed: int) -> Counter[tuple[str, str]]:
     """For each broker whether one seed's log differs from the correct one, and what is found."""
-    correct = list(log_of(run_of(seed)))
+    correct = list(event_log_lines(run_of(seed)))
     found: Counter[tuple[str, str]] = Counter()
     for broker in brokers:
         run = run_of(seed, broker)
-        lines = list(log_of(run))
+        lines = list(event_log_lines(run))
         if lines == correct:
             continue
         found[broker.name, "differ"] += 1
@@ -138,7 +138,7 @@ def detected(brokers: Sequence[FaultyBroker], seed: int) -> Counter[tuple[str, s
                 # A log may differ within a freedom first; `cluster` knows the first mismatch.
                 first = next(at for at, each in enumerate(lines) if each != correct[at]) + 1
                 del run.steps[run.departure.step + 1 :]
-                departs = sum(1 for _ in log_of(run, has_stamps=False)) - 1
+                departs = sum(1 for _ in event_log_lines(run, has_stamps=False)) - 1
                 found[broker.name, "earliest"] += wrong[0].place.line == max(first, departs)
     return found
 
@@ -151,7 +151,7 @@ def detected(brokers: Sequence[FaultyBroker], seed: int) -> Counter[tuple[str, s
 def detection(brokers: Sequence[FaultyBroker], seeds: int, first: int, workers: int) -> None:
     """In how many of the runs whose log differs from the correct one `judge` finds an event."""
     found: Counter[tuple[str, str]] = Counter()
-    for _, some in side_by_side(partial(detected, brokers), range(first, first + seeds), workers):
+    for _, some in map_in_workers(partial(detected, brokers), range(first, first + seeds), workers):
         found += some
     totals = {name: sum(found[each.name, name] for each in brokers) for name in COLUMNS}
     print("broker " + "".join(f"{name:>9}" for name in COLUMNS))
@@ -163,7 +163,7 @@ def detection(brokers: Sequence[FaultyBroker], seeds: int, first: int, workers: 
     )
 
 
-def loss_of(run: Run) -> str:
+def loss_of(run: SeedRun) -> str:
     """The worst fate of a record."""
     if any(each.kind == "lost" for each in run.harm):
         return "missed"
@@ -171,7 +171,7 @@ def loss_of(run: Run) -> str:
     return "destroyed" if destroyed else "duplicate" if misplaced else "none"
 
 
-def is_harmless(run: Run) -> bool:
+def is_harmless(run: SeedRun) -> bool:
     """Whether a run loses no record, and tells no consumer of a loss that did not happen."""
     return loss_of(run) == "none" and all(each.kind != "false skip" for each in run.harm)
 
@@ -199,7 +199,7 @@ def count_alarms(
 ) -> None:
     """Go through seeds until so many events are judged. Exits with 1 if there was an alarm."""
     seen = runs = wrong = 0
-    for at, (some, said) in side_by_side(work, range(first, first + events), workers):
+    for at, (some, said) in map_in_workers(work, range(first, first + events), workers):
         seen, runs, wrong = seen + some, runs + 1, wrong + bool(said)
         if said:
             print(f"seed {first + at}: {said}", flush=True)
@@ -232,7 +232,7 @@ def loss_in(seed: int) -> tuple[bool, str, int]:
     """Whether segments expire in a correct run, what is lost, and the exit code."""
     run = run_of(seed)
     expires = any(each.name == "expire" for each in run.schedule.actions)
-    return expires, loss_of(run), judged(log_of(run)).exit()
+    return expires, loss_of(run), judged(event_log_lines(run)).exit()
 
 
 @main.command()
@@ -241,7 +241,7 @@ def loss_in(seed: int) -> tuple[bool, str, int]:
 @workers_option
 def losses(seeds: int, first: int, workers: int) -> None:
     """How `judge` ends on the log alone, where correct frontends lose a record and where not."""
-    found = Counter(one for _, one in side_by_side(loss_in, range(first, first + seeds), workers))
+    found = Counter(one for _, one in map_in_workers(loss_in, range(first, first + seeds), workers))
     print("retention  lost records         exit 0  exit 1  exit 3")
     for expires, fate in product((False, True), FATES):
         row = "".join(f"{found[expires, fate, code]:>8}" for code in (0, 1, 3))
@@ -260,7 +260,7 @@ def agreement_in(seed: int) -> tuple[bool, bool, bool]:
 def histories(seeds: int, workers: int) -> None:
     """In how many correct runs the invariants of harm and `conform history` find something."""
     found: Counter[tuple[bool, bool]] = Counter()
-    for seed, (anomaly, harmed, emptied) in side_by_side(agreement_in, range(seeds), workers):
+    for seed, (anomaly, harmed, emptied) in map_in_workers(agreement_in, range(seeds), workers):
         found[anomaly, harmed] += 1
         if anomaly and not harmed and not emptied:
             print(f"seed {seed}: only the history shows harm, and no range was emptied", flush=True)
@@ -275,8 +275,8 @@ def rate_of(paths: Sequence[Path], filling: int) -> float:
     seen, seconds = 0, 0.0
     with rarely_collecting():
         for path in paths:
-            report, begun = Report(), time.process_time()
-            judge, read = Judge(report), events_of([path], report)
+            report, begun = LogReport(), time.process_time()
+            judge, read = EventLogJudge(report), events_of([path], report)
             for event in islice(read, filling):
                 judge.take(event)
             if filling:
@@ -294,7 +294,10 @@ def speed(events: int, rounds: int) -> None:
     """Events that `judge` reads from a file and judges in a second of one core."""
     filling = 8000  # so many events only tell the control plane and the stores of 2,000 segments
     logs: dict[str, tuple[Iterable[Any], int]] = {
-        "runs of `cluster`": ((log_of(run_of(seed)) for seed in range(events // 500 + 1)), 0),
+        "runs of `cluster`": (
+            (event_log_lines(run_of(seed)) for seed in range(events // 500 + 1)),
+            0,
+        ),
         "one long run, 20 segments": ([islice(endless_log(20), events)], 0),
         "one long run, 2,000 segments": ([islice(endless_log(2000), filling + events)], filling),
     }
@@ -334,8 +337,8 @@ def steering(seeds: int, campaigns: int) -> None:
     for is_steered in (True, False):
         reached = []
         for first in range(campaigns):
-            campaign = Campaign([Local()] * 3, Shape())
-            for _ in campaign.played(str(first * 10_000), seeds, is_steered=is_steered):
+            campaign = Campaign([LocalMember()] * 3, Shape())
+            for _ in campaign.play_seeds(str(first * 10_000), seeds, is_steered=is_steered):
                 pass
             reached.append((len(campaign.coverage.reached), campaign.coverage.pairs))
         print("steered" if is_steered else "independent", "(branches, pairs):", *reached)

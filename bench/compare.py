@@ -26,8 +26,8 @@ from bench.checkouts import Checkout, reported_faults
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.support.checkouts import FOLDERS
-from malachi_model.checker.tools.compare.comparison import Selection, compare
-from malachi_model.checker.tools.compare.versions import opened
+from malachi_model.checker.tools.compare.comparison import CompareSelection, compare
+from malachi_model.checker.tools.compare.versions import open_versions
 
 ROOT = Path(__file__).resolve().parent.parent
 REFACTORINGS = (
@@ -45,9 +45,11 @@ CHANGE = """
 def faults() -> Iterator[bool]:
     """Compare each defect and remedy in its scope; in all of it, if the first states agree."""
     for name in [*(x.name for x in DEFECTS), *(x.name for x in FINDINGS if x.remedy)]:
-        for most in (5_000, Selection().max_states):
-            with opened(name) as pair:
-                found = compare(pair, Selection(skipped=("findings", "scenarios"), max_states=most))
+        for most in (5_000, CompareSelection().max_states):
+            with open_versions(name) as pair:
+                found = compare(
+                    pair, CompareSelection(skipped=("findings", "scenarios"), max_states=most)
+                )
             if found.differences:
                 break
         said = ", ".join(f"{x.kind} after {len(x.run)} steps" for x in found.differences)
@@ -60,8 +62,8 @@ def reported() -> Iterator[bool]:
     with TemporaryDirectory() as folder:
         copy = Checkout(Path(folder))
         for fault, name, _, text in reported_faults(copy.root):
-            chosen = Selection([fault["scope"]], skipped=("findings", "scenarios"))
-            with copy.edited(name, text), opened(str(ROOT), str(copy.root)) as pair:
+            chosen = CompareSelection([fault["scope"]], skipped=("findings", "scenarios"))
+            with copy.edited(name, text), open_versions(str(ROOT), str(copy.root)) as pair:
                 found = compare(pair, chosen)
             said = ", ".join(f"{x.kind} in {x.cause.function}" for x in found.differences)
             print(f"{fault['name']}: {said or f'NOT TOLD APART {found.gaps}'}", flush=True)

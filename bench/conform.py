@@ -20,13 +20,24 @@ from pathlib import Path
 from typing import Any
 
 import malachi_model.checker.conform.adapters
-from malachi_model.checker.conform.channel import AnswerFun, Channel, Due, DueFun, InProcess
+from malachi_model.checker.conform.channel import (
+    AnswerFun,
+    Channel,
+    DueFun,
+    ExpectedMessage,
+    InProcess,
+)
 from malachi_model.checker.conform.messages import LEVELS, Level, Limits, Message, Welcome
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.conform.pipes_and_sockets import listen, start
-from malachi_model.checker.conform.scenarios import Scenario, shipped
+from malachi_model.checker.conform.scenarios import Scenario, shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter
-from malachi_model.checker.conform.suite_run import Bench, Connect, is_out_of_reach, lacking
+from malachi_model.checker.conform.suite_run import (
+    Bench,
+    Connect,
+    missing_features,
+    needs_missing_hash,
+)
 from malachi_model.checker.conform.walks import walks
 from malachi_model.checker.model.calls.calls import PROFILES
 
@@ -69,8 +80,8 @@ class Timed:
 
         return run
 
-    def _due(self, due: DueFun) -> Due | None:
-        found: Due | None = self.clocked(due)()
+    def _due(self, due: DueFun) -> ExpectedMessage | None:
+        found: ExpectedMessage | None = self.clocked(due)()
         return None if found is None else Clocked(found, self)
 
     def close(self) -> None:
@@ -82,10 +93,10 @@ class Timed:
         return self._channel.complaints()
 
 
-class Clocked(Due):
+class Clocked(ExpectedMessage):
     """What is due, of which the harness's part is counted as its own."""
 
-    def __init__(self, due: Due, timed: Timed) -> None:
+    def __init__(self, due: ExpectedMessage, timed: Timed) -> None:
         super().__init__(due.message)
         self.line = timed.clocked(due.line)  # type: ignore[method-assign] # the same, on the clock
         self.look_ahead = timed.clocked(due.look_ahead)  # the same
@@ -145,8 +156,8 @@ def playable(welcome: Welcome) -> list[Scenario]:
     """What an adapter has the calls for."""
     return [
         one
-        for one in (*shipped(), *walks(PROFILES, WALKS, 0))
-        if not lacking(welcome, one) and not is_out_of_reach(welcome, one)
+        for one in (*shipped_scenarios(), *walks(PROFILES, WALKS, 0))
+        if not missing_features(welcome, one) and not needs_missing_hash(welcome, one)
     ]
 
 

@@ -14,7 +14,7 @@ from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.prove.durability.needed_repairs import NEEDED
 from malachi_model.checker.prove.durability.proof import STEPS, prove_step, rules_with
-from malachi_model.checker.prove.solving import script
+from malachi_model.checker.prove.solving import smt_script
 from tests.prove.test_prove_refuted import second
 from tests.support.large_defects import DEFECTS, seeded
 from tests.support.reached_states import judge_search
@@ -80,7 +80,7 @@ def cvc5() -> bool:
     found = Counter[str]()
 
     def hear(text: str, answer: str) -> None:
-        found[answer if second(script("it", text, answer)) == answer else "differs"] += 1
+        found[answer if second(smt_script("it", text, answer)) == answer else "differs"] += 1
 
     for step in STEPS:
         prove_step(step, rules_with(REPAIRS), 3, 3_600, hear)

@@ -17,11 +17,16 @@ from typing import Any
 
 from bench.scene_cases import Case, called
 from bench.scenes import SCENES
-from malachi_model.checker.conform.exhaustive import Transition, read, term_of, transition_of
+from malachi_model.checker.conform.exhaustive import (
+    Transition,
+    decode_transition,
+    encode_transition,
+    transition_of,
+)
 from malachi_model.checker.model.calls.calls import CALLS
-from malachi_model.checker.model.calls.events import Event, Functions
+from malachi_model.checker.model.calls.events import Callbacks, Event
 from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.model.calls.terms import MalformedError, text_of
+from malachi_model.checker.model.calls.terms import MalformedError, to_json_bytes
 from malachi_model.reference.frontend import Frontend
 
 BOUNDARIES = Path(__file__).resolve().parent.parent / "tests" / "data" / "boundaries.json"
@@ -52,7 +57,7 @@ def noted(
 
     def outer(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # any function
         args = [tuple(each) if isinstance(each, list) else each for each in given[: len(names)]]
-        effects = Functions({"command": given[-1]} if len(given) > len(names) else {})
+        effects = Callbacks({"command": given[-1]} if len(given) > len(names) else {})
         if len(given) > len(names):
             given = (*given[: len(names)], effects.command)
         answered = function(front, *given)
@@ -75,8 +80,8 @@ def edges() -> Iterator[str]:
             called(scenes[name], Case(name, why, picks, values))
         for one in found:
             try:
-                line = text_of(term_of(one)).decode()
-                if read(line) == one:
+                line = to_json_bytes(encode_transition(one)).decode()
+                if decode_transition(line) == one:
                     lines.setdefault(line)
             except (TypeError, AttributeError, MalformedError):
                 print(f"left out: {name}, {why}", file=sys.stderr)

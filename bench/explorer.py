@@ -19,7 +19,7 @@ from tempfile import TemporaryDirectory
 
 from playwright.sync_api import Page, sync_playwright
 
-from malachi_model.checker.tools.explorer.bundle import pyodide, write_explorer
+from malachi_model.checker.tools.explorer.bundle import pyodide_files, write_explorer
 
 SUBJECTS = ("lesson-1", "roll", "failover", "split", "read", "journal")
 STEPS = 20
@@ -61,7 +61,7 @@ def main() -> None:
     """Measure the subjects that are named, or one of each kind."""
     print(f"{'':<20} first s  steps  median ms  slowest ms")
     with sync_playwright() as driver, TemporaryDirectory() as folder:
-        write_explorer(Path(folder), pyodide(), {})
+        write_explorer(Path(folder), pyodide_files(), {})
         browser = driver.chromium.launch(executable_path=which("chromium"))
         for name in sys.argv[1:] or SUBJECTS:
             page, begun = browser.new_page(), time.perf_counter()

@@ -12,7 +12,7 @@ from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import Defect, judged_by, names_of
 from malachi_model.checker.model.mechanisms.goals import kind_of
 from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.scopes.naming import listed_as, parsed, world_named
+from malachi_model.checker.model.scopes.naming import entry_of, parse_name, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import search
@@ -20,11 +20,13 @@ from malachi_model.checker.search.explore import search
 
 def defaults_for(fault: Defect) -> list[Scope]:
     """The default scope of the fault's world in `raft`, then its kind in the other mode."""
-    own, kind = parsed(fault.scope).world, kind_of(world_named(fault.scope) or World())
+    own, kind = parse_name(fault.scope).world, kind_of(settings_named(fault.scope) or World())
     default = [each for each in SCOPES if each.level is Level.QUICK]
-    twins = [each for each in default if each.mode == "raft" and parsed(each.name).world == own]
+    twins = [each for each in default if each.mode == "raft" and parse_name(each.name).world == own]
     others = (each for each in default if each.mode == "authoritative")
-    return twins + [each for each in others if kind_of(world_named(each.name) or World()) == kind]
+    return twins + [
+        each for each in others if kind_of(settings_named(each.name) or World()) == kind
+    ]
 
 
 def noticed(fault: Defect) -> tuple[Scope, str] | None:
@@ -41,7 +43,7 @@ def main() -> int:
     """Print a line for each fault, and the totals by mode. Fail if one is not noticed."""
     totals = Counter[str]()
     for name in sys.argv[1:] or FAULTS:
-        if not listed_as(FAULTS[name].scope):
+        if not entry_of(FAULTS[name].scope):
             print(name, f"needs {FAULTS[name].scope}, which is larger than the default")
             totals["beyond the default"] += 1
             continue

@@ -25,7 +25,7 @@ from malachi_model.checker.observe.histories.native import events
 from malachi_model.checker.observe.live import frames, live_run
 from malachi_model.checker.observe.live.connections import Access, Address
 from malachi_model.checker.observe.live.demo import servers
-from malachi_model.checker.observe.live.frames import Fields, Key, Push, Start
+from malachi_model.checker.observe.live.frames import ApiKey, Fields, Push, Start
 from malachi_model.checker.observe.live.positions import position_in, token_of
 
 WANTED = 2_000
@@ -48,7 +48,7 @@ class ListServer:
     """One node with one range, which is a list."""
 
     def __init__(self, generation: str) -> None:
-        self._unknown = Key.CLUSTER_STATE if generation == "G1" else Key.FETCH
+        self._unknown = ApiKey.CLUSTER_STATE if generation == "G1" else ApiKey.FETCH
         self._records: list[Fields] = []
         self._committed = self._opened = 0
 
@@ -62,10 +62,10 @@ class ListServer:
     def _frame(self, key: int, correlation: int, payload: bytes) -> bytes:
         if key == self._unknown:
             return frames.error(correlation, "unknown_api_key")
-        asked = frames.decoded(frames.LAYOUTS[key][0], payload)
-        if key == Key.OPEN_STREAM:
+        asked = frames.decode_payload(frames.LAYOUTS[key][0], payload)
+        if key == ApiKey.OPEN_STREAM:
             self._opened = correlation
-        if key != Key.APPEND:
+        if key != ApiKey.APPEND:
             answer = FIXED | asked | self._answer(key, asked)
             return frames.success(frames.LAYOUTS[key][1], correlation, answer)
         self._records += (each["record"] for each in asked["batch"])
@@ -74,22 +74,22 @@ class ListServer:
 
     def _answer(self, key: int, asked: Fields) -> Fields:
         answer: Fields = {}
-        if key == Key.PRODUCE:
+        if key == ApiKey.PRODUCE:
             self._records += asked["records"]
             answer = {"count": len(asked["records"])}
-        elif key == Key.FETCH:
+        elif key == ApiKey.FETCH:
             at = int(asked["cursor"] or (self._committed if asked["group"] else 0))
             records = self._records[at : at + asked["max"]]
             answer = {"records": records, "cursor": str(at + len(records))}
-        elif key == Key.COMMIT:
+        elif key == ApiKey.COMMIT:
             self._committed = int(asked["cursor"])
-        elif key == Key.COMMIT_OFFSETS:
+        elif key == ApiKey.COMMIT_OFFSETS:
             self._committed = offset_in(asked["positions"][0]["token"], asked["topic"])
-        elif key == Key.JOIN_GROUP:
+        elif key == ApiKey.JOIN_GROUP:
             answer = {"ranges": [0]}
-        elif key == Key.OPEN_CONSUME:
+        elif key == ApiKey.OPEN_CONSUME:
             answer = {"token": token_of(asked["topic"], 0, (0, self._committed))}
-        elif key == Key.FETCH_RANGE:
+        elif key == ApiKey.FETCH_RANGE:
             answer = {"page": self._page(asked)}
         return answer
 
@@ -130,7 +130,7 @@ def speed(generation: str, seconds: float, history: Path) -> bool:
         server = get_context("fork").Process(target=serve, args=(listener, generation), daemon=True)
         server.start()
         addresses, began = [Address(*listener.getsockname())], time.process_time()
-        settings = live_run.Settings(seconds=seconds, rate=0)
+        settings = live_run.LiveSettings(seconds=seconds, rate=0)
         ran = asyncio.run(live_run.run(addresses, ACCESS, settings, file, live_run.Watcher()))
         used = time.process_time() - began
         server.terminate()
@@ -155,9 +155,9 @@ async def endurance(generation: str, seconds: float, history: Path) -> None:
             peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 10
             print(f"{generation}: {share:.0%} of a core, {peak} MB", flush=True)
 
-    async with servers.started(servers.Wanted(generation)) as demo:
+    async with servers.running_demo(servers.DemoSettings(generation)) as demo:
         watching = asyncio.create_task(watch())
-        settings = live_run.Settings(seconds=seconds, rate=300, plan=demo.plan(seconds))
+        settings = live_run.LiveSettings(seconds=seconds, rate=300, plan=demo.plan(seconds))
         with history.open("wb") as file:
             await live_run.run(demo.addresses, ACCESS, settings, file, live_run.Watcher())
         watching.cancel()

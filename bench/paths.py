@@ -17,8 +17,8 @@ from functools import partial
 
 from bench.scene_cases import Difference, departure, explored
 from bench.scenes import SCENES
-from malachi_model.checker.prove.paths import ExcludedError, Random
-from malachi_model.checker.prove.stand_ins import measuring
+from malachi_model.checker.prove.paths import ExcludedError, RandomDraw
+from malachi_model.checker.prove.stand_ins import symbolic_lengths
 
 INPUTS = 10_000
 PROCESSES = 2
@@ -53,11 +53,11 @@ def compared(inputs: int, name: str) -> Compared:
     found = explored(scene)
     source = random.Random(SEED)  # noqa: S311 - the same tomorrow
     met, count = None, 0
-    with measuring():
+    with symbolic_lengths():
         while met is None and count < inputs:
             # Some draws are none that the scene speaks of: they are no inputs.
             with suppress(ExcludedError):
-                met = departure(scene, found, Random(source))
+                met = departure(scene, found, RandomDraw(source))
                 count += 1
     paths = sum(len(each) for each in found.values())
     return Compared(name, paths, count, time.process_time() - started, met)

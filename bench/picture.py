@@ -12,10 +12,10 @@ from threading import Thread
 from playwright.sync_api import sync_playwright
 
 from malachi_model.checker.tools.explorer.links import Link, checksum
-from malachi_model.checker.tools.explorer.screens import Request, Screen, screen_for
-from malachi_model.checker.tools.explorer.server import Server
+from malachi_model.checker.tools.explorer.screens import Screen, ScreenRequest, screen_for
+from malachi_model.checker.tools.explorer.server import ExplorerServer
 from malachi_model.checker.tools.explorer.subjects import subject_of
-from malachi_model.checker.tools.explorer.terminal import drawn
+from malachi_model.checker.tools.explorer.terminal import box_lines
 
 FILE = Path(__file__).parent.parent / "diagrams" / "explorer.png"
 LESSON, DEFECT = "lesson-2", "D03"
@@ -31,13 +31,15 @@ HEADER = 33
 
 def screen() -> Screen:
     """Return the explorer's screen that the picture shows."""
-    return screen_for(Request(str(Link(LESSON, beside=DEFECT, steps=subject_of(LESSON).recorded))))
+    return screen_for(
+        ScreenRequest(str(Link(LESSON, beside=DEFECT, steps=subject_of(LESSON).recorded)))
+    )
 
 
 def mark(shown: Screen) -> bytes:
     """Return a PNG text chunk with a checksum of a screen's steps, states and broken invariants."""
     sides = [
-        (side.rules, *drawn(side.picture), *(each.sentence for each in side.violations))
+        (side.rules, *box_lines(side.picture), *(each.sentence for each in side.violations))
         for side in shown.sides
     ]
     text = f"Comment\0{checksum(str((shown.title, shown.labels, sides)))}".encode()
@@ -47,7 +49,7 @@ def mark(shown: Screen) -> bytes:
 def main() -> None:
     """Open the screen in Chromium, and write the picture."""
     shown = screen()
-    with Server() as server, sync_playwright() as driver:
+    with ExplorerServer() as server, sync_playwright() as driver:
         Thread(target=server.serve_forever, daemon=True).start()
         browser = driver.chromium.launch(executable_path=which("chromium"), args=GREY_TEXT)
         page = browser.new_page(

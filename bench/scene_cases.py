@@ -10,13 +10,20 @@ from dataclasses import dataclass
 
 from bench.scenes import Scene
 from malachi_model.checker.prove.integers import Atom, value_of
-from malachi_model.checker.prove.paths import ExcludedError, Explorer, Given, Path, Random, drawing
+from malachi_model.checker.prove.paths import (
+    CodePath,
+    ExcludedError,
+    Explorer,
+    RandomDraw,
+    ReplayedDraw,
+    using_draw,
+)
 from malachi_model.checker.prove.solving import Clause, Solver, Values
-from malachi_model.checker.prove.stand_ins import concrete, measuring
+from malachi_model.checker.prove.stand_ins import concrete, symbolic_lengths
 
 Shape = frozenset[tuple[str, int]]
 """The picks of a scene."""
-Explored = Mapping[Shape, tuple[Path[object], ...]]
+Explored = Mapping[Shape, tuple[CodePath[object], ...]]
 """The paths of each shape."""
 
 
@@ -31,15 +38,15 @@ class Difference:
 
 def explored(scene: Scene) -> Explored:
     """Every path of a scene, by its shape."""
-    found: dict[Shape, list[Path[object]]] = {}
+    found: dict[Shape, list[CodePath[object]]] = {}
     explorer = Explorer()
-    with measuring():
+    with symbolic_lengths():
         for path in explorer.paths(lambda: scene.call(explorer)):
             found.setdefault(frozenset(path.picks.items()), []).append(path)
     return {shape: tuple(paths) for shape, paths in found.items()}
 
 
-def domain_of(paths: Iterable[Path[object]]) -> Clause:
+def domain_of(paths: Iterable[CodePath[object]]) -> Clause:
     """What was laid down of the unknowns of these paths, each condition once."""
     atoms: dict[Atom, None] = {}
     for path in paths:
@@ -53,14 +60,14 @@ def domain_of(paths: Iterable[Path[object]]) -> Clause:
 def difference(scene: Scene, found: Explored, source: random.Random) -> Difference | None:
     """Run a scene once on integers drawn by chance, beside its paths."""
     try:
-        return departure(scene, found, Random(source))
+        return departure(scene, found, RandomDraw(source))
     except ExcludedError:
         return None
 
 
-def departure(scene: Scene, found: Explored, draw: Random | Given) -> Difference | None:
+def departure(scene: Scene, found: Explored, draw: RandomDraw | ReplayedDraw) -> Difference | None:
     """Run a scene once on integers that are drawn from somewhere, beside its paths."""
-    with measuring():
+    with symbolic_lengths():
         outcome = scene.call(draw)
     fitting = [
         (path, values)
@@ -77,7 +84,7 @@ def departure(scene: Scene, found: Explored, draw: Random | Given) -> Difference
     return None
 
 
-def with_quotients(path: Path[object], values: Mapping[str, int]) -> Mapping[str, int]:
+def with_quotients(path: CodePath[object], values: Mapping[str, int]) -> Mapping[str, int]:
     """The integers that were drawn, and those that follow from them."""
     if not path.quotients:
         return values
@@ -112,7 +119,7 @@ def cases(scene: Scene, found: Explored) -> Iterator[Case]:
 
 
 def _edges(
-    scene: Scene, path: Path[object], domain: Iterable[Atom], asked: set[Atom]
+    scene: Scene, path: CodePath[object], domain: Iterable[Atom], asked: set[Atom]
 ) -> Iterator[Case]:
     for place, atom in enumerate(path.condition):
         plain = atom._replace(holds=True)
@@ -128,11 +135,11 @@ def _edges(
 
 def _fulfilling(conditions: tuple[Atom, ...]) -> Values | None:
     solver = Solver()
-    return solver.fulfilled(*conditions)
+    return solver.satisfying_values(*conditions)
 
 
 def called(scene: Scene, case: Case) -> object:
     """What the function does in a case."""
-    draw = Given(case.values, case.picks)
-    with measuring(), drawing(draw):
+    draw = ReplayedDraw(case.values, case.picks)
+    with symbolic_lengths(), using_draw(draw):
         return scene.call(draw)

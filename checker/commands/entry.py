@@ -17,9 +17,9 @@ def main() -> None:
     gc.set_threshold(50_000)  # imports make many objects, and no garbage
     try:
         # What takes long is imported here, where an interrupt is told in one line.
-        from malachi_model.checker.support.processes import listen  # noqa: PLC0415
+        from malachi_model.checker.support.processes import install_handlers  # noqa: PLC0415
 
-        listen()
+        install_handlers()
         from malachi_model.checker.commands.main import run  # noqa: PLC0415
 
         code = run(sys.argv[1:])

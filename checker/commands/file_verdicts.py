@@ -9,7 +9,7 @@ from malachi_model.checker.support.output import complain, say, write_json
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class JudgeOutcome:
     """An exit code with its report, as text and as JSON."""
 
     exit: Exit

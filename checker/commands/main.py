@@ -8,16 +8,16 @@ from types import MappingProxyType
 
 import click
 
-from malachi_model.checker.commands.options import ALL_COMMANDS, OnDemand
+from malachi_model.checker.commands.options import ALL_COMMANDS, LazyGroup
 from malachi_model.checker.support.checkouts import INSTALLED, unused_edit
-from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, explained, worst
-from malachi_model.checker.support.output import complain, settle
+from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, error_line, worst
+from malachi_model.checker.support.output import complain, flush_streams
 
 STRIPS_DOCSTRINGS = 2
 """The optimisation level at which Python removes docstrings. The invariants need theirs."""
 
 
-def say_version(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
+def print_version(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
     """Print the installed version, or `(not installed)` when running from plain source."""
     if not is_asked or context.resilient_parsing:
         return
@@ -31,7 +31,7 @@ def say_version(context: click.Context, _option: click.Parameter, is_asked: bool
     context.exit()
 
 
-def say_all_commands(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
+def print_all_commands(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
     """Print the help with every command."""
     if is_asked and not context.resilient_parsing:
         context.meta[ALL_COMMANDS] = True
@@ -106,14 +106,15 @@ OF_MODELS = frozenset({"check", "prove", "simulate", "defects", "findings", "ass
 
 
 @click.group(
-    cls=OnDemand, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100}
+    cls=LazyGroup,
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 @click.option(
     "--version",
     is_flag=True,
     is_eager=True,
     expose_value=False,
-    callback=say_version,
+    callback=print_version,
     help="Show the version and exit.",
 )
 @click.option(
@@ -121,7 +122,7 @@ OF_MODELS = frozenset({"check", "prove", "simulate", "defects", "findings", "ass
     is_flag=True,
     is_eager=True,
     expose_value=False,
-    callback=say_all_commands,
+    callback=print_all_commands,
     help="List every command and exit.",
 )
 def cli() -> None:
@@ -136,7 +137,7 @@ def cli() -> None:
         )
 
 
-assert isinstance(cli, OnDemand)
+assert isinstance(cli, LazyGroup)
 cli.places = COMMANDS
 cli.groups = GROUPS
 cli.common = COMMON
@@ -153,8 +154,8 @@ def run(arguments: Sequence[str]) -> int:
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
-    codes = [outcome(arguments)]
-    trouble = settle()
+    codes = [run_command(arguments)]
+    trouble = flush_streams()
     if isinstance(trouble, BrokenPipeError):
         # Whoever read the output has gone: the report did not arrive, so this is no success.
         codes.append(Exit.UNFINISHED)
@@ -164,7 +165,7 @@ def run(arguments: Sequence[str]) -> int:
     return worst(codes)
 
 
-def outcome(arguments: Sequence[str]) -> Exit:
+def run_command(arguments: Sequence[str]) -> Exit:
     """Run one command and return its exit code."""
     if sys.flags.optimize >= STRIPS_DOCSTRINGS:
         complain("PYTHONOPTIMIZE=2 strips the sentences of the invariants: unset it")
@@ -175,7 +176,7 @@ def outcome(arguments: Sequence[str]) -> Exit:
     except click.exceptions.Exit as end:
         return Exit(end.exit_code)
     except (Exception, KeyboardInterrupt) as error:
-        line, code = explained(error)
+        line, code = error_line(error)
         if code is Exit.INTERNAL and os.environ.get("MALACHI_MODEL_DEBUG"):
             raise
         complain(line, error.details if isinstance(error, CommandError) else ())

@@ -32,16 +32,19 @@ INTRODUCTION = (
 
 def page() -> str:
     """Return the manual page as Markdown."""
-    return "\n".join(_lines())
+    return "\n".join(_page_lines())
 
 
-def _lines() -> Iterator[str]:
+def _page_lines() -> Iterator[str]:
+    """Yield the lines of the page: a table of the commands, then a section for each."""
     top = click.Context(cli, info_name=PROGRAM)
     sections = {
         title: [each for name in commands for each in _contexts(top, name)]
         for title, commands in GROUPS.items()
     }
-    rows = Counter(row for section in sections.values() for each in section for row in _rows(each))
+    rows = Counter(
+        row for section in sections.values() for each in section for row in _option_rows(each)
+    )
     shared = [row for row, count in rows.items() if count >= SHARED]
     yield from (INTRODUCTION, "| command | what it does |", "| --- | --- |")
     for commands in GROUPS.values():
@@ -50,7 +53,7 @@ def _lines() -> Iterator[str]:
     for title, section in sections.items():
         yield f"## {title}\n"
         for context in section:
-            yield from _command(context, shared)
+            yield from _command_section(context, shared)
 
 
 def _contexts(parent: click.Context, name: str) -> Iterator[click.Context]:
@@ -64,7 +67,7 @@ def _contexts(parent: click.Context, name: str) -> Iterator[click.Context]:
         yield from _contexts(context, inner)
 
 
-def _command(context: click.Context, shared: list[str]) -> Iterator[str]:
+def _command_section(context: click.Context, shared: list[str]) -> Iterator[str]:
     """Yield the section of a command: its usage, its help without exit codes, and its options."""
     command, name = context.command, context.command_path.removeprefix(f"{PROGRAM} ")
     yield f"### {name}\n"
@@ -74,8 +77,8 @@ def _command(context: click.Context, shared: list[str]) -> Iterator[str]:
     usage = " ".join([name, *command.collect_usage_pieces(context)[1:]])
     paragraphs = inspect.cleandoc(command.help or "").split("\n\n")
     said = " ".join(each for each in paragraphs if not each.startswith("Exit codes:"))
-    yield f"`{usage}`: {_escaped(' '.join(said.split()))}\n"
-    rows = _rows(context)
+    yield f"`{usage}`: {_escape_markdown(' '.join(said.split()))}\n"
+    rows = _option_rows(context)
     own = [row for row in rows if row not in shared]
     names = [f"`{row.split('`')[1].split()[0]}`" for row in rows if row in shared]
     if own:
@@ -85,23 +88,25 @@ def _command(context: click.Context, shared: list[str]) -> Iterator[str]:
         yield f"[Shared options](#shared-options): {', '.join(names)}.\n"
 
 
-def _rows(context: click.Context) -> list[str]:
+def _option_rows(context: click.Context) -> list[str]:
     """Return the table rows of a command's options."""
-    return [row for each in context.command.get_params(context) for row in _option(each, context)]
+    return [
+        row for each in context.command.get_params(context) for row in _option_row(each, context)
+    ]
 
 
-def _option(parameter: click.Parameter, context: click.Context) -> Iterator[str]:
+def _option_row(parameter: click.Parameter, context: click.Context) -> Iterator[str]:
     """Yield the table row of an option; nothing for an argument or for `--help`."""
     record = parameter.get_help_record(context)
     if record is None or "--help" in parameter.opts or isinstance(parameter, click.Argument):
         return
     names, said = (each.replace("|", "\\|") for each in record)
     limits = LIMITS.search(said)
-    text = _escaped(said[: limits.start()] if limits else said)
-    yield f"| `{names.replace(' RANGE', '')}` | {text}{_limits(limits[1]) if limits else ''} |"
+    text = _escape_markdown(said[: limits.start()] if limits else said)
+    yield f"| `{names.replace(' RANGE', '')}` | {text}{_range_note(limits[1]) if limits else ''} |"
 
 
-def _limits(said: str) -> str:
+def _range_note(said: str) -> str:
     """Reword click's note on an option's default and range, for the end of a table row."""
     found = []
     for each in said.split("; "):
@@ -116,7 +121,7 @@ def _limits(said: str) -> str:
     return f" ({', '.join(found)})"
 
 
-def _escaped(text: str) -> str:
+def _escape_markdown(text: str) -> str:
     """Escape Markdown characters outside backticks, and turn names of manual pages into links."""
     escaped = "".join(
         each if each.startswith("`") else re.sub(r"([*_<\[\]])", r"\\\1", each)

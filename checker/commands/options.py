@@ -22,7 +22,7 @@ FILE = click.Path(dir_okay=False, path_type=Path)
 FOLDER = click.Path(file_okay=False, path_type=Path)
 
 
-def number(
+def int_option(
     *names: str,
     said: str,
     default: int | None = None,
@@ -88,7 +88,7 @@ def seconds(text: str) -> float:
 
 
 OPTIONS = (
-    number(
+    int_option(
         "--workers", said="How many cores to use; by default all. A single scope uses at most two."
     ),
     click.option(
@@ -137,7 +137,7 @@ SHARD = re.compile(r"\s*([0-9]{1,6})\s*/\s*([0-9]{1,6})\s*")
 MOST_PARTS = 10_000
 
 
-def shard(text: str) -> Shard:
+def parse_shard(text: str) -> Shard:
     """Parse the value of `--shard`. For example, `2/4` means the second of four shards."""
     found = SHARD.fullmatch(text)
     if found is None or not 1 <= int(found[1]) <= int(found[2]) <= MOST_PARTS:
@@ -147,10 +147,7 @@ def shard(text: str) -> Shard:
 
 
 def sharing_options(parts: str) -> Callable[[Callable[..., Any]], Any]:
-    """Return a decorator that adds the options `--scheduler`, `--shard` and `--parts`.
-
-    `parts` is the help text of `--parts`.
-    """
+    """Return a decorator that adds `--scheduler`, `--shard`, and `--parts` with this help text."""
     options = (
         click.option(
             "--scheduler",
@@ -160,11 +157,11 @@ def sharing_options(parts: str) -> Callable[[Callable[..., Any]], Any]:
         ),
         click.option(
             "--shard",
-            type=shard,
+            type=parse_shard,
             metavar="I/N",
             help="Do only part I of N of the work, as one job of a CI matrix.",
         ),
-        number("--parts", most=MOST_PARTS, metavar="N", said=parts),
+        int_option("--parts", most=MOST_PARTS, metavar="N", said=parts),
     )
     return lambda command: options[0](options[1](options[2](command)))
 
@@ -174,6 +171,7 @@ def repair_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
     @wraps(command)
     def with_repairs(*, is_repaired: bool, repairs: str | None, **given: Any) -> Any:  # noqa: ANN401 - of any command
+        """Call the command with the names of the requested repairs."""
         return command(repairs=repairs_named(repairs, is_repaired=is_repaired), **given)
 
     some = click.option(
@@ -210,7 +208,7 @@ def repairs_named(names: str | None, *, is_repaired: bool) -> tuple[str, ...]:
     return found
 
 
-class Once(click.Group):
+class StrictGroup(click.Group):
     """A click group whose commands reject an option that is given twice, as that is ambiguous."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -234,11 +232,11 @@ class Once(click.Group):
         name, command, arguments = super().resolve_command(ctx, args)
         if command is not None:
             context = click.Context(command, ctx, name, **command.context_settings)
-            refuse_twice(command, context, arguments)
+            refuse_repeated(command, context, arguments)
         return name, command, arguments
 
 
-def refuse_twice(command: click.Command, context: click.Context, arguments: list[str]) -> None:
+def refuse_repeated(command: click.Command, context: click.Context, arguments: list[str]) -> None:
     """Raise UsageError if a single-valued option is given more than once."""
     try:
         _, _, order = command.make_parser(context).parse_args(list(arguments))
@@ -256,11 +254,8 @@ ALL_COMMANDS = "malachi-model.all-commands"
 """The key in click's `Context.meta` that makes the help list every command."""
 
 
-class OnDemand(Once):
-    """A click group that imports each command only when it is used.
-
-    So no command waits for the imports of the others.
-    """
+class LazyGroup(StrictGroup):
+    """A click group that imports each command only when it is used, so that it starts quickly."""
 
     places: Mapping[str, str]
     """The module and function of each command, in the order in which the help lists them."""

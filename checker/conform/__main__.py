@@ -8,7 +8,7 @@ import sys
 
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
 from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
-from malachi_model.checker.support.wording import MistakeError
+from malachi_model.checker.support.wording import DataFileError
 
 
 def main() -> None:
@@ -21,7 +21,7 @@ def main() -> None:
     given = parser.parse_args()
     try:
         repairs = with_needs(REPAIRS if given.repaired else given.repairs.replace(",", " ").split())
-    except MistakeError as error:
+    except DataFileError as error:
         parser.error(str(error))
     if given.wrong is None:
         adapter = reference_adapter(repairs=repairs)

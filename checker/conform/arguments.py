@@ -4,53 +4,44 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from malachi_model.checker.conform.random_values import GROUPS, POLICY_NAMES, TOPICS, Walker
-from malachi_model.checker.conform.steps import ViewOf, by_others
+from malachi_model.checker.conform.steps import ViewOf, outer_event
 from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command
-from malachi_model.spec.vocabulary import (
-    DONE,
-    Broker,
-    ByteSize,
-    Count,
-    Millis,
-    Offset,
-    Sequence,
-    VnodeId,
-)
 
 Drawn = dict[str, Any]
 Draw = Callable[[Walker, str], Any]
 """A function that picks random arguments for a call of the named broker: one, or all."""
 
 
-def some_brokers(walker: Walker, _broker: str) -> tuple[Broker, ...]:
+def draw_brokers(walker: Walker, _broker: str) -> tuple[vocabulary.Broker, ...]:
     """Pick a random list of one to three storage brokers; occasionally an empty list."""
     return () if walker.rarely() else walker.some_brokers()
 
 
-def some_time(walker: Walker, _broker: str = "") -> Millis:
+def draw_duration(walker: Walker, _broker: str = "") -> vocabulary.Millis:
     """Draw a short duration in milliseconds."""
-    return Millis(walker.chance.choice((0, 5, 20)))
+    return vocabulary.Millis(walker.chance.choice((0, 5, 20)))
 
 
-def some_plan(walker: Walker, _broker: str) -> tuple[Command, ...]:
+def draw_heal_plan(walker: Walker, _broker: str) -> tuple[Command, ...]:
     """Draw one or two commands of the heal coordinator, which moves replicas and seals segments."""
     return tuple(walker.heal_command() for _ in range(walker.chance.choice((1, 1, 2))))
 
 
 ARGUMENTS: Mapping[str, Draw] = {
     "attributes": lambda walker, _: walker.attributes(),
-    "brokers": some_brokers,
-    "commands": some_plan,
+    "brokers": draw_brokers,
+    "commands": draw_heal_plan,
     "group": lambda walker, _: walker.chance.choice(GROUPS),
-    "max": lambda walker, _: Count(walker.chance.choice((0, 1, 2, 2, 5, 50))),
-    "min_seq": lambda walker, _: Sequence(walker.chance.randrange(4)),
+    "max": lambda walker, _: vocabulary.Count(walker.chance.choice((0, 1, 2, 2, 5, 50))),
+    "min_seq": lambda walker, _: vocabulary.Sequence(walker.chance.randrange(4)),
     "now": lambda walker, _: walker.now,
     "offset": lambda walker, _: walker.offset(),
     "policy": lambda walker, _: walker.chance.choice(POLICY_NAMES),
     "positions": Walker.positions,
     "range": Walker.range_id,
-    "retry_after": some_time,
+    "retry_after": draw_duration,
     "roll": Walker.roll,
     "segment": Walker.segment_id,
     "segments": Walker.segments,
@@ -60,13 +51,13 @@ ARGUMENTS: Mapping[str, Draw] = {
 """Maps the name of an argument to the function that picks a random value for it."""
 
 
-def a_new_topic(walker: Walker, _broker: str) -> Drawn:
+def draw_new_topic(walker: Walker, _broker: str) -> Drawn:
     """Draw the name and size of a topic to create; some are invalid on purpose."""
     name = walker.chance.choice((*TOPICS, TOPICS[1], "", "no spaces"))
     return {"topic": name, "bits": walker.chance.choice((0, 1, 2, 3, 33))}
 
 
-def a_binding(walker: Walker, _broker: str) -> Drawn:
+def draw_binding(walker: Walker, _broker: str) -> Drawn:
     """Pick a random topic and policy name (or None) for `bind_topic_policy`."""
     return {"topic": walker.topic(), "policy": walker.chance.choice((None, "", *POLICY_NAMES))}
 
@@ -77,56 +68,56 @@ def a_batch(walker: Walker, _broker: str) -> Drawn:
     return {"topic": walker.topic(), "records": records}
 
 
-def an_answer(walker: Walker, broker: str) -> Drawn:
+def draw_adopt_offsets(walker: Walker, broker: str) -> Drawn:
     """Draw the arguments of `adopt_offsets`: a segment, and the last offset of a batch in it."""
     segment_id = walker.head_id(broker)
     return {"range": segment_id.range_id, "segment": segment_id, "last": walker.offset()}
 
 
-def a_refusal(walker: Walker, broker: str) -> Drawn:
+def draw_forget_sealed(walker: Walker, broker: str) -> Drawn:
     """Pick random arguments for `forget_sealed`: a segment, its range and its end offset."""
     segment_id = walker.head_id(broker)
     return {"range": segment_id.range_id, "segment": segment_id, "end_offset": walker.offset()}
 
 
-def a_wait(walker: Walker, broker: str) -> Drawn:
+def draw_fence_wait(walker: Walker, broker: str) -> Drawn:
     """Pick random arguments for `awaiting_fence`: a range, a segment and a time window."""
     segment_id = walker.head_id(broker)
     found = {"range": segment_id.range_id, "segment": segment_id}
-    return {**found, "now": walker.now, "window": some_time(walker)}
+    return {**found, "now": walker.now, "window": draw_duration(walker)}
 
 
-def a_wait_of_a_topic(walker: Walker, _broker: str) -> Drawn:
+def draw_topic_wait(walker: Walker, _broker: str) -> Drawn:
     """Pick random arguments for `range_awaiting_fence`: a topic and a time window."""
-    window = some_time(walker)
+    window = draw_duration(walker)
     return {"topic": walker.topic(), "now": walker.now, "window": window}
 
 
-def a_fence_answered(walker: Walker, broker: str) -> Drawn:
+def draw_fence_answer(walker: Walker, broker: str) -> Drawn:
     """Pick a random roll and an answer to its fence, for `record_fence` or `record_seal`.
 
     Usually this also adds a step that really fences the segment.
     """
     roll = walker.roll(broker)
     if walker.mostly():
-        walker.take(
-            by_others("store_fence", segment=roll.segment_id, start_offset=roll.start_offset)
+        walker.add_step(
+            outer_event("store_fence", segment=roll.segment_id, start_offset=roll.start_offset)
         )
     end = walker.end_of(roll.segment_id, roll.start_offset)
     if walker.rarely():
-        end = Offset(end + 1)
-    size = ByteSize(40 * max(0, end - roll.start_offset))
+        end = vocabulary.Offset(end + 1)
+    size = vocabulary.ByteSize(40 * max(0, end - roll.start_offset))
     return {"roll": roll, "end_offset": end, "byte_size": size, "sealed_at": walker.now}
 
 
-def a_read_view(walker: Walker, _broker: str) -> Drawn:
+def draw_view(walker: Walker, _broker: str) -> Drawn:
     """Draw a current or older view of the control plane, possibly with an unreadable vnode."""
     names = [None, None, *sorted(walker.remembered)]
-    blank = (VnodeId("vnode_1"),) if walker.rarely() else ()
+    blank = (vocabulary.VnodeId("vnode_1"),) if walker.rarely() else ()
     return {"view": ViewOf(walker.chance.choice(names), blank), "unreachable": blank}
 
 
-def a_journal(walker: Walker, _broker: str) -> Drawn:
+def draw_journal(walker: Walker, _broker: str) -> Drawn:
     """Pick commands for `replay_journal`: usually the last journal, else random commands."""
     taken, walker.taken = walker.taken, ()
     if taken and walker.mostly():
@@ -134,46 +125,46 @@ def a_journal(walker: Walker, _broker: str) -> Drawn:
     return {"commands": tuple(walker.command() for _ in range(2))}
 
 
-def a_recovery(walker: Walker, broker: str) -> Drawn:
+def draw_recovery(walker: Walker, broker: str) -> Drawn:
     """Pick random arguments for `seed_range_state`: a range, an offset and a sequence."""
-    sequence = Sequence(walker.chance.randrange(4))
+    sequence = vocabulary.Sequence(walker.chance.randrange(4))
     range_id = walker.range_id(broker)
     return {"range": range_id, "next_offset": walker.offset(), "min_seq": sequence}
 
 
-def a_page(walker: Walker, broker: str) -> Drawn:
+def draw_page(walker: Walker, broker: str) -> Drawn:
     """Pick random arguments for `read_consume`: a range, a cursor and a page size."""
     range_id = walker.range_id(broker)
     cursor = walker.position(range_id)
     return {"range": range_id, "cursor": cursor, "max": ARGUMENTS["max"](walker, broker)}
 
 
-def a_history_page(walker: Walker, broker: str) -> Drawn:
+def draw_history_page(walker: Walker, broker: str) -> Drawn:
     """Pick random arguments for `stream_history`; occasionally the cursor is `DONE`."""
-    drawn = a_page(walker, broker)
-    return drawn | {"cursor": DONE} if walker.rarely() else drawn
+    drawn = draw_page(walker, broker)
+    return drawn | {"cursor": vocabulary.DONE} if walker.rarely() else drawn
 
 
 DRAWN: Mapping[str, Draw] = {
-    "create_topic": a_new_topic,
+    "create_topic": draw_new_topic,
     "split_range": lambda walker, broker: {"range": walker.active_range(broker)},
     "merge_ranges": lambda walker, broker: {
         name: walker.active_range(broker) for name in ("first", "second")
     },
-    "bind_topic_policy": a_binding,
+    "bind_topic_policy": draw_binding,
     "produce": a_batch,
     "produce_plan": a_batch,
-    "adopt_offsets": an_answer,
-    "awaiting_fence": a_wait,
-    "range_awaiting_fence": a_wait_of_a_topic,
-    "record_fence": a_fence_answered,
-    "record_seal": a_fence_answered,
-    "forget_sealed": a_refusal,
-    "put_cache": a_read_view,
-    "replay_journal": a_journal,
-    "seed_range_state": a_recovery,
-    "read_consume": a_page,
-    "stream_history": a_history_page,
+    "adopt_offsets": draw_adopt_offsets,
+    "awaiting_fence": draw_fence_wait,
+    "range_awaiting_fence": draw_topic_wait,
+    "record_fence": draw_fence_answer,
+    "record_seal": draw_fence_answer,
+    "forget_sealed": draw_forget_sealed,
+    "put_cache": draw_view,
+    "replay_journal": draw_journal,
+    "seed_range_state": draw_recovery,
+    "read_consume": draw_page,
+    "stream_history": draw_history_page,
 }
 """Maps a call to a function that picks all its random arguments together.
 
@@ -181,7 +172,7 @@ The arguments of other calls are picked one by one.
 """
 
 
-def drawn(walker: Walker, broker: str, op: str) -> Drawn:
+def draw_arguments(walker: Walker, broker: str, op: str) -> Drawn:
     """Pick random arguments for the call `op` of a broker."""
     if op in DRAWN:
         found: Drawn = DRAWN[op](walker, broker)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform.mismatches import Finding, place_of
+from malachi_model.checker.conform.mismatches import CallMismatch, first_path
 from malachi_model.checker.model.calls.calls import Arguments
 from malachi_model.checker.model.calls.environment import CommandEffect
 from malachi_model.checker.support.differences import ABSENT
@@ -21,10 +21,10 @@ from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import DONE, Cursor, Head, RangeId, Record, Segment, Skip, State
 
 
-class Breach(NamedTuple):
+class MismatchContext(NamedTuple):
     """A mismatch, with the arguments of its call and the frontend's state before the call."""
 
-    finding: Finding
+    finding: CallMismatch
     before: Frontend
     args: Arguments
     reply: object
@@ -50,8 +50,8 @@ Clauses = Iterator[str]
 
 
 def with_clause(
-    finding: Finding, before: Frontend, args: Arguments, reply: object = None
-) -> Finding:
+    finding: CallMismatch, before: Frontend, args: Arguments, reply: object = None
+) -> CallMismatch:
     """Return the mismatch with a more specific clause, if the state before the call gives one.
 
     `args` and `reply` are also taken into account.
@@ -60,12 +60,13 @@ def with_clause(
         return finding
     whole = next(iter(finding.allowed), ABSENT), finding.observed
     due, came = next(((each.before, each.after) for each in finding.places), whole)
-    it = Breach(finding, before, args, reply, place_of(finding.places), due, came)
-    rules = (*_of_any_call(it), *(BY_CALL[finding.op](it) if finding.op in BY_CALL else ()))
+    it = MismatchContext(finding, before, args, reply, first_path(finding.places), due, came)
+    rules = (*_general_clauses(it), *(BY_CALL[finding.op](it) if finding.op in BY_CALL else ()))
     return replace(finding, clause=rules[0], clause_of_place=finding.clause) if rules else finding
 
 
-def _of_any_call(it: Breach) -> Clauses:
+def _general_clauses(it: MismatchContext) -> Clauses:
+    """Yield the clauses that a mismatch in any call may break."""
     sealing = {"record_fence", "record_seal", "apply_heal", "apply_heal_reply"}
     is_seal = isinstance(it.came, CommandEffect) and isinstance(it.came.command, SealSegment)
     if is_seal and it.finding.op not in sealing:
@@ -74,7 +75,8 @@ def _of_any_call(it: Breach) -> Clauses:
         yield "RNG-12"
 
 
-def _of_a_produce(it: Breach) -> Clauses:
+def _produce_clauses(it: MismatchContext) -> Clauses:
+    """Yield the clauses that explain a mismatch in a produce."""
     options = it.before.options
     if it.place == "effect.command.replica_set" and isinstance(it.finding.observed, CommandEffect):
         chosen = getattr(it.finding.observed.command, "replica_set", ())
@@ -92,13 +94,15 @@ def _of_a_produce(it: Breach) -> Clauses:
         yield "PRD-19"
 
 
-def _of_an_answer(it: Breach) -> Clauses:
+def _adopt_clauses(it: MismatchContext) -> Clauses:
+    """Yield PRD-24 if the primary's answer is not about the frontend's head."""
     head = it.before.heads.get(it.args["range"])
     if head is None or head.id != it.args["segment"]:
         yield "PRD-24"
 
 
-def _of_a_seal(it: Breach) -> Clauses:
+def _seal_clauses(it: MismatchContext) -> Clauses:
+    """Yield the clauses that explain a mismatch in recording a seal or a fence."""
     roll = it.args["roll"]
     segment = it.listed.segments.get(roll.segment_id)
     if it.place == "effect.command.length":
@@ -115,26 +119,30 @@ def _of_a_seal(it: Breach) -> Clauses:
         yield "ROL-6"
 
 
-def _of_a_refusal(it: Breach) -> Clauses:
+def _forget_clauses(it: MismatchContext) -> Clauses:
+    """Yield ROL-7 if the sealed segment is neither the head nor being rolled."""
     range_id, segment_id = it.args["range"], it.args["segment"]
     head, roll = it.before.heads.get(range_id), it.before.rolling.get(range_id)
     if segment_id not in {head and head.id, roll and roll.segment_id}:
         yield "ROL-7"
 
 
-def _of_the_active_roll(it: Breach) -> Clauses:
+def _active_roll_clauses(it: MismatchContext) -> Clauses:
+    """Yield ROL-23 if the view lists an active segment in the range."""
     if active_segment(it.listed, it.args["range"]) is not None:
         yield "ROL-23"
 
 
-def _of_a_sweep(it: Breach) -> Clauses:
+def _sweep_clauses(it: MismatchContext) -> Clauses:
+    """Yield the clause that explains wrong pending rolls after a retention sweep."""
     if it.differs_in("state.rolling"):
         is_owed = any(each.range_id in it.before.rolling for _, each in it.args["segments"])
         is_missing = any(each.after is ABSENT for each in it.finding.places)
         yield "ROL-13" if is_owed and not is_missing else "ROL-15"
 
 
-def _of_stale_heads(it: Breach) -> Clauses:
+def _stale_head_clauses(it: MismatchContext) -> Clauses:
+    """Yield the clauses that explain a mismatch in dropping stale heads."""
     if it.place.startswith(("state.heads", "state.offsets")):
         if any(rolling.is_sealed(it.before, head.id) for head in it.before.heads.values()):
             yield "RFR-12"
@@ -143,7 +151,7 @@ def _of_stale_heads(it: Breach) -> Clauses:
         yield "RFR-16"
 
 
-def _of_a_replay(it: Breach) -> Clauses:
+def _replay_clauses(it: MismatchContext) -> Clauses:
     """Yield RFR-9 if the broker stopped replaying its journal at the first refused command.
 
     We assume that it stopped if its view lists exactly the segments that existed before that
@@ -160,12 +168,14 @@ def _of_a_replay(it: Breach) -> Clauses:
         view = after
 
 
-def _of_a_mute_recovery(it: Breach) -> Clauses:
+def _unrecovered_clauses(it: MismatchContext) -> Clauses:
+    """Yield the clause that explains a wrong set of unrecovered ranges."""
     if it.place == "state.unrecovered":
         yield "RFR-22" if it.came is ABSENT else "RFR-23"
 
 
-def _of_a_read(it: Breach) -> Clauses:
+def _read_clauses(it: MismatchContext) -> Clauses:
+    """Yield the clauses that explain a mismatch in a read."""
     page, most = it.finding.observed, it.args.get("max")
     records = getattr(page, "records", ())
     if most is not None and len(records) > most:
@@ -173,59 +183,67 @@ def _of_a_read(it: Breach) -> Clauses:
     own = it.listed.ranges.get(it.args["range"])
     sources = (*(own.parents if own else ()), it.args["range"])
     if isinstance(it.came, Record) and it.due is ABSENT:
-        yield from _past_an_edge(it, sources, it.came.offset or 0)
+        yield from _past_edge_clauses(it, sources, it.came.offset or 0)
     if isinstance(it.due, Skip) and it.due.offsets is None:
         yield "RDG-23"
     cursor = getattr(page, "cursor", None)
     if it.finding.op == "stream_history" and not records and cursor not in {None, DONE}:
-        yield from ["RDG-27"] if _place(cursor) <= _place(it.args["cursor"]) else []
-    if it.finding.op == "read_consume" and _place(cursor).source >= len(sources):
-        yield from ["RDG-18"] if _place(it.args["cursor"]).source < len(sources) else []
+        yield from (
+            ["RDG-27"] if _cursor_or_start(cursor) <= _cursor_or_start(it.args["cursor"]) else []
+        )
+    if it.finding.op == "read_consume" and _cursor_or_start(cursor).source >= len(sources):
+        yield from ["RDG-18"] if _cursor_or_start(it.args["cursor"]).source < len(sources) else []
     missed = it.due if isinstance(it.due, Record) else next(iter(getattr(it.due, "records", ())), 0)
     if isinstance(missed, Record) and not isinstance(page, Refusal):
-        yield from _before_a_record(it, sources, records, missed.offset or 0)
+        yield from _missed_record_clauses(it, sources, records, missed.offset or 0)
 
 
-def _place(cursor: object) -> Cursor:
+def _cursor_or_start(cursor: object) -> Cursor:
+    """Return the cursor, or the first position if it is only a marker."""
     return cursor if isinstance(cursor, Cursor) else Cursor(0, 0)  # type: ignore[arg-type] # the start
 
 
-def _segments(it: Breach, sources: tuple[RangeId, ...]) -> list[Segment]:
+def _listed_segments(it: MismatchContext, sources: tuple[RangeId, ...]) -> list[Segment]:
+    """Return the segments that the frontend's view lists for these ranges."""
     return [segment for each in sources for _, segment in segments_of(it.listed, each)]
 
 
-def _past_an_edge(it: Breach, sources: tuple[RangeId, ...], offset: int) -> Clauses:
+def _past_edge_clauses(it: MismatchContext, sources: tuple[RangeId, ...], offset: int) -> Clauses:
     """Yield RDG-6 if an unexpected record is at the offset where a sealed segment ends."""
-    if any(edge_of(each) == offset for each in _segments(it, sources)):
+    if any(edge_of(each) == offset for each in _listed_segments(it, sources)):
         yield "RDG-6"
 
 
-def _before_a_record(
-    it: Breach, sources: tuple[RangeId, ...], got: tuple[Record, ...], missed: int
+def _missed_record_clauses(
+    it: MismatchContext, sources: tuple[RangeId, ...], got: tuple[Record, ...], missed: int
 ) -> Clauses:
     """Yield the clauses that explain why a read missed the record at the offset `missed`.
 
     That is RDG-5 if it stopped at an empty segment, and RDG-4 if it stopped in a gap between
     segments.
     """
-    start = it.args.get("offset", _place(it.args.get("cursor")).offset)
+    start = it.args.get("offset", _cursor_or_start(it.args.get("cursor")).offset)
     stands = max([start, *((each.offset or 0) + 1 for each in got if (each.offset or 0) < missed)])
-    if any(e.length == 0 and stands <= e.start_offset <= missed for e in _segments(it, sources)):
+    if any(
+        e.length == 0 and stands <= e.start_offset <= missed for e in _listed_segments(it, sources)
+    ):
         yield "RDG-5"
-    if stands < missed and any(each.start_offset == missed for each in _segments(it, sources)):
+    if stands < missed and any(
+        each.start_offset == missed for each in _listed_segments(it, sources)
+    ):
         yield "RDG-4"
 
 
-BY_CALL: Mapping[str, Callable[[Breach], Clauses]] = {
-    **dict.fromkeys(("produce", "produce_plan"), _of_a_produce),
-    **dict.fromkeys(("record_fence", "record_seal"), _of_a_seal),
-    **dict.fromkeys(("read", "read_consume", "stream_history", "read_history"), _of_a_read),
-    "adopt_offsets": _of_an_answer,
-    "forget_sealed": _of_a_refusal,
+BY_CALL: Mapping[str, Callable[[MismatchContext], Clauses]] = {
+    **dict.fromkeys(("produce", "produce_plan"), _produce_clauses),
+    **dict.fromkeys(("record_fence", "record_seal"), _seal_clauses),
+    **dict.fromkeys(("read", "read_consume", "stream_history", "read_history"), _read_clauses),
+    "adopt_offsets": _adopt_clauses,
+    "forget_sealed": _forget_clauses,
     "forget_fence": lambda _: iter(["ROL-22"]),
-    "active_roll": _of_the_active_roll,
-    "request_rolls": _of_a_sweep,
-    "drop_stale_active_segments": _of_stale_heads,
-    "replay_journal": _of_a_replay,
-    "seed_unrecovered_range": _of_a_mute_recovery,
+    "active_roll": _active_roll_clauses,
+    "request_rolls": _sweep_clauses,
+    "drop_stale_active_segments": _stale_head_clauses,
+    "replay_journal": _replay_clauses,
+    "seed_unrecovered_range": _unrecovered_clauses,
 }

@@ -18,7 +18,7 @@ An effect is a command, an append, a read or a policy lookup.
 """
 
 
-class Due:
+class ExpectedMessage:
     """The message that the harness expects next from the adapter."""
 
     def __init__(self, message: Message, look_ahead: Callable[[], object] = lambda: None) -> None:
@@ -31,7 +31,7 @@ class Due:
         return write_line(self.message)
 
 
-DueFun = Callable[[], Due | None]
+DueFun = Callable[[], ExpectedMessage | None]
 """A function that returns the message that the adapter should send next.
 
 The harness calls it while it waits for the adapter.
@@ -66,7 +66,7 @@ class Channel(Protocol):
         """Return the end of what the adapter wrote on standard error."""
 
 
-class Adapter(Protocol):
+class PythonAdapter(Protocol):
     """The interface of an adapter that is written in Python."""
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
@@ -79,7 +79,7 @@ class Adapter(Protocol):
 class InProcess:
     """A channel that calls a Python adapter directly, in this process."""
 
-    def __init__(self, adapter: Adapter, effects: int = 10_000) -> None:
+    def __init__(self, adapter: PythonAdapter, effects: int = 10_000) -> None:
         self._adapter = adapter
         self._effects = effects
 
@@ -90,11 +90,12 @@ class InProcess:
         asked = 0
 
         def ask(effect: Message) -> Message:
+            """Answer one request of the adapter; raise ChannelError if it may not send it."""
             nonlocal asked
             asked += 1
             if answer is None or asked > self._effects:
-                raise ChannelError("error/protocol", too_many(asked, answer is not None))
-            return answer(recognised(effect, due))
+                raise ChannelError("error/protocol", too_many_requests(asked, answer is not None))
+            return answer(reuse_expected(effect, due))
 
         try:
             reply = self._adapter.handle(message, ask)
@@ -105,7 +106,7 @@ class InProcess:
             raise ChannelError("error/exit", said) from error
         if reply is None:
             raise ChannelError("error/exit", "the adapter answered nothing")
-        return recognised(reply, due)
+        return reuse_expected(reply, due)
 
     def close(self) -> None:
         """Do nothing: there is no process to stop."""
@@ -115,7 +116,7 @@ class InProcess:
         return b""
 
 
-def recognised(message: Message, due: DueFun | None) -> Message:
+def reuse_expected(message: Message, due: DueFun | None) -> Message:
     """Return the expected message object if `message` equals it, else `message`.
 
     Note that Python treats 1 as equal to True.
@@ -124,7 +125,7 @@ def recognised(message: Message, due: DueFun | None) -> Message:
     return expected.message if expected is not None and expected.message == message else message
 
 
-def too_many(asked: int, is_call: bool) -> str:
+def too_many_requests(asked: int, is_call: bool) -> str:
     """Return the error message for an adapter that sent requests it may not send.
 
     It sent either too many requests in one call, or a request between two calls.
@@ -139,7 +140,7 @@ Line = tuple[str, Message]
 
 
 @dataclass(slots=True)
-class Recorder:
+class RecordingChannel:
     """A channel that records every message that passes through another channel."""
 
     channel: Channel
@@ -150,7 +151,7 @@ class Recorder:
     ) -> Message:
         """Send a message through the wrapped channel, and record it and all that follow."""
         self.lines.append((">", message))
-        kept = None if answer is None else partial(self._answered, answer)
+        kept = None if answer is None else partial(self._record_answer, answer)
         received = self.channel.exchange(message, kept, due)
         self.lines.append(("<", received))
         return received
@@ -163,7 +164,8 @@ class Recorder:
         """Return the end of what the adapter wrote on standard error."""
         return self.channel.complaints()
 
-    def _answered(self, answer: AnswerFun, effect: Message) -> Message:
+    def _record_answer(self, answer: AnswerFun, effect: Message) -> Message:
+        """Answer a request of the adapter, and record both messages."""
         self.lines.append(("<", effect))
         answered = answer(effect)
         self.lines.append((">", answered))

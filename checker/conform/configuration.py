@@ -24,7 +24,7 @@ PORT = re.compile("[0-9]{1,5}")
 
 
 @dataclass(frozen=True, slots=True)
-class Adapter:
+class AdapterSpec:
     """The adapter that the user named: a program, a network address, or the reference."""
 
     argv: tuple[str, ...] = ()
@@ -54,10 +54,7 @@ class Adapter:
         return partial(listen if self.tcp else start, self.argv, limits, self.folder)
 
     def bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
-        """Return a `Bench`, which plays scenarios against this adapter.
-
-        It starts the adapter on first use.
-        """
+        """Return a `Bench`, which starts this adapter on first use and plays scenarios on it."""
         return Bench(self.connect(limits), limits, keep_lines=keep_lines)
 
     @property
@@ -70,7 +67,7 @@ class Adapter:
         return (*(["--tcp"] if self.tcp else []), "--", *self.argv)
 
     @property
-    def is_there(self) -> bool:
+    def is_installed(self) -> bool:
         """Whether the adapter's program can be found; True if it has no program."""
         if not self.argv:
             return True
@@ -80,7 +77,7 @@ class Adapter:
         )
 
 
-def folder_of(argv: Sequence[str], folder: Path) -> Path | None:
+def working_directory(argv: Sequence[str], folder: Path) -> Path | None:
     """Return the working directory for a configuration file's command: the file's folder.
 
     For compatibility with older files, return None (the current directory) if the command names a
@@ -157,7 +154,7 @@ PATHS = {"files", "save"} | {option for option, _ in KEYS.values() if option.end
 """Options that name files and folders."""
 
 
-def bounded(option: str) -> click.IntRange:
+def bounded_type(option: str) -> click.IntRange:
     """Return the click type that limits a numeric option to its bounds."""
     least, most = BOUNDS[option]
     return click.IntRange(least, most)
@@ -168,7 +165,7 @@ def read(path: Path) -> dict[str, Any]:
     try:
         content = read_toml(path)
     except UnreadableError as error:
-        raise CommandError(error.located(path)) from None
+        raise CommandError(error.with_location(path)) from None
     found: dict[str, Any] = {}
     for key, given in sorted(content.items()):
         if key not in KEYS:
@@ -176,7 +173,7 @@ def read(path: Path) -> dict[str, Any]:
             raise CommandError(f"{path}: {said}")
         option, kind = KEYS[key]
         value: Any = [given] if kind is list and is_one_item(option, given) else given
-        if wrong := mistake(option, kind, value):
+        if wrong := value_problem(option, kind, value):
             example = f", such as {EXAMPLES[key]}" if kind is list else ""
             raise CommandError(f"{path}: {key} is {given!r:.200}, and has to be {wrong}{example}")
         if option in PATHS:
@@ -185,7 +182,7 @@ def read(path: Path) -> dict[str, Any]:
         else:
             found[option] = tuple(value) if kind is list else value
     if "argv" in found:
-        found["folder"] = folder_of(found["argv"], path.parent)
+        found["folder"] = working_directory(found["argv"], path.parent)
     return found
 
 
@@ -197,7 +194,7 @@ def is_one_item(option: str, value: object) -> bool:
     return isinstance(value, str) and not (option == "argv" and " " in value)
 
 
-def mistake(option: str, kind: type, value: object) -> str:
+def value_problem(option: str, kind: type, value: object) -> str:
     """Describe what an option's value must be; return an empty string if it is valid."""
     is_text = not isinstance(value, list) or all(isinstance(each, str) for each in value)
     if type(value) is not kind or not is_text:

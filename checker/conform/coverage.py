@@ -23,7 +23,7 @@ WIDTH = 95
 
 
 @dataclass(frozen=True, slots=True)
-class Coverage:
+class SuiteCoverage:
     """Which items of one kind (such as clauses) exist, and which of them the scenarios test."""
 
     kind: str
@@ -42,12 +42,14 @@ class Coverage:
             yield f"  missing: {line.removesuffix(',')}"
 
 
-def coverage(scenarios: Iterable[Scenario]) -> tuple[Coverage, ...]:
+def coverage(scenarios: Iterable[Scenario]) -> tuple[SuiteCoverage, ...]:
     """Play scenarios against the reference, and return the coverage of each kind of item."""
     played = tuple(scenarios)
     cited = frozenset(clause for scenario in played for clause in scenario.clauses)
     ops = frozenset(op for scenario in played for op in scenario.ops)
-    seen = frozenset(name for scenario in played for name in answers(passed(scenario)))
+    seen = frozenset(
+        name for scenario in played for name in answer_names(exchanged_messages(scenario))
+    )
     wanted = (
         *(f"command {tag}" for tag in tags_of("CommandReply")),
         *(f"view {tag}" for tag in ("keep", "apply", "set")),
@@ -56,14 +58,14 @@ def coverage(scenarios: Iterable[Scenario]) -> tuple[Coverage, ...]:
         *("policy none", "policy some"),
     )
     return (
-        Coverage("clauses", tuple(each.id for each in clauses()), cited),
-        Coverage("functions", tuple(OPERATIONS), ops),
-        Coverage("errors", tags_of("Refusal"), seen),
-        Coverage("answers of effects", wanted, seen),
+        SuiteCoverage("clauses", tuple(each.id for each in clauses()), cited),
+        SuiteCoverage("functions", tuple(OPERATIONS), ops),
+        SuiteCoverage("errors", tags_of("Refusal"), seen),
+        SuiteCoverage("answers of effects", wanted, seen),
     )
 
 
-def passed(scenario: Scenario) -> Iterator[Message]:
+def exchanged_messages(scenario: Scenario) -> Iterator[Message]:
     """Yield the messages exchanged when the reference plays a scenario."""
     adapter = reference_adapter()
     bench = Bench(lambda: InProcess(adapter), Limits(), keep_lines=True)
@@ -77,7 +79,7 @@ def tags_of(name: str) -> tuple[str, ...]:
     return tuple(each["properties"]["tag"]["const"] for each in definition["oneOf"])
 
 
-def answers(messages: Iterable[Message]) -> Iterator[str]:
+def answer_names(messages: Iterable[Message]) -> Iterator[str]:
     """Yield a name for each error in a reply, and for each kind of answer to an adapter.
 
     Examples are `no_such_topic` and `read eof`.

@@ -24,20 +24,12 @@ from malachi_model.checker.conform.logged_views import log_of
 from malachi_model.checker.conform.messages import Capabilities, Welcome, load
 from malachi_model.checker.conform.reported_state import BLANK
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.serving import frontend_told
-from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf
-from malachi_model.checker.model.calls.calls import Profile, opened_with
-from malachi_model.checker.model.calls.environment import (
-    ANSWERS,
-    Coming,
-    CommandAnswer,
-    Fault,
-    Installed,
-    World,
-    world_at,
-    world_of,
-)
-from malachi_model.checker.model.calls.events import Event, observed
+from malachi_model.checker.conform.serving import loaded_frontend
+from malachi_model.checker.conform.steps import BrokerCall, Fork, Load, StateCheck, Step, ViewOf
+from malachi_model.checker.model.calls import environment
+from malachi_model.checker.model.calls.calls import Profile, plain_options
+from malachi_model.checker.model.calls.environment import ANSWERS, Coming, Injected, Installed
+from malachi_model.checker.model.calls.events import Event, observed_rules
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.rules import NOW
 from malachi_model.checker.model.scopes import naming
@@ -93,7 +85,7 @@ def digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:12]
 
 
-def coming(held: View, command: Command, after: View) -> Coming:
+def view_change(held: View, command: Command, after: View) -> Coming:
     """Return how a command changed a view: not at all, by being applied, or by a new view."""
     if after == held:
         return "keep"
@@ -107,7 +99,7 @@ UNLEARNT = frozenset({"open", "journal"})
 def transition_of(event: Event) -> Transition:
     """Convert a call that the search observed into a `Transition` that can be replayed."""
     heard = tuple(
-        Heard(answer[1], coming(asked[0], asked[1], answer[0]))
+        Heard(answer[1], view_change(asked[0], asked[1], answer[0]))
         for kind, asked, answer in event.effects
         if kind == "command"
     )
@@ -125,7 +117,7 @@ LEARNT = (
 
 
 @dataclass(frozen=True, slots=True)
-class Learnt:
+class ScopeCalls:
     """All distinct calls, with their states and answers, that the frontends of a scope make."""
 
     scope: str
@@ -137,31 +129,32 @@ class Learnt:
 
 
 @cache
-def learnt(scope: str) -> Learnt:
-    """Search a scope, and return every transition that its frontends make."""
+def collect_calls(scope: str) -> ScopeCalls:
+    """Search a scope, and return every distinct call that its frontends make."""
     found: dict[Transition, None] = {}
     policies: dict[PolicyName, TopicPolicy] = {}
 
-    def note(event: Event) -> None:
+    def note_event(event: Event) -> None:
+        """Record the call of an event, and the policies that it looked up."""
         if event.call not in UNLEARNT:
             found.setdefault(transition_of(event))
         for kind, asked, answer in event.effects:
             if kind == "policy" and answer is not None:
                 policies[asked[0]] = answer
 
-    search(naming.model_named(scope, observed(naming.rules_of(scope), note)))
+    search(naming.model_named(scope, observed_rules(naming.rules_of(scope), note_event)))
     lines = "\n".join(sorted(map(str, found)))
-    return Learnt(scope, tuple(found), digest(lines), Map(policies))
+    return ScopeCalls(scope, tuple(found), digest(lines), Map(policies))
 
 
 EDGES = "edges"
 """The name that selects the boundary cases in `edges.jsonl` instead of a scope."""
 
 
-def term_of(one: Transition) -> dict[str, Any]:
+def encode_transition(one: Transition) -> dict[str, Any]:
     """Encode a transition as a JSON object for `edges.jsonl`."""
     told = load(0, "", one.before)
-    answers = [CommandAnswer(each.reply, each.view) for each in one.heard]
+    answers = [environment.CommandAnswer(each.reply, each.view) for each in one.heard]
     return {
         "op": one.op,
         **{name: told[name] for name in ("options", "state", "ring")},
@@ -170,10 +163,10 @@ def term_of(one: Transition) -> dict[str, Any]:
     }
 
 
-def read(line: str) -> Transition:
+def decode_transition(line: str) -> Transition:
     """Decode a transition from a line of `edges.jsonl`."""
     term = json.loads(line)
-    before = frontend_told(term, BLANK.options)
+    before = loaded_frontend(term, BLANK.options)
     args = OPERATIONS[term["op"]].decode(term["args"])
     answers = [ANSWERS["command"].decode(each, "heard") for each in term["heard"]]
     heard = tuple(Heard(each.reply, each.view) for each in answers)
@@ -181,11 +174,11 @@ def read(line: str) -> Transition:
 
 
 @cache
-def learnt_edges() -> Learnt:
+def read_edge_cases() -> ScopeCalls:
     """Read the boundary cases in `edges.jsonl`, in the same form as a scope's calls."""
     text = files("malachi_model.checker.conform").joinpath("edges.jsonl").read_text("utf-8")
     digest = hashlib.sha256(text.encode()).hexdigest()[:12]
-    return Learnt(EDGES, tuple(map(read, text.splitlines())), digest)
+    return ScopeCalls(EDGES, tuple(map(decode_transition, text.splitlines())), digest)
 
 
 SOURCES = (*LEARNT, EDGES)
@@ -203,19 +196,13 @@ class LeftOut:
     reason: str
 
     def line(self) -> str:
-        """Return a line that names the transition and says why it is left out.
-
-        An example is `record_fence 0f3c9a51d2b7: the adapter does not have record_fence`.
-        """
+        """Return a line with the call's name, its hash and the reason why it is left out."""
         return f"{self.transition.op} {self.transition.name}: {self.reason}"
 
 
 @dataclass(frozen=True, slots=True)
 class Exhaustive:
-    """The scenarios that test an adapter on every call recorded in a scope.
-
-    It also lists the calls that cannot be tested.
-    """
+    """The scenarios that test an adapter on the calls of a scope, and the calls left out."""
 
     scope: str
     hash: str
@@ -248,23 +235,20 @@ class Exhaustive:
         return f"{self.scope} ({self.hash}): {said}"
 
 
-def exhaustive(scope: str, welcome: Welcome, profiles: Iterable[Profile]) -> Exhaustive:
-    """Build the scenarios that test an adapter on every call that a scope's frontends make.
-
-    Only calls in the given profiles (groups of calls) are tested.
-    """
-    found = learnt_edges() if scope == EDGES else learnt(scope)
+def exhaustive_suite(scope: str, welcome: Welcome, profiles: Iterable[Profile]) -> Exhaustive:
+    """Build the scenarios that test an adapter on every call of a scope in the given profiles."""
+    found = read_edge_cases() if scope == EDGES else collect_calls(scope)
     wanted = frozenset(profiles)
     left_out: list[LeftOut] = []
-    ways = ways_from_open(found)
+    ways = paths_from_open(found)
     groups: dict[Frontend, list[Transition]] = {}
     for one in found.transitions:
-        why = reason(one, welcome, wanted, ways)
+        why = why_untestable(one, welcome, wanted, ways)
         if why:
             left_out.append(LeftOut(one, why))
         else:
             groups.setdefault(one.before, []).append(one)
-    can, world = welcome.capabilities, world_of("memory", policies=found.policies)
+    can, world = welcome.capabilities, environment.new_backend("memory", policies=found.policies)
     scenarios = tuple(
         scenario
         for number, several in enumerate(groups.values(), 1)
@@ -277,7 +261,7 @@ Ways = Mapping[Frontend, tuple[Transition, ...]]
 """For each state, the shortest sequence of transitions to it from a newly opened broker."""
 
 
-def ways_from_open(found: Learnt) -> Ways:
+def paths_from_open(found: ScopeCalls) -> Ways:
     """Return the shortest path from a newly opened broker to each reachable state."""
     leaving: dict[Frontend, list[Transition]] = {}
     for one in found.transitions:
@@ -303,20 +287,26 @@ def as_opened(front: Frontend) -> Frontend:
     return Frontend(front.options, front.view, journal=journal)
 
 
-def reason(one: Transition, welcome: Welcome, wanted: frozenset[Profile], ways: Ways) -> str:
+def why_untestable(
+    one: Transition, welcome: Welcome, wanted: frozenset[Profile], ways: Ways
+) -> str:
     """Return why a transition cannot be tested with an adapter, or an empty string."""
     can = welcome.capabilities
-    ops = ops_of(one) if can.load else {*ops_of(one), "open", *(each.op for each in way(one, ways))}
+    ops = (
+        ops_of(one)
+        if can.load
+        else {*ops_of(one), "open", *(each.op for each in calls_leading_to(one, ways))}
+    )
     if OPERATIONS[one.op].profile not in wanted:
         return "its profile is not asked for"
     if lacking := sorted(ops - welcome.ops):
         return f"{LACKS} {lacking[0]}"
-    return unreachable(one, can, ways)
+    return why_unreachable(one, can, ways)
 
 
-def unreachable(one: Transition, can: Capabilities, ways: Ways) -> str:
+def why_unreachable(one: Transition, can: Capabilities, ways: Ways) -> str:
     """Return why an adapter cannot reach a transition's start state, or an empty string."""
-    behind = () if can.load else way(one, ways)
+    behind = () if can.load else calls_leading_to(one, ways)
     if can.view == "log" and None in map(log_of, views_of((*behind, one))):
         return "the adapter takes views as logs, and no commands lead to this one"
     if can.position == "oracle" and len(one.before.view.ring) != 1:
@@ -328,11 +318,8 @@ def unreachable(one: Transition, can: Capabilities, ways: Ways) -> str:
     return ""
 
 
-def way(one: Transition, ways: Ways) -> tuple[Transition, ...]:
-    """Return the calls that lead from `open` to the state in which the call `one` starts.
-
-    The result is empty if no such calls are known.
-    """
+def calls_leading_to(one: Transition, ways: Ways) -> tuple[Transition, ...]:
+    """Return the calls that lead from `open` to the start state of `one`; empty if unknown."""
     return ways.get(one.before, ())
 
 
@@ -347,15 +334,12 @@ def views_of(several: Iterable[Transition]) -> Iterator[View]:
 def ops_of(one: Transition) -> set[str]:
     """Return the names of the calls that an adapter must support to replay a transition."""
     front = one.before
-    behind = {
-        "journal": front.journal is not None,
-        "unrecovered": bool(front.unrecovered),
-    }
+    behind = {"journal": front.journal is not None, "unrecovered": bool(front.unrecovered)}
     return {one.op, *(op for op, is_needed in behind.items() if is_needed)}
 
 
 def scenarios_of(
-    name: str, world: World, several: list[Transition], can: Capabilities, ways: Ways
+    name: str, world: environment.Backend, several: list[Transition], can: Capabilities, ways: Ways
 ) -> Iterator[Scenario]:
     """Yield the scenarios that test all calls that start in the same frontend state.
 
@@ -364,19 +348,19 @@ def scenarios_of(
     """
     about = f"what a frontend may do in one state of a scope: {len(several)} calls"
     if can.load:
-        yield Scenario(name, world, tuple(loaded(several, can)), (), about)
+        yield Scenario(name, world, tuple(load_and_call(several, can)), (), about)
         return
-    before = way(several[0], ways)
+    before = calls_leading_to(several[0], ways)
     for number, one in enumerate(several, 1):
         begun = (before[0] if before else one).before
-        steps = (*opened(begun), *map(called, (*before, one)))
+        steps = (*opening_calls(begun), *map(call_step, (*before, one)))
         log = log_of(begun.view)
         told = () if log is None else log.commands
-        there = world_at(world, begun.view, told)
+        there = environment.world_at(world, begun.view, told)
         yield Scenario(f"{name}-{number}", there, steps, (), about)
 
 
-def loaded(several: list[Transition], can: Capabilities) -> Iterator[Step]:
+def load_and_call(several: list[Transition], can: Capabilities) -> Iterator[Step]:
     """Yield steps that load one state and make each call from it.
 
     If the adapter can fork, a last step checks that the original state is unchanged.
@@ -387,23 +371,23 @@ def loaded(several: list[Transition], can: Capabilities) -> Iterator[Step]:
         yield Load(BASE, front)
     for one in several:
         yield Fork(BROKER, BASE) if is_forked else Load(BROKER, front)
-        yield called(one)
+        yield call_step(one)
     if is_forked:
-        yield Look(BASE)
+        yield StateCheck(BASE)
 
 
-def called(one: Transition) -> Call:
+def call_step(one: Transition) -> BrokerCall:
     """Convert a recorded call into a scenario step that gets the same answers as recorded."""
     commands = (
-        Fault("command", at, heard.reply, view=heard.view) for at, heard in enumerate(one.heard)
+        Injected("command", at, heard.reply, view=heard.view) for at, heard in enumerate(one.heard)
     )
-    reads = (Fault("read", at, reply) for at, reply in enumerate(one.read))
-    return Call(BROKER, one.op, dict(one.args), (*commands, *reads), NOW)
+    reads = (Injected("read", at, reply) for at, reply in enumerate(one.read))
+    return BrokerCall(BROKER, one.op, dict(one.args), (*commands, *reads), NOW)
 
 
-def opened(front: Frontend) -> Iterator[Call]:
+def opening_calls(front: Frontend) -> Iterator[BrokerCall]:
     """Yield the calls that open a broker with a frontend's options and journal setting."""
-    args = opened_with(front.options) | {"view": ViewOf()}
-    yield Call(BROKER, "open", args)
+    args = plain_options(front.options) | {"view": ViewOf()}
+    yield BrokerCall(BROKER, "open", args)
     if front.journal is not None:
-        yield Call(BROKER, "journal")
+        yield BrokerCall(BROKER, "journal")

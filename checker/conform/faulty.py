@@ -16,7 +16,7 @@ from malachi_model.checker.model.calls.calls import (
     Answered,
     Arguments,
     Effects,
-    Passing,
+    Forwarder,
     Profile,
     Run,
 )
@@ -28,16 +28,9 @@ from malachi_model.reference import producing, rolling
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec import replies
 from malachi_model.spec.commands import Command
-from malachi_model.spec.replies import (
-    Appended,
-    CommandReply,
-    Eof,
-    Failed,
-    NoReplicas,
-    Refusal,
-    ReplicateReply,
-)
+from malachi_model.spec.replies import Eof
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import Count, Dispatch, Offset, Page, RangeId
 
@@ -106,38 +99,40 @@ class FaultyBroker:
 # How a broker plays a fault of those around it
 
 
-def believing(fault: Function, effects: Effects) -> Effects:
+def with_reply_defect(fault: Function, effects: Effects) -> Effects:
     """Wrap `effects` so that a defect changes the control plane's replies to commands."""
-    return Passing(effects, command=partial(fault, effects.command))
+    return Forwarder(effects, command=partial(fault, effects.command))
 
 
-def keeping(fault: Function, effects: Effects) -> Effects:
+def with_view_defect(fault: Function, effects: Effects) -> Effects:
     """Wrap `effects` so that a defect decides which view the frontend has after a command."""
 
-    def command(view: View, request: Command) -> tuple[View, CommandReply]:
+    def command(view: View, request: Command) -> tuple[View, replies.CommandReply]:
+        """Send a command, and let the defect choose the view that the frontend keeps."""
         newest, reply = effects.command(view, request)
         return fault(lambda newest, *_: newest, newest, view, request, reply), reply
 
-    return Passing(effects, command=command)
+    return Forwarder(effects, command=command)
 
 
-def hearing(fault: Function, effects: Effects) -> Effects:
+def with_append_defect(fault: Function, effects: Effects) -> Effects:
     """Wrap `effects` so that a defect can turn a successful append into a failure."""
 
-    def replicate(dispatch: Dispatch) -> ReplicateReply:
+    def replicate(dispatch: Dispatch) -> replies.ReplicateReply:
+        """Append a batch, and report a failure if the defect rejects the answer."""
         reply = effects.replicate(dispatch)
-        if not isinstance(reply, Appended):
+        if not isinstance(reply, replies.Appended):
             return reply
         _, took = fault(lambda *_: (None, True), None, dispatch, reply.last)
-        return reply if took else Failed("offset_mismatch")
+        return reply if took else replies.Failed("offset_mismatch")
 
-    return Passing(effects, replicate=replicate)
+    return Forwarder(effects, replicate=replicate)
 
 
 TAKEN: Mapping[str, Taking] = {
-    "command": believing,
-    "bring": keeping,
-    "adopt_answer": hearing,
+    "command": with_reply_defect,
+    "bring": with_view_defect,
+    "adopt_answer": with_append_defect,
 }
 """For each function that handles an outside answer, the wrapper that puts a defect in it.
 
@@ -145,17 +140,21 @@ Outside answers come from the control plane and from the stores.
 """
 
 
-def giving_up(fault: Function, front: Frontend, args: Arguments, effects: Effects) -> Answered:
+def produce_with_defect(
+    fault: Function, front: Frontend, args: Arguments, effects: Effects
+) -> Answered:
     """Run `produce` and, if it fails, apply the defect to each of its batches."""
     produced, reply = OPERATIONS["produce"].run(front, args, effects)
     groups = producing.route(front, args["topic"], args["records"])
-    if isinstance(reply, Failed) and not isinstance(groups, Refusal):
+    if isinstance(reply, replies.Failed) and not isinstance(groups, replies.Refusal):
         for range_id, batch in groups:
             produced = fault(None, produced, range_id, Count(len(batch)))
     return produced, reply
 
 
-def ending(fault: Function, front: Frontend, args: Arguments, effects: Effects) -> Answered:
+def seal_without_fence(
+    fault: Function, front: Frontend, args: Arguments, effects: Effects
+) -> Answered:
     """Seal each segment that must be rolled, without a fence; the defect guesses its end."""
     for roll in rolling.due_rolls(front):
         end, size = fault(None, front, roll)
@@ -163,7 +162,9 @@ def ending(fault: Function, front: Frontend, args: Arguments, effects: Effects) 
     return front, ()
 
 
-def replaying(fault: Function, front: Frontend, args: Arguments, effects: Effects) -> Answered:
+def replay_with_defect(
+    fault: Function, front: Frontend, args: Arguments, effects: Effects
+) -> Answered:
     """Replay a journal with the defective function `fault`.
 
     If that function has a parameter `tell`, it gets a function that sends commands.
@@ -171,15 +172,16 @@ def replaying(fault: Function, front: Frontend, args: Arguments, effects: Effect
     tell = [effects.command] if "tell" in signature(fault).parameters else []
 
     def replay(original: Function, seen: Frontend, commands: object) -> object:
+        """Replay the commands with the defective function."""
         return fault(original, seen, commands, *tell)
 
     return CALLS["replay_journal"].run_with(replay, front, args, effects)
 
 
 PLAYED: Mapping[str, tuple[str, Callable[..., Answered]]] = {
-    "give_up": ("produce", giving_up),
-    "end_without_fence": ("fences_to_send", ending),
-    "replay_journal": ("replay_journal", replaying),
+    "give_up": ("produce", produce_with_defect),
+    "end_without_fence": ("fences_to_send", seal_without_fence),
+    "replay_journal": ("replay_journal", replay_with_defect),
 }
 """For some defective functions, the broker call and the special wrapper that run them.
 
@@ -187,7 +189,7 @@ They need a wrapper because the function is not named like the call, or takes mo
 """
 
 
-def runs_of(name: str) -> Iterator[tuple[str, Run]]:
+def defective_calls(name: str) -> Iterator[tuple[str, Run]]:
     """Yield the name and the defective implementation of each call that a defect changes."""
     changes = FAULTS[name].changes
     for rule, fault in changes.items():
@@ -197,7 +199,7 @@ def runs_of(name: str) -> Iterator[tuple[str, Run]]:
             kind = "replicate" if rule == "adopt_answer" else "command"
             for op, operation in OPERATIONS.items():
                 if kind in operation.effects:
-                    yield op, partial(taking, TAKEN[rule], fault, operation.run)
+                    yield op, partial(run_with_defect, TAKEN[rule], fault, operation.run)
         elif rule in PLAYED:
             op, play = PLAYED[rule]
             yield op, partial(play, fault)
@@ -206,13 +208,10 @@ def runs_of(name: str) -> Iterator[tuple[str, Run]]:
                 yield op, operation_with(op, fault).run
 
 
-def taking(
+def run_with_defect(
     take: Taking, fault: Function, run: Run, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Run a call whose commands, appends or reads go through a defect.
-
-    `take` wraps `effects` with the defective function `fault`.
-    """
+    """Run a call whose effects are wrapped by `take` with the defective function `fault`."""
     return run(front, args, take(fault, effects))
 
 
@@ -223,21 +222,22 @@ def stuck_before_empty(call: Run) -> Run:
     """[RDG-5] Add a bug to a read: in a gap, it gets stuck if the next segment is empty."""
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
-        at = place_of(front, args)
+        """Read, but return nothing in a gap before an empty segment."""
+        at = read_start(front, args)
         if at is None or not is_before_empty(front, *at):
             return call(front, args, effects)
         if "cursor" not in args:
             return front, Eof()
-        return front, Page((), reading.place_of(args["cursor"]), ())
+        return front, Page((), reading.start_position(args["cursor"]), ())
 
     return run
 
 
-def place_of(front: Frontend, args: Arguments) -> tuple[RangeId, Offset] | None:
+def read_start(front: Frontend, args: Arguments) -> tuple[RangeId, Offset] | None:
     """Return the range (maybe an ancestor) and the offset at which a read starts, or None."""
     if "offset" in args:
         return args["range"], args["offset"]
-    sources, at = reading.sources_of(front, args["range"]), reading.place_of(args["cursor"])
+    sources, at = reading.sources_of(front, args["range"]), reading.start_position(args["cursor"])
     return (sources[at.source], at.offset) if at.source < len(sources) else None
 
 
@@ -253,13 +253,14 @@ def is_before_empty(front: Frontend, source: RangeId, offset: Offset) -> bool:
     return not is_served and bool(above) and above[0].length == 0
 
 
-def unknown_loss_unsaid(call: Run) -> Run:
+def hide_unknown_loss(call: Run) -> Run:
     """[RDG-23] Make a read hide that it skipped an unknown number of records.
 
     That happens when the read moves past an ancestor range whose end is unknown.
     """
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        """Read, and drop the skips of unknown size from the page."""
         front, page = call(front, args, effects)
         if isinstance(page, Page):
             known = tuple(each for each in page.skips if each.offsets is not None)
@@ -269,12 +270,13 @@ def unknown_loss_unsaid(call: Run) -> Run:
     return run
 
 
-def no_replicas_crashes(call: Run) -> Run:
+def crash_without_replicas(call: Run) -> Run:
     """[RDG-36, PRD-30] Make a call crash on a segment whose replica set is empty."""
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        """Make the call, and crash where it would answer `NoReplicas`."""
         front, reply = call(front, args, effects)
-        if reply == NoReplicas():
+        if reply == replies.NoReplicas():
             raise CrashError("error", "argument error: hd([])")
         return front, reply
 
@@ -286,7 +288,7 @@ def as_documented(call: Run) -> Run:
     return call
 
 
-def seen(
+def broker_with_bug(
     name: str,
     title: str,
     ops: tuple[str, ...],
@@ -308,69 +310,62 @@ SEEDED = (
     *("D61", "D81"),
 )
 """The names of the seeded defects for which a defective broker exists."""
-PLAYED_AS = {
-    "D05": "D119",
-    "D08": "D121",
-    "D46b": "roll_forgotten_with_its_fence",
-}
+PLAYED_AS = {"D05": "D119", "D08": "D121", "D46b": "roll_forgotten_with_its_fence"}
 """Maps a defect in a frontend's caller to an equivalent defect inside the frontend.
 
 The conformance tests can only observe the second kind.
 """
 
 
-def seeded(name: str) -> FaultyBroker:
+def broker_with_defect(name: str) -> FaultyBroker:
     """Return the defective broker that has the named seeded defect."""
     played = PLAYED_AS.get(name, name)
     fault = FAULTS.get(name, FAULTS[played])
     sentence = fault.change[:1].upper() + fault.change[1:]
-    return FaultyBroker(name, fault.title, dict(runs_of(played)), sentence=sentence)
+    return FaultyBroker(name, fault.title, dict(defective_calls(played)), sentence=sentence)
 
 
 def page_over_budget(call: Run) -> Run:
-    """[RDG-9] Make a read return more records than were asked for.
-
-    It asks each store for a full page and keeps all of it.
-    """
+    """[RDG-9] Make a read exceed its limit, by keeping a full page from each store."""
     del call
     return operation_with("read_consume", reading.no_clamp).run
 
 
 FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
-    *map(seeded, SEEDED),
-    seen(
+    *map(broker_with_defect, SEEDED),
+    broker_with_bug(
         "P1",
         "PAGE-OVER-BUDGET",
         ("read_consume",),
         page_over_budget,
         sentence="A page over several segments holds more records than were asked for",
     ),
-    seen(
+    broker_with_bug(
         "P2",
         "STUCK-BEFORE-EMPTY",
         ("read", "read_consume"),
         stuck_before_empty,
         sentence="A reader in a hole stays there for ever when the next segment is empty",
     ),
-    seen("P3", "LATE-SEAL-HIDES-THE-HEAD", BOTH, as_documented, hole="F49"),
-    seen("P4", "REFUSED-HEAD-BELIEVED", PRODUCES, as_documented, hole="F6"),
-    seen(
+    broker_with_bug("P3", "LATE-SEAL-HIDES-THE-HEAD", BOTH, as_documented, hole="F49"),
+    broker_with_bug("P4", "REFUSED-HEAD-BELIEVED", PRODUCES, as_documented, hole="F6"),
+    broker_with_bug(
         "P5",
         "UNKNOWN-LOSS-UNSAID",
         ("read_consume",),
-        unknown_loss_unsaid,
+        hide_unknown_loss,
         sentence="An ancestor whose end was never learned is passed without a skip",
     ),
-    seen(
+    broker_with_bug(
         "P6",
         "NO-REPLICAS-CRASHES",
         (*READS, *PRODUCES),
-        no_replicas_crashes,
+        crash_without_replicas,
         sentence="A segment without replicas makes the call crash",
     ),
-    seen("P7", "REFUSED-MOVE-FOLLOWED", HEALS, as_documented, hole="F23"),
+    broker_with_bug("P7", "REFUSED-MOVE-FOLLOWED", HEALS, as_documented, hole="F23"),
 )
-ACCEPTED = (seeded("D37"),)
+ACCEPTED = (broker_with_defect("D37"),)
 """Defective brokers that pass the tests, because Malachi's document permits their defect (F53)."""
 
 

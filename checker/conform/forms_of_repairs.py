@@ -8,41 +8,21 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from malachi_model.checker.model.calls.calls import CALLS
-from malachi_model.checker.model.calls.environment import World
-from malachi_model.checker.model.calls.repairs import decided
+from malachi_model.checker.model.calls.environment import Backend
+from malachi_model.checker.model.calls.repairs import decide_command
 from malachi_model.checker.model.calls.rules import Function
 from malachi_model.reference import producing, repairs, rolling, vnodes
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import Frontend, keep_view
 from malachi_model.reference.refreshing import never_back
 from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec import replies, vocabulary
 from malachi_model.spec.commands import Command, CommitOffset, SealSegment
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import (
-    CommandReply,
-    Eof,
-    Planned,
-    Produced,
-    ReadReply,
-    Refusal,
-    ReplicateReply,
-    Sealed,
-)
+from malachi_model.spec.replies import CommandReply, Eof, Planned, Produced, ReadReply, Refusal
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import (
-    Broker,
-    ByteSize,
-    Count,
-    Dispatch,
-    Millis,
-    Offset,
-    RangeId,
-    Record,
-    SegmentId,
-    Sequence,
-    TopicName,
-)
+from malachi_model.spec.vocabulary import Count, Offset, RangeId, Record, SegmentId, TopicName
 
 # Views
 
@@ -53,10 +33,7 @@ def fetch_topic(_: object, newest: View, held: View, request: Command, reply: Co
 
 
 def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: object) -> View:
-    """[REP-1] Return the view `held` with a whole vnode fetched from the control plane.
-
-    It is the vnode that holds the command's topic.
-    """
+    """[REP-1] Return the view `held` with the whole vnode of the command's topic fetched."""
     topic = vnodes.topic_of(request)
     vnode = None if topic is None else vnodes.route(held, topic)
     if topic is None or vnode is None:
@@ -65,26 +42,24 @@ def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: o
 
 
 def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> object:  # noqa: ANN401
-    """[REP-1] Make a call, and keep the view updates from all commands that it sent.
-
-    The updates are kept even if the call fails.
-    """
+    """[REP-1] Make a call, and keep the view updates of all its commands even if it fails."""
     call, came = CALLS[op], list[tuple[View, Command]]()
     at = len(call.arguments) + [kind for _, kind in call.reached].index("command")
 
-    def tell(held: View, request: Command) -> tuple[View, CommandReply]:
+    def send_command(held: View, request: Command) -> tuple[View, CommandReply]:
+        """Send a command, and remember the view if it changed."""
         view, reply = given[at](held, request)
         came.extend([(view, request)] if view is not held else [])
         return view, reply
 
-    after, reply = call.sort(front, inner(front, *given[:at], tell, *given[at + 1 :]))
+    after, reply = call.sort(front, inner(front, *given[:at], send_command, *given[at + 1 :]))
     kept = front
     for view, request in came:
         kept = keep_view(kept, view, request)
     return call.unsort(replace(after, view=kept.view, journal=kept.journal), reply)
 
 
-def maybe_older(held: View, read: View, world: World) -> list[TopicName]:
+def maybe_newer_topics(held: View, read: View, world: Backend) -> list[TopicName]:
     """Return the topics for which the view `held` may be newer than the view `read`.
 
     `held` is the frontend's own view, and `read` was read from the control plane.
@@ -113,14 +88,11 @@ def put_cache_keeping(
 def replay_with(
     names: Collection[str], _replay: object, front: Frontend, commands: Iterable[Command]
 ) -> Frontend:
-    """[RFR-8] Apply commands to a frontend's view as a repaired control plane would.
-
-    `names` lists the repairs that the control plane has.
-    """
+    """[RFR-8] Apply commands to a frontend's view as a control plane with these repairs would."""
     view = front.view
     for command in commands:
         raised = never_back(view, command) if isinstance(command, CommitOffset) else command
-        view = decided(names, vnodes.command, view, raised)[0]
+        view = decide_command(names, vnodes.command, view, raised)[0]
     return replace(front, view=view)
 
 
@@ -136,7 +108,7 @@ def plan_by_range(
         return front, groups
     after, whole = front, Planned((), ())
     for range_id, batch in groups:
-        after, reply = _in_range(plan, after, range_id, (batch,), *funs)
+        after, reply = _produce_in_range(plan, after, range_id, (batch,), *funs)
         if isinstance(reply, Refusal):
             return front, reply
         whole = Planned(whole.placements + reply.placements, whole.dispatches + reply.dispatches)
@@ -156,15 +128,16 @@ def produce_by_range(
         return front, groups
     whole, sent = Produced(()), list[SegmentId]()
 
-    def replicate(dispatch: Dispatch) -> ReplicateReply:
+    def replicate(dispatch: vocabulary.Dispatch) -> replies.ReplicateReply:
+        """Append a batch, and note the segment to which it was sent."""
         sent.append(dispatch.segment_id)
-        answer: ReplicateReply = funs[0](dispatch)
+        answer: replies.ReplicateReply = funs[0](dispatch)
         return answer
 
     for range_id, batch in groups:
         sent.clear()
-        after, reply = _in_range(produce, front, range_id, (batch, replicate), *funs[1:])
-        if isinstance(reply, Sealed) and sent:
+        after, reply = _produce_in_range(produce, front, range_id, (batch, replicate), *funs[1:])
+        if isinstance(reply, replies.Sealed) and sent:
             closed = (range_id, sent[0], reply.end_offset)
             return repairs.note_refusal(rolling.forget_sealed, front, *closed), reply
         if isinstance(reply, Refusal):
@@ -173,7 +146,7 @@ def produce_by_range(
     return front, whole
 
 
-def sending_the_true_view(
+def produce_on_real_view(
     produce: Function,
     front: Frontend,
     *given: Any,  # noqa: ANN401 # of either produce
@@ -186,17 +159,18 @@ def sending_the_true_view(
     *before, command_fun, policy_fun = given
     true = front.view
 
-    def tell(held: View, request: Command) -> tuple[View, CommandReply]:
+    def send_command(held: View, request: Command) -> tuple[View, CommandReply]:
+        """Send a command with the real view, and keep that view up to date."""
         nonlocal true
         view, reply = command_fun(true, request)
         is_silent = view is true and isinstance(reply, Refusal) and not reply.is_definite
         true = view
         return held if is_silent else view, reply
 
-    return produce(front, *before, tell if front.closed else command_fun, policy_fun)
+    return produce(front, *before, send_command if front.closed else command_fun, policy_fun)
 
 
-def passing_nothing(inner: Function, front: Frontend, *given: object) -> object:
+def ignore_refusals(inner: Function, front: Frontend, *given: object) -> object:
     """[REP-4] Produce without using the knowledge of which segments have refused a batch.
 
     This is how a broker behaves that has the repair REP-4 but not REP-5.
@@ -205,29 +179,30 @@ def passing_nothing(inner: Function, front: Frontend, *given: object) -> object:
     return replace(after, closed=front.closed), reply
 
 
-def _in_range(
+def _produce_in_range(
     produce: Function, front: Frontend, range_id: RangeId, given: tuple[Any, ...], *funs: Function
 ) -> tuple[Frontend, Any]:
-    """Produce the records of one range, after `_before_opening` has set its next offset.
+    """Produce the records of one range, after `_reset_to_edge` has set its next offset.
 
     The call may see an altered view, but its commands are sent with the frontend's real view.
     """
     command_fun, policy_fun = funs
     kept = front
 
-    def tell(_seen: View, request: Command) -> tuple[View, CommandReply]:
+    def send_command(_seen: View, request: Command) -> tuple[View, CommandReply]:
+        """Send a command with the frontend's own view, and keep the resulting view."""
         nonlocal kept
         view, reply = command_fun(front.view, request)
         kept = keep_view(front, view, request)
         return view, reply
 
     after, reply = produce(
-        _before_opening(front, range_id), range_id.topic, *given, tell, policy_fun
+        _reset_to_edge(front, range_id), range_id.topic, *given, send_command, policy_fun
     )
     return replace(after, view=kept.view, journal=kept.journal), reply
 
 
-def _before_opening(front: Frontend, range_id: RangeId) -> Frontend:
+def _reset_to_edge(front: Frontend, range_id: RangeId) -> Frontend:
     """Set a range's next offset to the end of its last closed segment; return the frontend.
 
     A segment counts as closed if it is sealed or has refused a batch. A frontend that can still
@@ -240,7 +215,7 @@ def _before_opening(front: Frontend, range_id: RangeId) -> Frontend:
     metadata = metadata_of(front.view, range_id.topic)
     active = active_segment(metadata, range_id)
     if active and closed and active[0] <= closed[0]:
-        seal = SealSegment(active[0], Count(0), ByteSize(0), Millis(0))
+        seal = SealSegment(active[0], Count(0), vocabulary.ByteSize(0), vocabulary.Millis(0))
         front = replace(front, view=vnodes.command(front.view, seal)[0])
     elif active:
         return front
@@ -250,18 +225,15 @@ def _before_opening(front: Frontend, range_id: RangeId) -> Frontend:
     if not ends:
         return front
     last, _, end = max(ends)
-    front = rolling.raise_sequence(front, range_id, Sequence(last.seq + 1))
+    front = rolling.raise_sequence(front, range_id, vocabulary.Sequence(last.seq + 1))
     return replace(front, offsets=front.offsets.set(range_id, end))
 
 
 # Reads: Malachi's own horizon also moves with each seal, so a range of horizons is allowed
 
 
-def marks_follow_counters(op: str, inner: Function, front: Frontend, *given: object) -> object:
-    """Make a call, then lower each range's acknowledged end to at most its next offset.
-
-    The acknowledged end is the frontend's field `durable`.
-    """
+def clamp_marks(op: str, inner: Function, front: Frontend, *given: object) -> object:
+    """Make a call, then lower each range's acknowledged end (`durable`) to its next offset."""
     after, reply = CALLS[op].sort(front, inner(front, *given))
     if any(mark > after.offsets.get(each, 0) for each, mark in after.durable.items()):
         marks = {e: min(mark, after.offsets.get(e, Offset(0))) for e, mark in after.durable.items()}
@@ -293,10 +265,13 @@ def read_to_own_horizon(
     """
     end = Offset(lowest_horizon(front, range_id) + above)
 
-    def below(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
+    def read_below_horizon(
+        broker: vocabulary.Broker, segment_id: SegmentId, offset: Offset, most: Count
+    ) -> ReadReply:
+        """Read from a store, but no record at or above the horizon."""
         left = min(most, end - offset) if segment_id.range_id == range_id else most
         found: ReadReply = given[-1](broker, segment_id, offset, left) if left > 0 else Eof()
         return found
 
     seen = replace(front, offsets=front.offsets.set(range_id, end))
-    return read(seen, range_id, *given[:-1], below)
+    return read(seen, range_id, *given[:-1], read_below_horizon)

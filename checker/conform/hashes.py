@@ -8,13 +8,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from malachi_model.checker.conform import probes
-from malachi_model.checker.conform.known_failures import Mistake
+from malachi_model.checker.conform.known_failures import SharedDefect
 from malachi_model.checker.conform.messages import Level
-from malachi_model.checker.conform.mismatches import Finding
+from malachi_model.checker.conform.mismatches import CallMismatch
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.steps import Call, Step, by_others
-from malachi_model.checker.conform.suite_run import Bench, Result
-from malachi_model.checker.model.calls.environment import world_of
+from malachi_model.checker.conform.steps import BrokerCall, Step, outer_event
+from malachi_model.checker.conform.suite_run import Bench, ScenarioResult
+from malachi_model.checker.model.calls.environment import new_backend
 from malachi_model.spec.commands import CreateTopic, SplitRange
 from malachi_model.spec.vocabulary import RangeId, Record, TopicName
 
@@ -22,13 +22,13 @@ CURE = (
     'Declare `"{name}": "oracle"` among the capabilities of its welcome and answer the call'
     " `{call}` (docs/guides/test-a-frontend.md); or port `phash2` from reference/hashing.py."
 )
-PLACEMENT = Mistake(
+PLACEMENT = SharedDefect(
     "placement",
     "It does not rank brokers by Erlang's phash2, which the adapter claims",
     "PLC-6",
     CURE.format(name="placement", call="rank"),
 )
-POSITION = Mistake(
+POSITION = SharedDefect(
     "position",
     "It does not hash keys with Erlang's phash2, which the adapter claims",
     "PRD-2",
@@ -44,31 +44,33 @@ A broker uses the hash to place replicas and to find the range of a key.
 """
 
 
-def explains(mistake: Mistake, finding: Finding) -> bool:
+def explains(mistake: SharedDefect, finding: CallMismatch) -> bool:
     """Return whether a mismatch is in a field that this wrong hash would affect."""
     is_produced = mistake is PLACEMENT or finding.op.startswith("produce")
     return is_produced and any(PLACES[mistake].search(each.path) for each in finding.places)
 
 
-def foreign_hashes(bench: Bench, results: Sequence[Result], level: Level) -> Iterator[Mistake]:
+def hash_defects(
+    bench: Bench, results: Sequence[ScenarioResult], level: Level
+) -> Iterator[SharedDefect]:
     """Yield a defect if the broker places replicas, or hashes keys, unlike `phash2`.
 
     Each of the two is reported only if it explains a failure in `results`, and the broker also
     fails a short run that tests nothing else.
     """
     findings = [failure.finding for each in results for failure in each.failures]
-    for mistake, steps in ((PLACEMENT, _placing()), (POSITION, _hashing())):
+    for mistake, steps in ((PLACEMENT, _placement_steps()), (POSITION, _key_hash_steps())):
         if not any(explains(mistake, each) for each in findings):
             continue
-        scenario, welcome = Scenario(mistake.name, world_of("raft"), steps), bench.welcome()
+        scenario, welcome = Scenario(mistake.name, new_backend("raft"), steps), bench.welcome()
         if getattr(welcome.capabilities, mistake.name) == "phash2":
-            played = tuple(e for e in steps if not isinstance(e, Call) or e.op in welcome.ops)
+            played = tuple(e for e in steps if not isinstance(e, BrokerCall) or e.op in welcome.ops)
             found = bench.play(scenario, played, level).finding
             if found is not None and explains(mistake, found) and found.places[0].path != "effect":
                 yield mistake
 
 
-def _placing() -> tuple[Step, ...]:
+def _placement_steps() -> tuple[Step, ...]:
     """Return steps that test how a broker ranks replicas.
 
     They open a segment in each of six topics, with three replicas on three brokers.
@@ -76,14 +78,17 @@ def _placing() -> tuple[Step, ...]:
     topics = [TopicName(f"t{number}") for number in range(6)]
     options = {"brokers": (probes.B1, probes.B2, probes.B3), "replication_factor": 3}
     return (
-        *(by_others("authority_command", command=CreateTopic(each, 1)) for each in topics),
+        *(outer_event("authority_command", command=CreateTopic(each, 1)) for each in topics),
         replace(probes.OPEN, args={**probes.OPEN.args, **options}),
-        *(Call("f1", "produce", {"topic": each, "records": probes.RECORDS}) for each in topics),
+        *(
+            BrokerCall("f1", "produce", {"topic": each, "records": probes.RECORDS})
+            for each in topics
+        ),
         probes.LISTED,
     )
 
 
-def _hashing() -> tuple[Step, ...]:
+def _key_hash_steps() -> tuple[Step, ...]:
     """Return steps that test how a broker hashes keys.
 
     They produce one key to each of twelve topics that have two ranges.
@@ -91,7 +96,7 @@ def _hashing() -> tuple[Step, ...]:
     keys = {TopicName(key): (Record(key.encode(), b"v"),) for key in "abcdefghijkl"}
     made = (e for t in keys for e in (CreateTopic(t, 2), SplitRange(RangeId(t, probes.ROOT.seq))))
     return (
-        *(by_others("authority_command", command=each) for each in made),
+        *(outer_event("authority_command", command=each) for each in made),
         probes.OPEN,
-        *(Call("f1", "produce", {"topic": topic, "records": keys[topic]}) for topic in keys),
+        *(BrokerCall("f1", "produce", {"topic": topic, "records": keys[topic]}) for topic in keys),
     )

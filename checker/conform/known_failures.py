@@ -12,10 +12,10 @@ from dataclasses import dataclass, replace
 from datetime import date, timedelta
 from pathlib import Path
 
-from malachi_model.checker.conform.mismatches import CauseKey, Finding, sentence
+from malachi_model.checker.conform.mismatches import CallMismatch, CauseKey, summarise
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.suite_run import WALK, Failure, Result
-from malachi_model.checker.model.cases.case_files import quoted
+from malachi_model.checker.conform.suite_run import WALK, ScenarioResult, ShrunkFailure
+from malachi_model.checker.model.cases.case_files import toml_string
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.wording import counted, printable
 
@@ -36,7 +36,7 @@ class KnownError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class KnownFailure:
     """One entry of the list of known failures."""
 
     id: str
@@ -71,19 +71,19 @@ class Known:
         return CauseKey(self.clause, self.signature, self.rule) if self.rule else self.id
 
 
-KnownFailures = Mapping[str | CauseKey, Known]
+KnownFailures = Mapping[str | CauseKey, KnownFailure]
 """The known failures, keyed by failure cause or by scenario id."""
 
 
 @dataclass(frozen=True, slots=True)
-class Weighed:
+class CheckedResult:
     """A scenario's result, compared with the list of known failures."""
 
-    result: Result
-    known: Known | None = None
+    result: ScenarioResult
+    known: KnownFailure | None = None
     complaint: str = ""
     """Why the result is unexpected; empty if it is expected."""
-    unknown: tuple[Failure, ...] = ()
+    unknown: tuple[ShrunkFailure, ...] = ()
     """The failures that the list does not cover."""
 
     @property
@@ -92,23 +92,23 @@ class Weighed:
         return not self.complaint
 
 
-def key_of(finding: Finding) -> CauseKey:
+def key_of(finding: CallMismatch) -> CauseKey:
     """Return the key with which a mismatch is looked up in the list of known failures."""
     return finding.key
 
 
-def read_known(path: Path) -> tuple[Known, ...]:
+def read_known(path: Path) -> tuple[KnownFailure, ...]:
     """Read the list of known failures from a file. Raises KnownError."""
     try:
         content = read_toml(path)
     except UnreadableError as error:
-        raise KnownError(error.located(path)) from None
+        raise KnownError(error.with_location(path)) from None
     if content.keys() - {"known"} or not isinstance(content.get("known", []), list):
         raise KnownError(f"{path} may contain only [[known]] tables")
     found = tuple(
         one
         for number, each in enumerate(content.get("known", []), 1)
-        for one in entries(f"{path}: known failure {number}", each)
+        for one in parse_entries(f"{path}: known failure {number}", each)
     )
     for key, count in Counter(each.key for each in found).items():
         if count > 1:
@@ -117,22 +117,24 @@ def read_known(path: Path) -> tuple[Known, ...]:
     return found
 
 
-def entries(where: str, found: object) -> Iterator[Known]:
+def parse_entries(where: str, found: object) -> Iterator[KnownFailure]:
     """Parse one `[[known]]` table, and yield a known failure for each cause that it lists."""
     if not isinstance(found, dict) or ALSO not in found:
-        yield entry(where, found)
+        yield parse_entry(where, found)
         return
     shared = {name: value for name, value in found.items() if name != ALSO}
     if not isinstance(found[ALSO], list):
         raise KnownError(f"{where}: {ALSO} must be a list")
-    yield entry(where, shared)
+    yield parse_entry(where, shared)
     for each in found[ALSO]:
         if not isinstance(each, dict) or each.keys() - {SCENARIOS} != set(OF_ALSO):
             raise KnownError(f"{where}: each of {ALSO} needs exactly the keys {', '.join(OF_ALSO)}")
-        yield entry(where, {**shared, **({SCENARIOS: []} if SCENARIOS in shared else {}), **each})
+        yield parse_entry(
+            where, {**shared, **({SCENARIOS: []} if SCENARIOS in shared else {}), **each}
+        )
 
 
-def entry(where: str, found: object) -> Known:
+def parse_entry(where: str, found: object) -> KnownFailure:
     """Validate the fields of one known failure and return it. Raises KnownError."""
     if not isinstance(found, dict) or found.keys() - {*OF_CAUSE, SCENARIOS} != set(FIELDS):
         raise KnownError(f"{where} needs exactly the keys {', '.join(FIELDS)}")
@@ -145,21 +147,18 @@ def entry(where: str, found: object) -> Known:
         if not isinstance(found[name], str) or not (found[name] or name == "clause"):
             raise KnownError(f"{where}: {name} must be a non-empty string")
     if SCENARIOS not in found:
-        return Known(**found)
+        return KnownFailure(**found)
     names = found[SCENARIOS]
     if not isinstance(names, list) or not all(isinstance(each, str) for each in names):
         raise KnownError(f"{where}: {SCENARIOS} must be a list of names")
     if "rule" not in found:
         raise KnownError(f"{where}: {SCENARIOS} needs {' and '.join(OF_CAUSE)}")
     own = [] if found["id"].startswith(WALK) else [found["id"]]
-    return Known(**{**found, SCENARIOS: frozenset(names + own)})
+    return KnownFailure(**{**found, SCENARIOS: frozenset(names + own)})
 
 
-def loose_lines(entries: Iterable[Known]) -> Iterator[str]:
-    """Yield a warning if some known failures list no scenarios, and so apply to all of them.
-
-    The warning says how to add the scenarios.
-    """
+def unscoped_warning(entries: Iterable[KnownFailure]) -> Iterator[str]:
+    """Yield a warning if some known failures list no scenarios, and so apply to all of them."""
     if loose := sum(bool(each.rule) and each.scenarios is None for each in entries):
         yield (
             f"known failures without `scenarios`, which may hide a new failure: {loose:,}"
@@ -167,7 +166,7 @@ def loose_lines(entries: Iterable[Known]) -> Iterator[str]:
         )
 
 
-def entry_for(finding: Finding, known: KnownFailures) -> Known | None:
+def entry_for(finding: CallMismatch, known: KnownFailures) -> KnownFailure | None:
     """Return the known failure that has the same cause as a mismatch, or None.
 
     An entry without `scenarios` also matches if it names the general clause for the wrong field
@@ -179,40 +178,44 @@ def entry_for(finding: Finding, known: KnownFailures) -> Known | None:
     return next((each for each in older if each is not None and each.scenarios is None), None)
 
 
-def listed(entries: Iterable[Known]) -> KnownFailures:
+def index_entries(entries: Iterable[KnownFailure]) -> KnownFailures:
     """Return the known failures as a dict, keyed by failure cause or by scenario id."""
     return {each.key: each for each in entries}
 
 
-def weigh(result: Result, known: KnownFailures, today: date) -> Weighed:
+def compare_with_known(result: ScenarioResult, known: KnownFailures, today: date) -> CheckedResult:
     """Check whether a scenario's result is what the list of known failures expects.
 
     An entry that is keyed by this scenario's id takes precedence over entries for failure causes.
     """
     entry = known.get(result.scenario.id)
     if entry is None:
-        return weigh_causes(result, known, today)
+        return compare_causes(result, known, today)
     seen = "" if result.finding is None else result.finding.signature
     if result.outcome == "pass":
-        return Weighed(result) if result.scenario.is_tamed else Weighed(result, entry, PASSES)
+        return (
+            CheckedResult(result)
+            if result.scenario.is_tamed
+            else CheckedResult(result, entry, PASSES)
+        )
     if today > entry.until:
-        return Weighed(result, entry, expired(entry), result.failures)
+        return CheckedResult(result, entry, expiry_message(entry), result.failures)
     if seen != entry.signature:
         said = f"fails otherwise than known: {seen or result.outcome}"
-        return Weighed(result, entry, said, result.failures)
-    return Weighed(result, entry)
+        return CheckedResult(result, entry, said, result.failures)
+    return CheckedResult(result, entry)
 
 
 PASSES = "passes, and is listed as a known failure"
 ELSEWHERE = "known only in other scenarios"
 
 
-def expired(entry: Known) -> str:
+def expiry_message(entry: KnownFailure) -> str:
     """Return the message for a known failure whose last tolerated day has passed."""
     return f"was to be put up with until {entry.until} only"
 
 
-def weigh_causes(result: Result, known: KnownFailures, today: date) -> Weighed:
+def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) -> CheckedResult:
     """Compare each failure cause of a result with the known failures.
 
     Also complain if a cause that is listed for this scenario no longer occurs.
@@ -223,21 +226,21 @@ def weigh_causes(result: Result, known: KnownFailures, today: date) -> Weighed:
     unknown = tuple(each for each, entry in entries if entry is None)
     if unknown or (result.outcome != "pass" and not entries):
         outcome = unknown[0].finding.outcome if unknown and result.behind else result.outcome
-        return Weighed(result, first, outcome, unknown)
+        return CheckedResult(result, first, outcome, unknown)
     for each, entry in entries:
         if entry is not None and not entry.covers(result.scenario.id):
-            return Weighed(result, entry, ELSEWHERE, (each,))
+            return CheckedResult(result, entry, ELSEWHERE, (each,))
         if entry is not None and today > entry.until:
-            return Weighed(result, entry, expired(entry), (each,))
+            return CheckedResult(result, entry, expiry_message(entry), (each,))
     for entry in known.values():
         if entry.expects(result.scenario) and entry not in found:
             said = f"no longer shows {entry.signature}, a known failure"
-            return Weighed(result, entry, PASSES if result.outcome == "pass" else said)
-    return Weighed(result, first)
+            return CheckedResult(result, entry, PASSES if result.outcome == "pass" else said)
+    return CheckedResult(result, first)
 
 
 @dataclass(frozen=True, slots=True)
-class Mistake:
+class SharedDefect:
     """A defect of a broker that explains failures in several calls."""
 
     name: str
@@ -249,7 +252,7 @@ class Mistake:
     cure: str = ""
 
 
-Mistakes = Mapping[CauseKey, Mistake]
+Mistakes = Mapping[CauseKey, SharedDefect]
 """Maps failure causes to defects. Each of these defects explains several failures."""
 
 
@@ -259,20 +262,23 @@ UNSAID = "to be explained"
 """The placeholder for the reason and the issue of a newly written known failure."""
 
 
-def known_failures_of(
-    results: Sequence[Weighed], mistakes: Mistakes, before: Iterable[Known], today: date
+def known_failures_toml(
+    results: Sequence[CheckedResult],
+    mistakes: Mistakes,
+    before: Iterable[KnownFailure],
+    today: date,
 ) -> str:
     """Return the TOML text of a list of known failures that tolerates this run's failures.
 
     New entries get a placeholder as their reason. Entries of the earlier list `before` are kept if
     their failure occurred again, or if their scenarios were not played.
     """
-    lists = listed(before)
+    lists = index_entries(before)
     played = {each.result.scenario.id for each in results}
     left = dict(lists)
     lines = ["# malachi-model conform run --known FILE expects these failures, and no others.\n"]
-    for found in together(results, mistakes):
-        olds = [earlier(each, lists) for each in found]
+    for found in group_by_defect(results, mistakes):
+        olds = [earlier_entry(each, lists) for each in found]
         shared = next(filter(None, olds), None)
         new = []
         for each, old in zip(found, olds, strict=True):
@@ -281,16 +287,20 @@ def known_failures_of(
             new.append(entry_of(each, old, shared, played, today))
         first, *others = new
         mistake = mistakes.get(found[0].key)
-        said = sentence(found[0].failure.finding) if mistake is None else mistake.text
+        said = summarise(found[0].failure.finding) if mistake is None else mistake.text
         count = counted(len(frozenset().union(*(each.shown_by for each in found))), "scenario")
-        lines.append(f"\n# {printable(f'{said} ({count})')}\n{written(first, others)}")
-    rest = filter(None, (unplayed(each, played) for each in left.values()))
-    return "".join([*lines, *(f"\n{written(each)}" for each in rest)])
+        lines.append(f"\n# {printable(f'{said} ({count})')}\n{entry_toml(first, others)}")
+    rest = filter(None, (without_played(each, played) for each in left.values()))
+    return "".join([*lines, *(f"\n{entry_toml(each)}" for each in rest)])
 
 
 def entry_of(
-    found: "Found", old: Known | None, shared: Known | None, played: AbstractSet[str], today: date
-) -> Known:
+    found: "FoundCause",
+    old: KnownFailure | None,
+    shared: KnownFailure | None,
+    played: AbstractSet[str],
+    today: date,
+) -> KnownFailure:
     """Build the known-failure entry for a failure cause that this run found.
 
     It keeps the scenarios of the earlier entry `old` that were not played, and takes its reason,
@@ -298,14 +308,14 @@ def entry_of(
     """
     reason, issue = (UNSAID, UNSAID) if shared is None else (shared.reason, shared.issue)
     until = today + timedelta(DAYS) if shared is None else shared.until
-    kept = old and unplayed(old, played)
+    kept = old and without_played(old, played)
     names = {*found.shown_by, *((kept.scenarios or {kept.id}) if kept else ())}
     fixed = frozenset(each for each in names if not each.startswith(WALK))
     clause, signature, rule = found.key
-    return Known(found.name, signature, reason, issue, until, clause, rule, fixed)
+    return KnownFailure(found.name, signature, reason, issue, until, clause, rule, fixed)
 
 
-def unplayed(entry: Known, played: AbstractSet[str]) -> Known | None:
+def without_played(entry: KnownFailure, played: AbstractSet[str]) -> KnownFailure | None:
     """Remove the played scenarios from a known failure; return None if none remain."""
     if entry.scenarios is None:
         return None if entry.id in played else entry
@@ -316,45 +326,44 @@ def unplayed(entry: Known, played: AbstractSet[str]) -> Known | None:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
-    """A failure cause, with the scenario that shows it in the fewest steps.
-
-    A non-random scenario is preferred.
-    """
+class FoundCause:
+    """A failure cause, with the shortest scenario that shows it, preferably not a random one."""
 
     key: CauseKey
     name: str
     """The id of the scenario that is chosen to show this failure cause."""
-    failure: Failure
+    failure: ShrunkFailure
     shown_by: frozenset[str]
     """The ids of all scenarios that show the cause."""
 
 
-def together(results: Iterable[Weighed], mistakes: Mistakes) -> Iterable[Sequence[Found]]:
+def group_by_defect(
+    results: Iterable[CheckedResult], mistakes: Mistakes
+) -> Iterable[Sequence[FoundCause]]:
     """Group the failure causes of a run by the defect that explains them.
 
     In each group, non-random scenarios come first, and shorter runs before longer ones.
     """
-    by_mistake: dict[object, list[Found]] = {}
-    for each in causes(results):
+    by_mistake: dict[object, list[FoundCause]] = {}
+    for each in found_causes(results):
         by_mistake.setdefault(mistakes.get(each.key, each.key), []).append(each)
     for several in by_mistake.values():
         several.sort(key=lambda one: (one.name.startswith(WALK), len(one.failure.steps)))
     return by_mistake.values()
 
 
-def causes(results: Iterable[Weighed]) -> Iterator[Found]:
+def found_causes(results: Iterable[CheckedResult]) -> Iterator[FoundCause]:
     """Yield each failure cause with its shortest failing run, preferring non-random scenarios."""
-    shown: dict[CauseKey, list[tuple[str, Failure]]] = {}
+    shown: dict[CauseKey, list[tuple[str, ShrunkFailure]]] = {}
     for each in results:
         for failure in each.result.failures:
             shown.setdefault(key_of(failure.finding), []).append((each.result.scenario.id, failure))
     for key, several in shown.items():
         best = min(several, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))
-        yield Found(key, *best, frozenset(name for name, _ in several))
+        yield FoundCause(key, *best, frozenset(name for name, _ in several))
 
 
-def earlier(found: Found, lists: KnownFailures) -> Known | None:
+def earlier_entry(found: FoundCause, lists: KnownFailures) -> KnownFailure | None:
     """Return the entry for this failure in an earlier list of known failures, or None.
 
     An entry matches by its cause, or else by its scenario and its signature.
@@ -364,20 +373,20 @@ def earlier(found: Found, lists: KnownFailures) -> Known | None:
     return entry_for(found.failure.finding, lists) or (alone if is_this else None)
 
 
-def written(entry: Known, others: Iterable[Known] = ()) -> str:
+def entry_toml(entry: KnownFailure, others: Iterable[KnownFailure] = ()) -> str:
     """Format an entry as TOML, together with the other causes of the same defect."""
     fields = (*FIELDS[:2], *(OF_CAUSE if entry.rule else ()), *FIELDS[2:4])
-    lines = [f"{name} = {quoted(getattr(entry, name))}" for name in fields]
+    lines = [f"{name} = {toml_string(getattr(entry, name))}" for name in fields]
     lines.append(f"until = {entry.until}")
     if entry.scenarios is not None:
         lines += [
             f"{SCENARIOS} = [",
-            *(f"  {quoted(each)}," for each in sorted(entry.scenarios)),
+            *(f"  {toml_string(each)}," for each in sorted(entry.scenarios)),
             "]",
         ]
     also = [
-        ", ".join(f"{name} = {quoted(getattr(each, name))}" for name in OF_ALSO)
-        + f", {SCENARIOS} = [{', '.join(map(quoted, sorted(each.scenarios or ())))}]"
+        ", ".join(f"{name} = {toml_string(getattr(each, name))}" for name in OF_ALSO)
+        + f", {SCENARIOS} = [{', '.join(map(toml_string, sorted(each.scenarios or ())))}]"
         for each in others
     ]
     if also:

@@ -6,21 +6,9 @@ from functools import lru_cache
 from malachi_model.checker.model.calls.wire_values import LoggedView, as_view
 from malachi_model.reference.controlplane import Metadata, ranges_of, segments_of
 from malachi_model.reference.vnodes import View, merged
-from malachi_model.spec import commands
+from malachi_model.spec import commands, vocabulary
 from malachi_model.spec.commands import Command
-from malachi_model.spec.vocabulary import (
-    ByteSize,
-    Count,
-    Millis,
-    Offset,
-    Range,
-    RangeId,
-    Segment,
-    SegmentId,
-    Sequence,
-    State,
-    TopicName,
-)
+from malachi_model.spec.vocabulary import ByteSize, Millis, RangeId, Segment, SegmentId, Sequence
 
 Timed = tuple[Command, Millis | None]
 """A command with the clock time at which it is applied."""
@@ -31,11 +19,11 @@ KEPT = 4096
 @lru_cache(KEPT)
 def log_of(view: View) -> LoggedView | None:
     """Return a command log that produces a view, or None if no such log is found."""
-    log = LoggedView(view.ring, tuple(commands_to(merged(view))))
+    log = LoggedView(view.ring, tuple(metadata_commands(merged(view))))
     return log if as_view(log) == view else None
 
 
-def commands_to(found: Metadata) -> Iterator[Timed]:
+def metadata_commands(found: Metadata) -> Iterator[Timed]:
     """Yield the commands that rebuild this metadata on an empty control plane.
 
     They create each topic with its ranges and segments. Then they add commits, seal topics and
@@ -43,18 +31,18 @@ def commands_to(found: Metadata) -> Iterator[Timed]:
     """
     for name, topic in sorted(found.topics.items()):
         yield commands.CreateTopic(name, topic.keyspace_size.bit_length() - 1), None
-        yield from ranges_to(found, name)
+        yield from topic_commands(found, name)
         if topic.policy is not None:
             yield commands.BindTopicPolicy(name, topic.policy), None
     for (group, name), positions in sorted(found.committed.items()):
         yield commands.CommitOffset(group, name, positions), None
     for name, topic in sorted(found.topics.items()):
-        if topic.state is State.SEALED:
+        if topic.state is vocabulary.State.SEALED:
             yield commands.SealTopic(name), None
     yield from ((commands.BeginMigration(name), None) for name in sorted(found.migrating))
 
 
-def ranges_to(found: Metadata, topic: TopicName) -> Iterator[Timed]:
+def topic_commands(found: Metadata, topic: vocabulary.TopicName) -> Iterator[Timed]:
     """Yield the commands that rebuild a topic's ranges and their segments.
 
     A range gets its segments right after it is created, and so before it is split or merged.
@@ -69,36 +57,36 @@ def ranges_to(found: Metadata, topic: TopicName) -> Iterator[Timed]:
                 yield commands.SplitRange(parent), None
             else:
                 yield commands.MergeRanges(block.parents[-2], parent), None
-        yield from segments_to(found, range_id)
+        yield from range_commands(found, range_id)
 
 
-def width(block: Range) -> int:
+def width(block: vocabulary.Range) -> int:
     """Return the number of key positions that a range covers."""
     return block.key_end - block.key_start
 
 
-def segments_to(found: Metadata, range_id: RangeId) -> Iterator[Timed]:
+def range_commands(found: Metadata, range_id: RangeId) -> Iterator[Timed]:
     """Yield the commands that rebuild a range's segments in offset order.
 
     A gap is bridged by a temporary segment, which is deleted afterwards.
     """
     listed = segments_of(found, range_id)
     spare = SegmentId(range_id, Sequence(1 + max((one.seq for one, _ in listed), default=0)))
-    end: Offset | None = None
+    end: vocabulary.Offset | None = None
     for segment_id, segment in sorted(listed, key=lambda pair: (pair[1].start_offset, pair[0])):
         has_gap = end is not None and end < segment.start_offset
         if end is not None and has_gap:
-            gap = Count(segment.start_offset - end)
+            gap = vocabulary.Count(segment.start_offset - end)
             yield commands.RegisterSegment(range_id, spare, segment.replica_set, end), None
             yield commands.SealSegment(spare, gap, ByteSize(0), Millis(0)), None
-        yield from segment_to(segment_id, segment)
+        yield from segment_commands(segment_id, segment)
         if has_gap:
             yield commands.DeleteSegment(spare), None
         if segment.length is not None:
-            end = Offset(max(end or 0, segment.start_offset + segment.length))
+            end = vocabulary.Offset(max(end or 0, segment.start_offset + segment.length))
 
 
-def segment_to(segment_id: SegmentId, segment: Segment) -> Iterator[Timed]:
+def segment_commands(segment_id: SegmentId, segment: Segment) -> Iterator[Timed]:
     """Yield the commands that register a segment and, if it is sealed, seal it."""
     replicas, start = segment.replica_set, segment.start_offset
     opened = commands.RegisterSegment(segment.range_id, segment_id, replicas, start)

@@ -7,8 +7,9 @@ from typing import Any, Literal, get_args
 
 from malachi_model.checker.conform.reported_state import PARTS, options, state_of
 from malachi_model.checker.conform.reported_state import state as state_codec
+from malachi_model.checker.model.calls import wire_codecs
 from malachi_model.checker.model.calls.calls import Kind
-from malachi_model.checker.model.calls.environment import EFFECTS, Effect, World
+from malachi_model.checker.model.calls.environment import EFFECTS, Backend, Effect
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.terms import (
@@ -20,14 +21,7 @@ from malachi_model.checker.model.calls.terms import (
     text,
     wrong,
 )
-from malachi_model.checker.model.calls.wire_codecs import (
-    Codec,
-    Schema,
-    boolean,
-    option,
-    record_schema,
-    string,
-)
+from malachi_model.checker.model.calls.wire_codecs import Codec, Schema, boolean
 from malachi_model.checker.model.calls.wire_values import BOOK, LoggedView, ring, view
 from malachi_model.reference.frontend import Frontend
 
@@ -146,10 +140,7 @@ def snapshot(number: int, broker: str) -> Message:
 
 
 def load(number: int, broker: str, front: Frontend, log: LoggedView | None = None) -> Message:
-    """Return the message that puts a broker into a state.
-
-    If `log` is given, the view is also sent as a log of commands.
-    """
+    """Return the message that puts a broker into a state, with the view's `log` if it is given."""
     told = {} if log is None else {"view": view.encode(log)}
     return {
         "type": "load",
@@ -175,10 +166,11 @@ def reset(number: int) -> Message:
 BYE: Message = {"type": "bye"}
 
 
-def word(*words: str) -> Codec[Any]:
+def word_codec(*words: str) -> Codec[Any]:
     """Return a codec that accepts only one of the given strings."""
 
     def decode(term: Term, path: str) -> Term:
+        """Return the term if it is one of the words; raise MalformedError if not."""
         if term not in words:
             raise wrong(path, " or ".join(words), term)
         return term
@@ -186,29 +178,31 @@ def word(*words: str) -> Codec[Any]:
     return Codec(lambda value: value, decode, {"enum": list(words)})
 
 
-def several(codec: Codec[str]) -> Codec[Any]:
+def set_codec(codec: Codec[str]) -> Codec[Any]:
     """Return a codec for a set of strings, encoded as a plain list in any order."""
 
     def decode(term: Term, path: str) -> frozenset[str]:
+        """Decode a list of strings as a set."""
         return frozenset(codec.decode(each, path) for each in items(term, path))
 
     return Codec(list, decode, {"type": "array", "items": codec.schema})
 
 
-def _protocol(term: Term, path: str) -> Term:
+def _check_version(term: Term, path: str) -> Term:
+    """Return the protocol version; raise MalformedError if it is not supported."""
     if term != PROTOCOL or term is True:
         raise wrong(path, f"{PROTOCOL}, the only supported version", term)
     return term
 
 
-WORD = string(str)
+WORD = wire_codecs.string_codec(str)
 NUMBER: Codec[int] = Codec(lambda value: value, count, {"type": "integer", "minimum": 0})
 WELCOME: Mapping[str, Codec[Any]] = MappingProxyType(
     {
-        "protocol": Codec(lambda value: value, _protocol, {"const": PROTOCOL}),
+        "protocol": Codec(lambda value: value, _check_version, {"const": PROTOCOL}),
         "implementation": WORD,
-        "ops": several(WORD),
-        "level": word(*LEVELS),
+        "ops": set_codec(WORD),
+        "level": word_codec(*LEVELS),
     }
 )
 """The required fields of a `welcome` message, with their codecs."""
@@ -217,14 +211,14 @@ CAPABILITIES: Mapping[str, Codec[Any]] = MappingProxyType(
         "load": boolean,
         "fork": boolean,
         "show": boolean,
-        "clock": word("injected", "opaque"),
-        "position": word(*get_args(Choice)),
-        "placement": word(*get_args(Choice)),
-        "view": word("value", "log"),
-        "opaque": several(word(*sorted(OPAQUE))),
+        "clock": word_codec("injected", "opaque"),
+        "position": word_codec(*get_args(Choice)),
+        "placement": word_codec(*get_args(Choice)),
+        "view": word_codec("value", "log"),
+        "opaque": set_codec(word_codec(*sorted(OPAQUE))),
         "brokers": NUMBER,
         "defensive": boolean,
-        "unseen": several(word(*REPAIRS)),
+        "unseen": set_codec(word_codec(*REPAIRS)),
     }
 )
 
@@ -234,7 +228,7 @@ def type_of(message: Message) -> str:
     return text(message.get("type"), "type")
 
 
-def exactly(message: Message, *names: str) -> None:
+def check_fields(message: Message, *names: str) -> None:
     """Raise MalformedError if a message has missing or unknown fields."""
     wanted = {"type", *names}
     if message.keys() != wanted:
@@ -248,7 +242,7 @@ def read_welcome(message: Message) -> Welcome:
     if type_of(message) != "welcome":
         raise wrong("type", "welcome", message["type"])
     rest = {"capabilities": {}, "token": "", **message}
-    exactly(rest, *WELCOME, "capabilities", "token")
+    check_fields(rest, *WELCOME, "capabilities", "token")
     found = {name: codec.decode(message[name], name) for name, codec in WELCOME.items()}
     return Welcome(
         found["implementation"][:IMPLEMENTATION],
@@ -272,7 +266,7 @@ def read_capabilities(terms: dict[str, Term]) -> Capabilities:
 
 def read_effect(message: Message) -> tuple[Kind, Effect]:
     """Decode an `effect` message into its kind and its request."""
-    exactly(message, "id", "call", "kind", "args")
+    check_fields(message, "id", "call", "kind", "args")
     kind = message["kind"]
     for known, codec in EFFECTS.items():
         if kind == known:
@@ -285,33 +279,30 @@ FETCH = "fetch"
 
 It changes nothing.
 """
-FETCHED = option(view)
+FETCHED = wire_codecs.optional_of(view)
 
 
 def is_fetch(message: Message) -> bool:
-    """Return whether a message asks for a topic's current metadata from the control plane.
-
-    Raises MalformedError.
-    """
+    """Return whether a message asks for a topic's current metadata. Raises MalformedError."""
     if message.get("kind") != FETCH or message.get("type") != "effect":
         return False
-    exactly(message, "id", "call", "kind", "args")
+    check_fields(message, "id", "call", "kind", "args")
     text(fields(message["args"], "effect.fetch").get("topic"), "effect.fetch.topic")
     return True
 
 
-def fetched(message: Message, world: World, *, is_logged: bool) -> Message:
+def answer_fetch(message: Message, world: Backend, *, is_logged: bool) -> Message:
     """Answer an adapter's `fetch` request with the control plane's current view.
 
     The answer is None in the mode `memory`, which has no shared log.
     """
-    listed = world.logged if is_logged else world.authority
+    listed = world.as_log if is_logged else world.authority
     return answer(message["id"], FETCHED.encode(None if world.mode == "memory" else listed))
 
 
 def protocol_schema() -> Schema:
     """Return the published JSON Schema of all messages, grouped by sender."""
-    messages = {**from_harness(), **from_adapter()}
+    messages = {**harness_schemas(), **adapter_schemas()}
     calls: dict[str, Schema] = {}
     for name, operation in OPERATIONS.items():
         calls[f"Arguments.{name}"] = operation.schema
@@ -320,7 +311,7 @@ def protocol_schema() -> Schema:
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "$id": SCHEMA,
         "title": "A message of protocol 1: one line of JSON",
-        "oneOf": [defined(f"Message.{name}") for name in messages],
+        "oneOf": [schema_reference(f"Message.{name}") for name in messages],
         "$defs": {
             **BOOK,
             **calls,
@@ -329,7 +320,9 @@ def protocol_schema() -> Schema:
     }
 
 
-def described(kind: str, optional: Mapping[str, Schema] | None = None, /, **held: Schema) -> Schema:
+def message_schema(
+    kind: str, optional: Mapping[str, Schema] | None = None, /, **held: Schema
+) -> Schema:
     """Return the JSON Schema of one message type."""
     return {
         "type": "object",
@@ -339,33 +332,37 @@ def described(kind: str, optional: Mapping[str, Schema] | None = None, /, **held
     }
 
 
-def defined(*names: str) -> Schema:
+def schema_reference(*names: str) -> Schema:
     """Return a schema that refers to a named definition, or to any of several."""
     found = [{"$ref": f"#/$defs/{name}"} for name in names]
     return found[0] if len(found) == 1 else {"anyOf": found}
 
 
-def from_harness() -> dict[str, Schema]:
+def harness_schemas() -> dict[str, Schema]:
     """Return the schemas of the messages that the harness sends, by type."""
     number, name = NUMBER.schema, WORD.schema
     limits = dict.fromkeys(TOLD, number)
     said = {"type": "object", "properties": limits, "required": list(limits)}
     to_broker = {"id": number, "broker": name}
-    state = {"options": defined("Options"), "state": defined("State"), "ring": {"type": "array"}}
+    state = {
+        "options": schema_reference("Options"),
+        "state": schema_reference("State"),
+        "ring": {"type": "array"},
+    }
     calls = [
-        described(
+        message_schema(
             "call",
             {"show": boolean.schema},
             **to_broker,
             op={"const": op},
-            args=defined(f"Arguments.{op}"),
+            args=schema_reference(f"Arguments.{op}"),
             now=number,
         )
         for op in OPERATIONS
     ]
-    answers = {"anyOf": [*(defined(f"Answer.{kind}") for kind in EFFECTS), FETCHED.used()]}
+    answers = {"anyOf": [*(schema_reference(f"Answer.{kind}") for kind in EFFECTS), FETCHED.used()]}
     return {
-        "hello": described(
+        "hello": message_schema(
             "hello",
             protocols={"type": "array", "items": number},
             suite=name,
@@ -373,16 +370,16 @@ def from_harness() -> dict[str, Schema]:
             limits=said,
         ),
         "call": {"oneOf": calls},
-        "answer": described("answer", id=number, value=answers),
-        "snapshot": described("snapshot", **to_broker),
-        "load": described("load", {"view": defined("View")}, **to_broker, **state),
-        "fork": described("fork", **to_broker, **{"from": name}),
-        "reset": described("reset", id=number),
-        "bye": described("bye"),
+        "answer": message_schema("answer", id=number, value=answers),
+        "snapshot": message_schema("snapshot", **to_broker),
+        "load": message_schema("load", {"view": schema_reference("View")}, **to_broker, **state),
+        "fork": message_schema("fork", **to_broker, **{"from": name}),
+        "reset": message_schema("reset", id=number),
+        "bye": message_schema("bye"),
     }
 
 
-def from_adapter() -> dict[str, Schema]:
+def adapter_schemas() -> dict[str, Schema]:
     """Return the schemas of the messages that the adapter sends, by type.
 
     A reported state may lack the parts that the adapter declares it cannot report.
@@ -393,21 +390,21 @@ def from_adapter() -> dict[str, Schema]:
         "properties": {name: codec.schema for name, codec in CAPABILITIES.items()},
         "additionalProperties": False,
     }
-    asked = {kind: defined(f"Effect.{kind}") for kind in EFFECTS}
+    asked = {kind: schema_reference(f"Effect.{kind}") for kind in EFFECTS}
     effects = [
-        described("effect", id=number, call=number, kind={"const": kind}, args=args)
-        for kind, args in (*asked.items(), (FETCH, record_schema({"topic": WORD})))
+        message_schema("effect", id=number, call=number, kind={"const": kind}, args=args)
+        for kind, args in (*asked.items(), (FETCH, wire_codecs.record_schema({"topic": WORD})))
     ]
-    replies = defined(*(f"Reply.{op}" for op in OPERATIONS))
+    replies = schema_reference(*(f"Reply.{op}" for op in OPERATIONS))
     return {
-        "welcome": described(
+        "welcome": message_schema(
             "welcome",
             {"capabilities": besides, "token": name},
             **{each: codec.schema for each, codec in WELCOME.items()},
         ),
         "effect": {"oneOf": effects},
-        "reply": described("reply", {"state": shown}, id=number, value=replies),
-        "crash": described("crash", id=number, kind=name, message=name),
-        "state": described("state", id=number, value=shown),
-        "ready": described("ready", id=number),
+        "reply": message_schema("reply", {"state": shown}, id=number, value=replies),
+        "crash": message_schema("crash", id=number, kind=name, message=name),
+        "state": message_schema("state", id=number, value=shown),
+        "ready": message_schema("ready", id=number),
     }

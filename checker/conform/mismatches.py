@@ -6,22 +6,12 @@ from enum import Enum
 from functools import cache
 from typing import Literal, NamedTuple, get_args
 
-from malachi_model.checker.conform.phrases import act_in_words, compact, in_words, with_short_ids
-from malachi_model.checker.model.calls.environment import (
-    CommandEffect,
-    Mode,
-    ReadEffect,
-    ReplicateEffect,
-)
-from malachi_model.checker.model.cases.broken_clauses import (
-    CALLS,
-    OF_CALL,
-    READS,
-    SENT,
-    STATE,
-    VIEWS,
-)
-from malachi_model.checker.support.differences import ABSENT, Difference, differences, shown, single
+from malachi_model.checker.conform import phrases
+from malachi_model.checker.conform.phrases import with_short_ids
+from malachi_model.checker.model.calls import environment
+from malachi_model.checker.model.cases import broken_clauses
+from malachi_model.checker.model.cases.broken_clauses import CALLS, OF_CALL, READS, STATE, VIEWS
+from malachi_model.checker.support.differences import ABSENT, PathChange, differences, scalar, shown
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.clauses import clauses, sentence_of
 from malachi_model.spec.replies import Refusal
@@ -52,7 +42,7 @@ REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
 """For each call, the fields of its reply in order, each with the clause that governs it."""
 
 
-class Cause(NamedTuple):
+class FailureCause(NamedTuple):
     """The description by which similar failures are grouped; it has no ids and no numbers."""
 
     clause: str
@@ -75,7 +65,7 @@ class CauseKey(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class CallMismatch:
     """A mismatch: the first message that is not allowed, and the messages that were allowed."""
 
     outcome: Outcome
@@ -88,7 +78,7 @@ class Finding:
     clause: str = ""
     observed: object = None
     allowed: tuple[object, ...] = ()
-    places: tuple[Difference, ...] = ()
+    places: tuple[PathChange, ...] = ()
     """The differences between the observed value and the closest allowed one."""
     messages: int = 0
     """The number of messages exchanged up to the mismatch."""
@@ -123,11 +113,11 @@ class Finding:
     @property
     def signature(self) -> str:
         """The outcome, call and wrong field as one string, equal for similar mismatches."""
-        return " ".join(part for part in (self.outcome, self.op, place_of(self.places)) if part)
+        return " ".join(part for part in (self.outcome, self.op, first_path(self.places)) if part)
 
     @property
-    def cause(self) -> Cause:
-        """The `Cause` by which this mismatch is grouped with others."""
+    def cause(self) -> FailureCause:
+        """The `FailureCause` by which this mismatch is grouped with others."""
         if self.places:
             due, came = self.places[0].before, self.places[0].after
         else:
@@ -137,7 +127,7 @@ class Finding:
         if got == expected:
             got = f"another {got}"
         rule = f"expected {expected}, got {got}" if self.allowed else self.outcome
-        return Cause(self.clause, self.op, place_of(self.places), rule)
+        return FailureCause(self.clause, self.op, first_path(self.places), rule)
 
     def lines(self) -> Iterator[str]:
         """Yield the full description of the mismatch, line by line."""
@@ -145,19 +135,20 @@ class Finding:
         yield f"{self.outcome} at step {self.step + 1}, {where}: {self.text}"
         if self.clause:
             yield f"  {self.clause}: {sentence_of(self.clause)}"
-            yield f"  {suffering_of(self.clause)}"
+            yield f"  {harm_sentence(self.clause)}"
         if self.outcome == "fail/state":
             many = len(self.allowed)
             which = f"closest of the {many:,} allowed states" if many > 1 else "allowed state"
             yield f"  differences from the {which}:"
         else:
-            yield from self._messages()
+            yield from self._message_lines()
         for place in self.places[:PLACES]:
             yield f"  {difference_in_words(place)}"
         if len(self.places) > PLACES:
             yield f"  and {len(self.places) - PLACES} more places"
 
-    def _messages(self) -> Iterator[str]:
+    def _message_lines(self) -> Iterator[str]:
+        """Yield a line for the observed message, and for the first allowed ones."""
         if self.observed is not None:
             yield f"  observed: {brief(self.observed)}"
         for number, each in enumerate(self.allowed[:ALLOWED], 1):
@@ -172,15 +163,15 @@ def kind_of(value: object, other: object) -> str:
     if isinstance(value, Refusal):
         return value.name
     if isinstance(value, Enum | bool):
-        return worded(value)
+        return format_value(value)
     if isinstance(value, int) and isinstance(other, int):
         return "a higher number" if value > other else "a lower number"
     if value is None or value is ABSENT:
-        return worded(value)
+        return format_value(value)
     return type(value).__name__
 
 
-def difference_in_words(place: Difference) -> str:
+def difference_in_words(place: PathChange) -> str:
     """Format a difference: the field's path, the allowed value and the observed value."""
     return (
         f"{with_short_ids(place.path)}: {brief(place.before)} is allowed, {brief(place.after)} came"
@@ -189,16 +180,16 @@ def difference_in_words(place: Difference) -> str:
 
 def brief(value: object) -> str:
     """Format a value on one line, truncated if it is long."""
-    text = compact(value) or in_words(value)
+    text = phrases.format_compactly(value) or phrases.in_words(value)
     return text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
 
 
-def worded(value: object) -> str:
+def format_value(value: object) -> str:
     """Format a value for readers, with enums as their values, such as `sealed`."""
-    return shown(value, lambda one: str(one.value) if isinstance(one, Enum) else single(one))
+    return shown(value, lambda one: str(one.value) if isinstance(one, Enum) else scalar(one))
 
 
-def place_of(places: tuple[Difference, ...]) -> str:
+def first_path(places: tuple[PathChange, ...]) -> str:
     """Return the path of the first difference, without the indexes in brackets."""
     if not places:
         return ""
@@ -211,13 +202,15 @@ def place_of(places: tuple[Difference, ...]) -> str:
     return "".join(kept)
 
 
-def nearest(allowed: Iterable[object], observed: object, path: str) -> tuple[Difference, ...]:
+def closest_differences(
+    allowed: Iterable[object], observed: object, path: str
+) -> tuple[PathChange, ...]:
     """Return the differences between the observed value and the closest allowed one."""
     found = [differences(each, observed, path) for each in allowed]
     return min(found, key=len, default=())
 
 
-def sentence(finding: Finding) -> str:
+def summarise(finding: CallMismatch) -> str:
     """Summarise a mismatch in one line, such as `record_seal: expected Ok, got a crash`."""
     cause = finding.cause
     call = cause.call or "the conversation"
@@ -226,19 +219,21 @@ def sentence(finding: Finding) -> str:
         return f"{call}: {cause.rule}, {finding.text}"
     if finding.outcome == "fail/effect" and cause.path == "effect" and finding.places:
         due, came = finding.places[0].before, finding.places[0].after
-        return f"{call}: it should {act_in_words(due)}, and not {act_in_words(came)}"
+        return (
+            f"{call}: it should {phrases.act_in_words(due)}, and not {phrases.act_in_words(came)}"
+        )
     where = "" if cause.path in {"", "reply", "effect"} else f" in {cause.path}"
     return f"{call}: {expected}{where}, got {got}"
 
 
-def suffering_of(clause: str) -> str:
+def harm_sentence(clause: str) -> str:
     """Return a sentence on the harm that users may see if a broker breaks a clause."""
-    found = sufferings()
+    found = harm_sentences()
     return f"A user may see: {found.get(clause) or found[clause.partition('-')[0]]}."
 
 
 @cache
-def sufferings() -> Mapping[str, str]:
+def harm_sentences() -> Mapping[str, str]:
     """Map clause ids and chapter prefixes, such as `ROL`, to the harm that users may see."""
     listed = shipped_toml("malachi_model.checker.conform", "sufferings.toml")
     return {name: text for text, names in listed.items() for name in names.split()}
@@ -269,10 +264,7 @@ def clause_of_reply(op: str, path: str) -> str:
 
 @cache
 def refused_by(op: str, name: str) -> str:
-    """Return the id of the first clause that mentions both this call and this error.
-
-    Return an empty string if there is no such clause.
-    """
+    """Return the id of the first clause that mentions this call and this error; empty if none."""
     return next(
         (each.id for each in clauses() if op in each.functions and name in each.replies), ""
     )
@@ -291,17 +283,17 @@ def clause_of_refusal(op: str, replies: Iterable[object]) -> str:
 def clause_of_effect(op: str, allowed: object, path: str) -> str:
     """Return the id of the clause that a wrong or unexpected effect violates."""
     match allowed:
-        case CommandEffect(command):
-            return SENT.get(command.tag, clause_of_call(op))
-        case ReplicateEffect():
+        case environment.CommandEffect(command):
+            return broken_clauses.SENT.get(command.tag, clause_of_call(op))
+        case environment.ReplicateEffect():
             return "PRD-15"
-        case ReadEffect():
+        case environment.ReadEffect():
             return READS.get(path.rpartition(".")[2], "RDG-3")
         case _:
             return clause_of_call(op)
 
 
-def clause_of_state(op: str, path: str, mode: Mode) -> str:
+def clause_of_state(op: str, path: str, mode: environment.Mode) -> str:
     """Return the id of the clause that is broken if the state's field at `path` is wrong."""
     part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
     part = PARTS.get(part, part)
@@ -318,9 +310,9 @@ def unobserved_clauses() -> Mapping[str, str]:
 
     Such clauses are about callers, stores or coordinators.
     """
-    return {each["id"]: each["reason"] for each in entries()["clause"]}
+    return {each["id"]: each["reason"] for each in read_unobserved()["clause"]}
 
 
-def entries() -> Mapping[str, list[dict[str, str]]]:
+def read_unobserved() -> Mapping[str, list[dict[str, str]]]:
     """Read `unobserved.toml`: the clauses and replies that these tests cannot check."""
     return shipped_toml("malachi_model.checker.conform", FILE)

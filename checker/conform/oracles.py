@@ -8,10 +8,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.conform import reported_state
+from malachi_model.checker.conform import reported_state, ways
 from malachi_model.checker.conform.messages import Capabilities
-from malachi_model.checker.conform.ways import Asked, Foresee, Way, foreseen, way_of
-from malachi_model.checker.model.calls.environment import World
+from malachi_model.checker.model.calls.environment import Backend
 from malachi_model.checker.model.calls.wire_codecs import Memoized
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import single
@@ -55,46 +54,48 @@ class Oracles:
         """The key positions and broker rankings already requested in this run."""
         self._needed: dict[Question, None] = {}
         """The key positions and broker rankings that the current call depends on, in order."""
-        self._ways: Memoized[tuple[Way, tuple[Question, ...]]] = Memoized(self._way)
+        self._ways: Memoized[tuple[ways.Behaviour, tuple[Question, ...]]] = Memoized(self._predict)
 
     def begin(self) -> None:
         """Start a new run: each hash result is requested from the adapter again."""
         self._asked.clear()
 
-    def foresee(self, asked: Asked, front: Frontend, world: World) -> Way:
+    def foresee(self, asked: ways.CallInput, front: Frontend, world: Backend) -> ways.Behaviour:
         """Run a call on the reference, using the adapter's hash results instead of `phash2`.
 
         If the adapter cannot be asked now, its answers from earlier runs are used. Raises
         UnaskedError if there is none.
         """
         found, needed = self._ways(*asked, front, world)
-        if self.ask is not None and any(self._is_news(question) for question in needed):
+        if self.ask is not None and any(self._has_changed(question) for question in needed):
             return self.foresee(asked, front, world)
         return found
 
-    def _way(self, *parts: Any) -> tuple[Way, tuple[Question, ...]]:  # noqa: ANN401 # of a call
+    def _predict(self, *parts: Any) -> tuple[ways.Behaviour, tuple[Question, ...]]:  # noqa: ANN401 # of a call
+        """Run a call on the reference; return its behaviour and the hash results that it needed."""
         self._needed = {}
-        found = way_of(*parts)
+        found = ways.run_on_reference(*parts)
         return found, tuple(self._needed)
 
     def position_of(self, key: bytes | None, size: int) -> Position:
         """Return the position of a key according to the implementation."""
-        found: Position = self._answer((key, size))
+        found: Position = self._hash_result((key, size))
         return found
 
     def rank_of(self, segment_id: SegmentId, broker: Broker) -> int:
         """Return the rank of a broker for a segment according to the implementation."""
-        found: int = self._answer(segment_id)[broker]
+        found: int = self._hash_result(segment_id)[broker]
         return found
 
-    def _answer(self, question: Question) -> Any:  # noqa: ANN401 # by the question
+    def _hash_result(self, question: Question) -> Any:  # noqa: ANN401 # by the question
+        """Return a hash result of the adapter; raise UnaskedError if there is none yet."""
         self._needed[question] = None
-        self._is_news(question)
+        self._has_changed(question)
         if question not in self._known:
             raise UnaskedError
         return self._known[question]
 
-    def _is_news(self, question: Question) -> bool:
+    def _has_changed(self, question: Question) -> bool:
         """Ask the adapter for a hash result once per run; return whether it has changed."""
         if self.ask is None or question in self._asked:
             return False
@@ -137,14 +138,14 @@ class OracleAnswers:
         self._is_asked = "oracle" in {capabilities.position, capabilities.placement}
         self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
 
-    def of(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, Foresee]:
+    def of(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, ways.Foresee]:
         """Return what is needed to run the reference with the adapter's hashing on these brokers.
 
         That is the cache of the adapter's answers, an unopened frontend that uses it, and the
         function that predicts a call.
         """
         if not self._is_asked:
-            return Oracles(universe), BLANK, foreseen
+            return Oracles(universe), BLANK, ways.predict
         if universe not in self._known:
             oracles = Oracles(universe)
             self._known[universe] = oracles, blank_frontend(self._capabilities, oracles)

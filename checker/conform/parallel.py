@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.conform.messages import Level
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.suite_run import Bench, Result, run_one
+from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_one
 
 ALLOCATIONS = 500_000
 """The number of allocations between garbage collections of the youngest generation."""
@@ -46,7 +46,7 @@ MakeBench = Callable[[], Bench]
 
 It is pickled, so it must not be a closure.
 """
-Placed = tuple[int, Result]
+Placed = tuple[int, ScenarioResult]
 ENDED = "a process that judges ended before it had answered"
 LEAVE_S = 10.0
 """The seconds that a worker may take to stop its adapter."""
@@ -56,7 +56,7 @@ class WorkerError(Exception):
     """Raised when a worker process fails; the message says how."""
 
 
-def run_shared(
+def run_in_workers(
     make: MakeBench,
     scenarios: Sequence[Scenario],
     level: Level,
@@ -71,13 +71,15 @@ def run_shared(
     try:
         for _ in range(min(workers, len(scenarios))):
             ours, theirs = context.Pipe()
-            process = context.Process(target=work, args=(make, level, shrink, theirs), daemon=True)
-            with heard_later():
+            process = context.Process(
+                target=worker_loop, args=(make, level, shrink, theirs), daemon=True
+            )
+            with blocked_signals():
                 process.start()
             theirs.close()
             processes.append(process)
             lines[ours] = -1
-        yield from dealt(lines, scenarios)
+        yield from dispatch(lines, scenarios)
     except BaseException:
         # Nobody waits any more for what they are at.
         for process in processes:
@@ -98,7 +100,7 @@ Workers are stopped by the parent instead.
 
 
 @contextmanager
-def heard_later() -> Iterator[None]:
+def blocked_signals() -> Iterator[None]:
     """Block terminal signals within the block, and in any process that it starts.
 
     A Ctrl-C is delivered when the block ends.
@@ -110,35 +112,35 @@ def heard_later() -> Iterator[None]:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
-def told_alone() -> None:
+def set_worker_signals() -> None:
     """Make this worker exit on SIGTERM, and ignore the signals from the terminal."""
-    signal.signal(signal.SIGTERM, leave)
+    signal.signal(signal.SIGTERM, raise_interrupt)
     for number in FOR_ALL:
         # Not ignored, or an adapter would ignore it too.
         signal.signal(number, lambda *_: None)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, FOR_ALL)
 
 
-def leave(_number: int, _frame: FrameType | None) -> None:
+def raise_interrupt(_number: int, _frame: FrameType | None) -> None:
     """Handle a signal by raising KeyboardInterrupt."""
     raise KeyboardInterrupt
 
 
-def dealt(lines: dict[Connection, int], scenarios: Sequence[Scenario]) -> Iterator[Placed]:
+def dispatch(lines: dict[Connection, int], scenarios: Sequence[Scenario]) -> Iterator[Placed]:
     """Send each scenario to the next idle worker, and yield the results with their indexes."""
     places = iter(range(len(scenarios)))
     busy: dict[Connection, int] = {}
     for line in lines:
-        hand_out(line, places, scenarios, busy)
+        send_next(line, places, scenarios, busy)
     while busy:
         for ready in wait(list(busy)):
             assert isinstance(ready, Connection)
             place = busy.pop(ready)
-            yield place, received(ready)
-            hand_out(ready, places, scenarios, busy)
+            yield place, receive_result(ready)
+            send_next(ready, places, scenarios, busy)
 
 
-def hand_out(
+def send_next(
     line: Connection,
     places: Iterator[int],
     scenarios: Sequence[Scenario],
@@ -154,13 +156,13 @@ def hand_out(
         busy[line] = place
 
 
-def received(line: Connection) -> Result:
+def receive_result(line: Connection) -> ScenarioResult:
     """Receive a result from a worker. Raises StartError if it could not start its adapter."""
     try:
-        found: Result | StartError | str = line.recv()
+        found: ScenarioResult | StartError | str = line.recv()
     except (EOFError, OSError):
         raise WorkerError(ENDED) from None
-    if isinstance(found, Result):
+    if isinstance(found, ScenarioResult):
         return found
     if isinstance(found, StartError):
         raise found
@@ -169,16 +171,16 @@ def received(line: Connection) -> Result:
     raise trouble
 
 
-def work(
+def worker_loop(
     make: MakeBench, level: Level, shrink: bool, line: Connection
 ) -> None:  # args of a process
     """Play the scenarios that this worker receives, until the connection closes."""
-    told_alone()
+    set_worker_signals()
     bench = make()
     try:
         with rarely_collecting():
             while True:
-                line.send(answered(bench, line.recv(), level, shrink=shrink))
+                line.send(try_scenario(bench, line.recv(), level, shrink=shrink))
     except (EOFError, OSError, KeyboardInterrupt):
         pass
     finally:
@@ -186,9 +188,9 @@ def work(
         bench.close()
 
 
-def answered(
+def try_scenario(
     bench: Bench, scenario: Scenario, level: Level, *, shrink: bool
-) -> Result | StartError | str:
+) -> ScenarioResult | StartError | str:
     """Play a scenario and return its result, or the StartError or traceback if that fails."""
     try:
         return run_one(bench, scenario, level, shrink=shrink)

@@ -8,32 +8,19 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from typing import Any
 
-from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf
-from malachi_model.checker.model.calls.environment import (
-    CommandEffect,
-    Fault,
-    ReadEffect,
-    ReplicateEffect,
-)
+from malachi_model.checker.conform.steps import BrokerCall, Fork, Load, StateCheck, Step, ViewOf
+from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.recorded_calls import answer
 from malachi_model.checker.model.calls.recording_codecs import form_of
 from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.support.differences import content_of, single
+from malachi_model.checker.support.differences import as_compound, scalar
 from malachi_model.checker.support.wording import counted, in_brief
 from malachi_model.reference.controlplane import Metadata
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply, Eof, Ok, Planned, Produced, Records, Refusal
-from malachi_model.spec.vocabulary import (
-    Cursor,
-    Fencing,
-    Head,
-    Page,
-    RangeId,
-    Record,
-    Roll,
-    SegmentId,
-)
+from malachi_model.spec.vocabulary import Cursor, Head, Page, RangeId, Record, Roll, SegmentId
 
 Naming = Callable[[Iterable[Record]], str]
 """A function that formats records for a report."""
@@ -53,9 +40,9 @@ def in_words(one: object) -> str:
 
     Classes are recognised by name, because `compare` loads those of two versions.
     """
-    content, kind = content_of(one), type(one).__name__
+    content, kind = as_compound(one), type(one).__name__
     if content is None:
-        return str(one.value) if isinstance(one, Enum) else single(one)
+        return str(one.value) if isinstance(one, Enum) else scalar(one)
     if not content.has_names:
         opening, closing = "{}" if content.opening == "{" else "[]"
         return opening + ", ".join(map(in_words, content.members.values())) + closing
@@ -69,39 +56,40 @@ def in_words(one: object) -> str:
     return f"{name} ({inside})" if inside else name
 
 
-def compact(one: object) -> str | None:
+def format_compactly(one: object) -> str | None:
     """Format a record, a batch, a command or a read's reply; return None for other values."""
     match one:
         case Record():
-            return keyed([one])
-        case CommandEffect(command):
-            return value(command, keyed)
-        case ReplicateEffect(primary, segment, replicas, base, records):
+            return format_records([one])
+        case environment.CommandEffect(command):
+            return format_for_report(command, format_records)
+        case environment.ReplicateEffect(primary, segment, replicas, base, records):
             where = f"{key_text(segment)} from {base}, at {primary} of {' '.join(replicas)}"
-            return f"the batch {keyed(records)} for {where}"
+            return f"the batch {format_records(records)} for {where}"
         case _:
-            return reply_in_words(one, keyed) if isinstance(one, Records | Page) else None
+            return reply_in_words(one, format_records) if isinstance(one, Records | Page) else None
 
 
-def keyed(records: Iterable[Record]) -> str:
+def format_records(records: Iterable[Record]) -> str:
     """Format records as `key=value@offset`, omitting a key or an offset that is None."""
 
-    def text(raw: bytes) -> str:
+    def format_bytes(raw: bytes) -> str:
+        """Format a key or a value; a long one is shown by its size."""
         return repr(raw)[2:-1] or "''" if len(raw) <= SHORT else f"<{len(raw)} bytes>"
 
     said = (
-        ("" if each.key is None else f"{text(each.key)}=")
-        + text(each.value)
+        ("" if each.key is None else f"{format_bytes(each.key)}=")
+        + format_bytes(each.value)
         + ("" if each.offset is None else f"@{each.offset}")
         for each in records
     )
     return " ".join(said) or "nothing"
 
 
-def value(one: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911 # one case for each sort
+def format_for_report(one: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911 # one case for each sort
     """Format a value briefly for a report; `naming` formats any records in it."""
     match one:
-        case Head(id=segment) | Roll(segment_id=segment) | Fencing(segment_id=segment):
+        case Head(id=segment) | Roll(segment_id=segment) | vocabulary.Fencing(segment_id=segment):
             return key_text(segment)
         case RangeId() | SegmentId():
             return key_text(one)
@@ -110,11 +98,14 @@ def value(one: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911 # one case 
         case (SegmentId() as segment, _):
             return key_text(segment)
         case tuple():
-            return " ".join(value(each, naming) for each in one) or "none"
+            return " ".join(format_for_report(each, naming) for each in one) or "none"
         case Record():
             return naming([one])
         case _ if hasattr(one, "items"):
-            return ", ".join(f"{value(e, naming)} {value(one[e], naming)}" for e in sorted(one))
+            return ", ".join(
+                f"{format_for_report(e, naming)} {format_for_report(one[e], naming)}"
+                for e in sorted(one)
+            )
         case _:
             return in_brief(form_of(Command).encode(one) if isinstance(one, Command) else one)
 
@@ -127,85 +118,92 @@ def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # 
         return ", ".join(f"{key_text(one.range_id)} at {one.first}" for one in reply.placements)
     if hasattr(reply, "records"):
         said = naming(reply.records)
-        said += f", next {value(reply.cursor, naming)}" if hasattr(reply, "cursor") else ""
+        said += (
+            f", next {format_for_report(reply.cursor, naming)}" if hasattr(reply, "cursor") else ""
+        )
         skips = getattr(reply, "skips", ())
         return said + "".join(f", skips {one.offsets or 'some'}" for one in skips)
     if type(reply) is tuple or isinstance(reply, Roll):
-        return value(reply, naming)
+        return format_for_report(reply, naming)
     return "" if reply == Ok() else None
 
 
 def act_in_words(one: object) -> str:
     """Describe what a broker did in a few words, such as `send seal_segment` or `answer`."""
     match one:
-        case CommandEffect(command):
+        case environment.CommandEffect(command):
             return f"send {command.tag}"
-        case ReplicateEffect():
+        case environment.ReplicateEffect():
             return "send a batch"
-        case ReadEffect():
+        case environment.ReadEffect():
             return "read from a store"
         case _:
             return f"answer {one.name}" if isinstance(one, Refusal) else "answer"
 
 
-def story(steps: Sequence[Step], replies: Mapping[int, object], wrong: int) -> Iterator[str]:
+def step_lines(steps: Sequence[Step], replies: Mapping[int, object], wrong: int) -> Iterator[str]:
     """Yield a line for each step of a scenario. `wrong` is the index of the one that failed."""
     for at, step in enumerate(steps):
-        said = _answered(replies[at]) if at in replies else ""
+        said = _format_reply(replies[at]) if at in replies else ""
         mark = "  <- not allowed" if at == wrong else ""
-        faults = "".join(map(_fault, step.faults)) if isinstance(step, Call) else ""
-        yield f"{at + 1:>{len(str(len(steps)))}}. {_step(step)}{said and f': {said}'}{faults}{mark}"
+        faults = "".join(map(_format_fault, step.faults)) if isinstance(step, BrokerCall) else ""
+        number = f"{at + 1:>{len(str(len(steps)))}}"
+        yield f"{number}. {_describe(step)}{said and f': {said}'}{faults}{mark}"
 
 
-def _step(step: Step) -> str:
+def _describe(step: Step) -> str:
+    """Describe one step of a scenario in a line."""
     match step:
-        case Call(broker, op, args):
-            told = (_argument(name, each) for name, each in args.items())
+        case BrokerCall(broker, op, args):
+            told = (_format_argument(name, each) for name, each in args.items())
             return f"{broker} {op}({', '.join(filter(None, told))})"
-        case Load(broker) | Look(broker):
+        case Load(broker) | StateCheck(broker):
             return f"{broker} is {'put into a state' if isinstance(step, Load) else 'looked at'}"
         case Fork(broker, source):
             return f"{broker} becomes a copy of {source}"
         case OuterEvent(call, args):
-            return _by_others(call, args)
+            return _format_outer_event(call, args)
 
 
-def _by_others(call: str, args: Mapping[str, Any]) -> str:
+def _format_outer_event(call: str, args: Mapping[str, Any]) -> str:
+    """Describe what another party did to the control plane or a store."""
     if call == "snapshot":
         return f"the control plane is read, as {args['name']}"
     if call == "authority_command":
-        return f"somebody else sends {value(args['command'], keyed)}"
+        return f"somebody else sends {format_for_report(args['command'], format_records)}"
     segment = key_text(args["segment"])
     if "records" in args:
         forced = ", past its fence" if call == "store_force" else ""
-        return f"the replicas store {keyed(args['records'])} in {segment}{forced}"
+        return f"the replicas store {format_records(args['records'])} in {segment}{forced}"
     return f"the replicas {'fence' if call == 'store_fence' else 'delete'} {segment}"
 
 
-def _argument(name: str, one: Any) -> str:  # noqa: ANN401 # of any call
+def _format_argument(name: str, one: Any) -> str:  # noqa: ANN401 # of any call
     """Format a call's argument; return an empty string for the current view or an unset option."""
     if name == "view":
         is_older = isinstance(one, ViewOf) and one.remembered is not None
         return f"the read {one.remembered}" if is_older else ""
-    said = "" if one is None else value(one, keyed)
+    said = "" if one is None else format_for_report(one, format_records)
     if name in {"topic", "range", "segment", "records", "commands", "roll", "first", "second"}:
         return said
     return said and f"{name} {said}"
 
 
-def _fault(fault: Fault) -> str:
+def _format_fault(fault: environment.Injected) -> str:
+    """Describe a fault that was injected into a call, as the end of the call's line."""
     what = {"replicate": "batch"}.get(fault.kind, fault.kind)
     if fault.followers is not None:
         return f"; its batch reaches {' '.join(sorted(fault.followers)) or 'no follower'}"
     happens = ", and takes effect" if fault.is_applied else ""
-    return f"; its {what} is answered {_answered(fault.answer) or 'ok'}{happens}"
+    return f"; its {what} is answered {_format_reply(fault.answer) or 'ok'}{happens}"
 
 
-def _answered(reply: Any) -> str:  # noqa: ANN401 # of any call or effect
-    if (said := reply_in_words(reply, keyed)) is not None:
+def _format_reply(reply: Any) -> str:  # noqa: ANN401 # of any call or effect
+    """Format a reply briefly for the line of its call."""
+    if (said := reply_in_words(reply, format_records)) is not None:
         return said
     if isinstance(reply, Metadata):
         return f"{counted(len(reply.ranges), 'range')}, {counted(len(reply.segments), 'segment')}"
     if isinstance(reply, CommandReply | Eof | Records) or hasattr(reply, "last"):
         return in_brief(answer(reply), 120)
-    return value(reply, keyed)
+    return format_for_report(reply, format_records)

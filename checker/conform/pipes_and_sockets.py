@@ -15,9 +15,10 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
-from malachi_model.checker.conform.channel import AnswerFun, ChannelError, Due, DueFun, too_many
+from malachi_model.checker.conform import channel
+from malachi_model.checker.conform.channel import AnswerFun, ChannelError, DueFun, too_many_requests
 from malachi_model.checker.conform.messages import BYE, Limits, Message
-from malachi_model.checker.model.calls.terms import MalformedError, quoted, read_line, write_line
+from malachi_model.checker.model.calls.terms import MalformedError, excerpt, read_line, write_line
 
 CHUNK = 2**14
 PIPE_BYTES = 2**20
@@ -67,7 +68,8 @@ class Streams:
         while True:
             if self._buffer:
                 raise ChannelError(
-                    "error/protocol", f"sent unexpected output: {quoted(bytes(self._buffer[:200]))}"
+                    "error/protocol",
+                    f"sent unexpected output: {excerpt(bytes(self._buffer[:200]))}",
                 )
             deadline = time.monotonic() + self._turn_ms / MILLIS
             self._send(write_line(message), deadline)
@@ -77,14 +79,15 @@ class Streams:
                 return received
             asked += 1
             if answer is None or asked > self._limits.effects:
-                raise ChannelError("error/protocol", too_many(asked, answer is not None))
+                raise ChannelError("error/protocol", too_many_requests(asked, answer is not None))
             message = answer(received)
 
-    def tell(self, message: Message) -> None:
+    def notify(self, message: Message) -> None:
         """Send a message that has no reply."""
         self._send(write_line(message), time.monotonic() + self._turn_ms / MILLIS)
 
     def _send(self, line: bytes, deadline: float) -> None:
+        """Write a whole line to the adapter before the deadline."""
         rest = memoryview(line)
         while rest:
             try:
@@ -92,7 +95,7 @@ class Streams:
             except BlockingIOError:
                 self._wait_to_write(deadline)
             except OSError:
-                raise self._gone() from None
+                raise self._exit_error() from None
 
     def _wait_to_write(self, deadline: float) -> None:
         """Wait until the adapter accepts more input, and read its standard error meanwhile."""
@@ -100,21 +103,22 @@ class Streams:
         poll.register(self._write_to, select.POLLOUT)
         if self._errors_from is not None:
             poll.register(self._errors_from, select.POLLIN)
-        for number, _ in poll.poll(left(deadline)):
+        for number, _ in poll.poll(ms_until(deadline)):
             if number == self._errors_from:
-                self._take_errors()
+                self._read_errors()
         if time.monotonic() >= deadline:
             raise ChannelError("error/timeout", f"did not read its input for {self._turn_ms} ms")
 
-    def _receive(self, deadline: float, due: Due | None) -> Message:
+    def _receive(self, deadline: float, due: channel.ExpectedMessage | None) -> Message:
+        """Read the adapter's next message before the deadline."""
         expected = None
         if due is not None:
             # The other end is at work, and so are we.
             expected = due.line()
             due.look_ahead()
             # Mostly it is done by then, and there is nothing to wait for.
-            if not self._take():
-                raise self._gone()
+            if not self._read_chunk():
+                raise self._exit_error()
         searched = 0
         while True:
             at = self._buffer.find(b"\n", searched)
@@ -122,28 +126,28 @@ class Streams:
                 line = bytes(self._buffer[: at + 1])
                 del self._buffer[: at + 1]
                 if due is None:
-                    return parsed(line)
-                return due.message if line == expected else understood(line, due)
+                    return parse_message(line)
+                return due.message if line == expected else parse_expected(line, due)
             searched = len(self._buffer)
             if searched > self._limits.line_bytes:
                 size = self._limits.line_bytes
                 raise ChannelError("error/protocol", f"sent a line longer than {size:,} bytes")
-            self._fill(deadline)
+            self._fill_buffer(deadline)
 
-    def _fill(self, deadline: float) -> None:
+    def _fill_buffer(self, deadline: float) -> None:
         """Read the available output into the buffer, waiting no longer than the deadline."""
-        events = self._poll.poll(min(left(deadline), GRACE_MS))
+        events = self._poll.poll(min(ms_until(deadline), GRACE_MS))
         for number, _ in events:
             if number == self._errors_from:
-                self._take_errors()
-            elif not self._take():
-                raise self._gone()
+                self._read_errors()
+            elif not self._read_chunk():
+                raise self._exit_error()
         if not events and self._ended() is not None:
-            raise self._gone()
+            raise self._exit_error()
         if time.monotonic() >= deadline and b"\n" not in self._buffer:
-            raise ChannelError("error/timeout", self._silence())
+            raise ChannelError("error/timeout", self._timeout_message())
 
-    def _take(self) -> bool:
+    def _read_chunk(self) -> bool:
         """Read one chunk into the buffer; return False if the stream has ended."""
         try:
             chunk = os.read(self._read_from, CHUNK)
@@ -154,7 +158,8 @@ class Streams:
         self._buffer += chunk
         return bool(chunk)
 
-    def _take_errors(self) -> None:
+    def _read_errors(self) -> None:
+        """Read one chunk of the adapter's standard error, and keep only its end."""
         assert self._errors_from is not None
         try:
             chunk = os.read(self._errors_from, CHUNK)
@@ -168,7 +173,7 @@ class Streams:
         self._errors += chunk
         del self._errors[: -self._limits.stderr_bytes]
 
-    def _take_last_errors(self) -> None:
+    def _drain_errors(self) -> None:
         """Read the standard error that is already available, without waiting.
 
         At most one pipe's capacity is read, because a process may write endlessly.
@@ -180,50 +185,51 @@ class Streams:
             poll.register(self._errors_from, select.POLLIN)
             if not poll.poll(0):
                 return
-            self._take_errors()
+            self._read_errors()
 
-    def _silence(self) -> str:
+    def _timeout_message(self) -> str:
+        """Return the error message for an adapter that did not answer in time."""
         said = f"did not answer within {self._turn_ms:,} ms"
         if not self._buffer:
             return said
-        return f"{said}; it wrote half a line: {quoted(bytes(self._buffer[:200]))}"
+        return f"{said}; it wrote half a line: {excerpt(bytes(self._buffer[:200]))}"
 
-    def _gone(self) -> ChannelError:
+    def _exit_error(self) -> ChannelError:
         """Return the error that describes how the adapter exited or closed its output."""
         deadline = time.monotonic() + GRACE_MS / MILLIS
         while (how := self._ended()) is None and time.monotonic() < deadline:
             time.sleep(0.005)
-        self._take_last_errors()
+        self._drain_errors()
         said = how or "closed the connection"
         if self._buffer:
-            said += f" in the middle of a line: {quoted(bytes(self._buffer[:200]))}"
+            said += f" in the middle of a line: {excerpt(bytes(self._buffer[:200]))}"
         return ChannelError("error/exit", said)
 
 
 NO_MESSAGE = "sent what is no message"
 
 
-def left(deadline: float) -> float:
+def ms_until(deadline: float) -> float:
     """Return the milliseconds left until a deadline, at least 0."""
     return max(0.0, (deadline - time.monotonic()) * MILLIS)
 
 
-def understood(line: bytes, due: Due) -> Message:
+def parse_expected(line: bytes, due: channel.ExpectedMessage) -> Message:
     """Parse a line; if it equals the expected message, return that very object.
 
     This is skipped for a line with booleans, because Python treats 1 as equal to True.
     """
-    message = parsed(line)
+    message = parse_message(line)
     is_flagged = b"true" in line or b"false" in line
     return due.message if not is_flagged and message == due.message else message
 
 
-def parsed(line: bytes) -> Message:
+def parse_message(line: bytes) -> Message:
     """Parse a line as a message. Raises ChannelError."""
     try:
         return read_line(line)
     except MalformedError as error:
-        said = f"{NO_MESSAGE}: {error}: {quoted(line) or 'an empty line'}"
+        said = f"{NO_MESSAGE}: {error}: {excerpt(line) or 'an empty line'}"
         raise ChannelError("error/protocol", said) from None
 
 
@@ -288,7 +294,7 @@ def signal_name(number: int) -> str:
         return str(number)
 
 
-def put_an_end_to(child: Child, wait_ms: int = FAREWELL_MS) -> None:
+def stop_child(child: Child, wait_ms: int = FAREWELL_MS) -> None:
     """Wait up to `wait_ms` for a child to exit, then kill its whole process group."""
     with contextlib.suppress(subprocess.TimeoutExpired):
         child.wait(wait_ms / 1000)
@@ -327,10 +333,10 @@ class Program:
         """Send `bye`, and kill the child process if it does not exit."""
         if self._farewell_ms:
             with contextlib.suppress(ChannelError):
-                self._streams.tell(BYE)
+                self._streams.notify(BYE)
         self._files[0].close()
         if self._child is not None:
-            put_an_end_to(self._child, self._farewell_ms)
+            stop_child(self._child, self._farewell_ms)
         for file in self._files:
             file.close()
 
@@ -402,7 +408,7 @@ def connect(host: str, port: int, limits: Limits) -> Socket:
     return Socket(connection, limits, address=f"{host}:{port}")
 
 
-def opened_port() -> socket.socket:
+def listening_socket() -> socket.socket:
     """Return a socket that listens on a free loopback port."""
     try:
         return socket.create_server((LOOPBACK, 0))
@@ -414,7 +420,7 @@ def opened_port() -> socket.socket:
 def listen(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Socket:
     """Start a program that connects back over TCP, and wait for its connection."""
     token = secrets.token_hex(16)
-    with opened_port() as server:
+    with listening_socket() as server:
         env = {HOST: LOOPBACK, PORT: str(server.getsockname()[1]), TOKEN: token}
         # What it prints is no part of the report that stands on our standard output.
         beside = None if sys.stderr is None else STDERR
@@ -428,7 +434,7 @@ def listen(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> S
                 how = how_it_ended(child)
                 if how is None and time.monotonic() < deadline:
                     continue
-                put_an_end_to(child)
+                stop_child(child)
                 if how is not None:
                     raise ChannelError("error/exit", f"{how} before it connected") from None
                 raise ChannelError("error/timeout", "did not connect in time") from None

@@ -9,45 +9,30 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Literal
 
-from malachi_model.checker.conform.mismatches import Finding
+from malachi_model.checker.conform.mismatches import CallMismatch
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.steps import Call, Step, ViewOf, by_others
+from malachi_model.checker.conform.steps import BrokerCall, Step, ViewOf, outer_event
 from malachi_model.checker.conform.variants import FETCH, OF_FRONTENDS, Repairs
-from malachi_model.checker.model.calls.calls import opened_with
-from malachi_model.checker.model.calls.environment import Fault, Mode, world_of
+from malachi_model.checker.model.calls.calls import plain_options
+from malachi_model.checker.model.calls.environment import Injected, Mode, new_backend
 from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Options
-from malachi_model.spec import commands
+from malachi_model.spec import commands, vocabulary
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Failed, Ok
-from malachi_model.spec.vocabulary import (
-    START,
-    Broker,
-    ByteSize,
-    Count,
-    Cursor,
-    Millis,
-    Offset,
-    RangeId,
-    Record,
-    Roll,
-    SegmentId,
-    Sequence,
-    TopicName,
-    VnodeId,
-)
+from malachi_model.spec.vocabulary import START, Broker, Offset, RangeId, Roll, SegmentId, Sequence
 
-TOPIC = TopicName("t")
+TOPIC = vocabulary.TopicName("t")
 ROOT, LEFT, RIGHT = (RangeId(TOPIC, Sequence(seq)) for seq in range(3))
 FIRST, SECOND = (SegmentId(ROOT, Sequence(seq)) for seq in range(2))
 B1, B2, B3 = (Broker(f"b{number}") for number in (1, 2, 3))
-RECORDS = (Record(b"a", b"v"),)
+RECORDS = (vocabulary.Record(b"a", b"v"),)
 
 
 @dataclass(frozen=True, slots=True)
-class Probe:
+class RepairProbe:
     """A scenario that shows whether a broker has a repair."""
 
     repair: str
@@ -56,116 +41,141 @@ class Probe:
     """The hole that this scenario tests; set only if several scenarios test the repair."""
 
 
-def _call(op: str, *faults: Fault, **args: object) -> Call:
-    return Call("f1", op, args, faults)
+def _call_step(op: str, *faults: Injected, **args: object) -> BrokerCall:
+    """Return a step in which the frontend f1 makes a call."""
+    return BrokerCall("f1", op, args, faults)
 
 
-def _others(command: commands.Command) -> Step:
-    return by_others("authority_command", command=command)
+def _foreign_command(command: commands.Command) -> Step:
+    """Return a step in which another party sends a command to the control plane."""
+    return outer_event("authority_command", command=command)
 
 
-def _seal(segment: SegmentId, length: int) -> commands.Command:
-    return commands.SealSegment(segment, Count(length), ByteSize(41 * length), Millis(0))
+def _seal_command(segment: SegmentId, length: int) -> commands.Command:
+    """Return the command that seals a segment with this many records."""
+    return commands.SealSegment(
+        segment, vocabulary.Count(length), vocabulary.ByteSize(41 * length), vocabulary.Millis(0)
+    )
 
 
-def _register(replicas: tuple[Broker, ...]) -> Step:
-    return _others(commands.RegisterSegment(ROOT, FIRST, replicas, Offset(0)))
+def _register_step(replicas: tuple[Broker, ...]) -> Step:
+    """Return a step in which another party registers the first segment."""
+    return _foreign_command(commands.RegisterSegment(ROOT, FIRST, replicas, Offset(0)))
 
 
-def _commit(offset: int, *faults: Fault) -> Call:
-    positions: commands.Positions = Map({ROOT: Cursor(0, Offset(offset))})
-    return _call("commit_offset", *faults, group="g", topic=TOPIC, positions=positions)
+def _commit_step(offset: int, *faults: Injected) -> BrokerCall:
+    """Return a step that commits an offset for the group g."""
+    positions: commands.Positions = Map({ROOT: vocabulary.Cursor(0, Offset(offset))})
+    return _call_step("commit_offset", *faults, group="g", topic=TOPIC, positions=positions)
 
 
-def _move(*faults: Fault) -> Call:
+def _move_step(*faults: Injected) -> BrokerCall:
+    """Return a step that moves the first segment to another storage broker."""
     command = commands.SetSegmentReplicas(FIRST, (B2,))
-    return _call("apply_heal_reply", *faults, commands=(command,))
+    return _call_step("apply_heal_reply", *faults, commands=(command,))
 
 
-CREATED = _others(commands.CreateTopic(TOPIC, 2))
-OPEN = _call("open", **opened_with(Options((B1,), 1)), view=ViewOf())
-PRODUCE = _call("produce", topic=TOPIC, records=RECORDS)
-PLAN = _call("produce_plan", topic=TOPIC, records=RECORDS)
-CONSUME = _call("read_consume", range=ROOT, cursor=START, max=5)
-LISTED = _call("metadata")
-APPENDED = by_others("store_append", segment=FIRST, base_offset=0, records=RECORDS)
-SEALED = (_register((B1, B2)), APPENDED, _others(_seal(FIRST, 1)))
-RECORD_SEAL = _call(
+CREATED = _foreign_command(commands.CreateTopic(TOPIC, 2))
+OPEN = _call_step("open", **plain_options(Options((B1,), 1)), view=ViewOf())
+PRODUCE = _call_step("produce", topic=TOPIC, records=RECORDS)
+PLAN = _call_step("produce_plan", topic=TOPIC, records=RECORDS)
+CONSUME = _call_step("read_consume", range=ROOT, cursor=START, max=5)
+LISTED = _call_step("metadata")
+APPENDED = outer_event("store_append", segment=FIRST, base_offset=0, records=RECORDS)
+SEALED = (_register_step((B1, B2)), APPENDED, _foreign_command(_seal_command(FIRST, 1)))
+RECORD_SEAL = _call_step(
     "record_seal", roll=Roll(ROOT, FIRST, B1, Offset(0)), end_offset=1, byte_size=41, sealed_at=0
 )
 
 
-def _with_a_new_vnode() -> Call:
+def _with_a_new_vnode() -> BrokerCall:
     """Return a `put_cache` call in which the topic has moved to a new, unreadable vnode."""
-    new = VnodeId("vnode_1")
+    new = vocabulary.VnodeId("vnode_1")
     view = vnodes.sharded([(vnodes.DEFAULT_VNODE, 0), (new, 2**32 - 1)])
-    return _call("put_cache", view=view, unreachable=(new,))
+    return _call_step("put_cache", view=view, unreachable=(new,))
 
 
-def _probe(repair: str, *steps: Step, mode: Mode = "raft", hole: str = "") -> Probe:
+def _make_probe(repair: str, *steps: Step, mode: Mode = "raft", hole: str = "") -> RepairProbe:
+    """Return the probe for a repair that consists of these steps."""
     clause, name = REPAIRS[repair].clause, "-".join(filter(None, ("repair", repair, hole)))
-    scenario = Scenario(name, world_of(mode), (CREATED, *steps), (clause,), sentence_of(clause))
-    return Probe(repair, replace(scenario, demanded=frozenset({repair})), hole)
+    scenario = Scenario(name, new_backend(mode), (CREATED, *steps), (clause,), sentence_of(clause))
+    return RepairProbe(repair, replace(scenario, demanded=frozenset({repair})), hole)
 
 
-def _of_the_plane() -> Iterator[Probe]:
+def _plane_probes() -> Iterator[RepairProbe]:
     """Yield the scenarios that detect repairs to the control plane's command handling.
 
     In the mode `memory` the broker applies commands itself, so its view shows whether it has these
     repairs.
     """
     again = (commands.DeleteTopic(TOPIC), commands.CreateTopic(TOPIC, 2))
-    expire = _call("delete_segment", segment=FIRST)
-    yield _probe("keep-edge", *SEALED, OPEN, expire, LISTED, mode="memory")
-    yield _probe("new-range-ids", OPEN, _call("apply_heal", commands=again), LISTED, mode="memory")
-    taken = Fault("command", 0, Ok(), view="apply")  # a broker need not apply what was refused
-    yield _probe("commit-upward", OPEN, _commit(2), _commit(1, taken), LISTED, mode="memory")
-    moved = _others(commands.SetSegmentReplicas(FIRST, (B3,)))
-    yield _probe("expected-replicas", *SEALED, OPEN, moved, _move())
-    yield _probe("fixed-head", _register((B1,)), OPEN, _move(taken), LISTED, mode="memory")
+    expire = _call_step("delete_segment", segment=FIRST)
+    yield _make_probe("keep-edge", *SEALED, OPEN, expire, LISTED, mode="memory")
+    yield _make_probe(
+        "new-range-ids", OPEN, _call_step("apply_heal", commands=again), LISTED, mode="memory"
+    )
+    taken = Injected("command", 0, Ok(), view="apply")  # a broker need not apply what was refused
+    yield _make_probe(
+        "commit-upward", OPEN, _commit_step(2), _commit_step(1, taken), LISTED, mode="memory"
+    )
+    moved = _foreign_command(commands.SetSegmentReplicas(FIRST, (B3,)))
+    yield _make_probe("expected-replicas", *SEALED, OPEN, moved, _move_step())
+    yield _make_probe(
+        "fixed-head", _register_step((B1,)), OPEN, _move_step(taken), LISTED, mode="memory"
+    )
 
 
-def _of_views() -> Iterator[Probe]:
-    yield _probe(FETCH, OPEN, _register((B2,)), PLAN, hole="refused-command")
-    split, other = _others(commands.SplitRange(ROOT)), _others(commands.SplitRange(LEFT))
-    own, active = _call("split_range", range=RIGHT), _call("active_range_ids", topic=TOPIC)
-    yield _probe(FETCH, split, OPEN, other, own, active, hole="split-ids")
-    seeded = _call("seed_range_state", range=ROOT, next_offset=1, min_seq=1)
-    yield _probe(FETCH, OPEN, *SEALED, seeded, PLAN, LISTED, hole="partial-view")
+def _view_probes() -> Iterator[RepairProbe]:
+    """Yield the scenarios that detect repairs to how a frontend updates its view."""
+    yield _make_probe(FETCH, OPEN, _register_step((B2,)), PLAN, hole="refused-command")
+    split, other = (
+        _foreign_command(commands.SplitRange(ROOT)),
+        _foreign_command(commands.SplitRange(LEFT)),
+    )
+    own, active = (
+        _call_step("split_range", range=RIGHT),
+        _call_step("active_range_ids", topic=TOPIC),
+    )
+    yield _make_probe(FETCH, split, OPEN, other, own, active, hole="split-ids")
+    seeded = _call_step("seed_range_state", range=ROOT, next_offset=1, min_seq=1)
+    yield _make_probe(FETCH, OPEN, *SEALED, seeded, PLAN, LISTED, hole="partial-view")
     older = (commands.RegisterSegment(ROOT, FIRST, (B1,), Offset(0)),)
-    yield _probe("no-replay", OPEN, _call("replay_journal", commands=older), LISTED)
-    yield _probe("keep-topics", OPEN, _with_a_new_vnode(), active)
+    yield _make_probe("no-replay", OPEN, _call_step("replay_journal", commands=older), LISTED)
+    yield _make_probe("keep-topics", OPEN, _with_a_new_vnode(), active)
 
 
-def _of_calls() -> Iterator[Probe]:
-    too_high = _call("seed_range_state", range=ROOT, next_offset=2, min_seq=1)
-    yield _probe("open-at-edge", *SEALED, OPEN, too_high, PLAN)
-    refused = _call("forget_sealed", range=ROOT, segment=FIRST, end_offset=1)
-    yield _probe("pass-closed", OPEN, PRODUCE, _others(_seal(FIRST, 1)), refused, PLAN)
+def _call_probes() -> Iterator[RepairProbe]:
+    """Yield the scenarios that detect repairs to single calls of a frontend."""
+    too_high = _call_step("seed_range_state", range=ROOT, next_offset=2, min_seq=1)
+    yield _make_probe("open-at-edge", *SEALED, OPEN, too_high, PLAN)
+    refused = _call_step("forget_sealed", range=ROOT, segment=FIRST, end_offset=1)
+    yield _make_probe(
+        "pass-closed", OPEN, PRODUCE, _foreign_command(_seal_command(FIRST, 1)), refused, PLAN
+    )
     unacknowledged = (
         PLAN,
-        by_others("store_append", segment=FIRST, base_offset=1, records=RECORDS),
+        outer_event("store_append", segment=FIRST, base_offset=1, records=RECORDS),
     )
-    yield _probe("read-horizon", OPEN, PRODUCE, *unacknowledged, CONSUME)
-    yield _probe("steady-horizon", OPEN, PRODUCE, RECORD_SEAL, PRODUCE, RECORD_SEAL, CONSUME)
-    retired = (*SEALED, _others(commands.SplitRange(ROOT)), OPEN)
-    pages = (_call("read_consume", range=each, cursor=START, max=5) for each in (LEFT, RIGHT))
-    yield _probe("known-ends", *retired, *pages)
-    known = _call("seed_range_state", range=ROOT, next_offset=1, min_seq=1)
-    yield _probe(
-        "any-replica", *SEALED, OPEN, known, by_others("store_drop", segment=FIRST), CONSUME
+    yield _make_probe("read-horizon", OPEN, PRODUCE, *unacknowledged, CONSUME)
+    yield _make_probe("steady-horizon", OPEN, PRODUCE, RECORD_SEAL, PRODUCE, RECORD_SEAL, CONSUME)
+    retired = (*SEALED, _foreign_command(commands.SplitRange(ROOT)), OPEN)
+    pages = (_call_step("read_consume", range=each, cursor=START, max=5) for each in (LEFT, RIGHT))
+    yield _make_probe("known-ends", *retired, *pages)
+    known = _call_step("seed_range_state", range=ROOT, next_offset=1, min_seq=1)
+    yield _make_probe(
+        "any-replica", *SEALED, OPEN, known, outer_event("store_drop", segment=FIRST), CONSUME
     )
-    lost = _move(Fault("command", 0, Failed("timeout")))
-    yield _probe("listed-replicas", OPEN, PRODUCE, lost, PLAN)
+    lost = _move_step(Injected("command", 0, Failed("timeout")))
+    yield _make_probe("listed-replicas", OPEN, PRODUCE, lost, PLAN)
 
 
 @cache
-def probes() -> tuple[Probe, ...]:
+def probes() -> tuple[RepairProbe, ...]:
     """Return all probes, the scenarios that detect which repairs a broker has.
 
     Those for the control plane come first, because the others depend on their results.
     """
-    return (*_of_the_plane(), *_of_views(), *_of_calls())
+    return (*_plane_probes(), *_view_probes(), *_call_probes())
 
 
 Seen = Literal["repaired", "documented", "neither", "unsupported", "unseen"]
@@ -176,7 +186,7 @@ It is `unseen` if the adapter only imitates the code that the repair changes.
 
 
 @dataclass(frozen=True, slots=True)
-class Probed:
+class ProbeResults:
     """The results of the probes, the scenarios that detect which repairs a broker has."""
 
     seen: Mapping[str, Seen]
@@ -189,7 +199,7 @@ class Probed:
         # A broker that replays nothing and fetches nothing just forgets its own commands.
         return frozenset(found if FETCH in found else found - {"no-replay"})
 
-    def of(self, probe: Probe) -> Seen | None:
+    def of(self, probe: RepairProbe) -> Seen | None:
         """Return the result of a probe scenario, or None if it was not played."""
         return self.seen.get(probe.scenario.id)
 
@@ -198,9 +208,10 @@ class Probed:
         return all(self.of(each) == "repaired" for each in probes() if each.repair == repair)
 
 
-def probed(
-    obstacle: Callable[[Probe], Seen | None], play: Callable[[Scenario, Repairs], Finding | None]
-) -> Probed:
+def run_probes(
+    obstacle: Callable[[RepairProbe], Seen | None],
+    play: Callable[[Scenario, Repairs], CallMismatch | None],
+) -> ProbeResults:
     """Play the scenarios that detect a broker's repairs, and return their results.
 
     `obstacle` returns why a scenario cannot be played, or None. `play` returns the mismatch of a
@@ -212,7 +223,7 @@ def probed(
         if why := obstacle(probe):
             seen[name] = why
             continue
-        others = (OF_FRONTENDS - OF_PLANE | Probed(seen).repairs) - own
+        others = (OF_FRONTENDS - OF_PLANE | ProbeResults(seen).repairs) - own
         finding = play(probe.scenario, Repairs(others, own))
         if finding is None:
             seen[name] = "repaired"
@@ -221,4 +232,4 @@ def probed(
         else:
             is_documented = play(probe.scenario, Repairs(others)) is None
             seen[name] = "documented" if is_documented else "neither"
-    return Probed(seen)
+    return ProbeResults(seen)

@@ -5,61 +5,43 @@ from random import Random
 from typing import Any, TypeVar
 
 from malachi_model.checker.conform.reported_state import BLANK
-from malachi_model.checker.conform.steps import Call, Step, ViewOf, WorldOfRun
-from malachi_model.checker.conform.ways import Asked, foreseen
-from malachi_model.checker.model.calls.environment import World
+from malachi_model.checker.conform.steps import BrokerCall, RunEnvironment, Step, ViewOf
+from malachi_model.checker.conform.ways import CallInput, predict
+from malachi_model.checker.model.calls.environment import Backend
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.reference import rolling
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import merged
-from malachi_model.spec import commands
+from malachi_model.spec import commands, vocabulary
 from malachi_model.spec.commands import Command, CommittedPosition
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import (
-    DONE,
-    START,
-    Attributes,
-    Broker,
-    ByteSize,
-    Count,
-    Cursor,
-    Group,
-    Millis,
-    Offset,
-    PolicyName,
-    RangeId,
-    Record,
-    Roll,
-    Segment,
-    SegmentId,
-    Sequence,
-    TopicName,
-)
+from malachi_model.spec.vocabulary import ByteSize, Offset, RangeId, Segment, SegmentId, Sequence
 
 Value = TypeVar("Value")
 
-TOPICS = (TopicName("t"), TopicName("u"))
+TOPICS = (vocabulary.TopicName("t"), vocabulary.TopicName("u"))
 KEYS = (None, b"a", b"b", b"c", b"d", b"e")
-BROKERS = tuple(Broker(name) for name in ("b1", "b2", "b3", "b4"))
+BROKERS = tuple(vocabulary.Broker(name) for name in ("b1", "b2", "b3", "b4"))
 RACKS = ("east", "west")
-GROUPS = (Group("g"), Group("h"))
-POLICY_NAMES = (PolicyName("racks"), PolicyName("plain"), PolicyName("unknown"))
+GROUPS = (vocabulary.Group("g"), vocabulary.Group("h"))
+POLICY_NAMES = (
+    vocabulary.PolicyName("racks"),
+    vocabulary.PolicyName("plain"),
+    vocabulary.PolicyName("unknown"),
+)
 
 
 class Walker:
-    """Generates one random scenario, and runs each new step on the reference.
+    """Generates one random scenario, choosing each step from the reference's current state."""
 
-    The next step is chosen from the state that results.
-    """
-
-    def __init__(self, chance: Random, begun: World) -> None:
+    def __init__(self, chance: Random, begun: Backend) -> None:
         self.chance = chance
         self.steps: list[Step] = []
         self.brokers: list[str] = []
         self.remembered: set[str] = set()
         self.clock = 100
-        self._outside = WorldOfRun(begun)
+        self._outside = RunEnvironment(begun)
         self._fronts: dict[str, Frontend] = {}
         self.taken: tuple[Command, ...] = ()
         """The commands that the last `take_journal` returned, until they are replayed."""
@@ -67,9 +49,9 @@ class Walker:
         """For each range, the cursor that its last read returned."""
 
     @property
-    def now(self) -> Millis:
+    def now(self) -> vocabulary.Millis:
         """The simulated time, in milliseconds."""
-        return Millis(self.clock)
+        return vocabulary.Millis(self.clock)
 
     def rarely(self) -> bool:
         """Return True with probability 1/15."""
@@ -92,22 +74,22 @@ class Walker:
         """Return the reference's frontend for the named broker."""
         return self._fronts[broker]
 
-    def take(self, step: Step) -> None:
+    def add_step(self, step: Step) -> None:
         """Execute a step on the reference, and append it to the random scenario."""
         self.steps.append(step)
-        if not isinstance(step, Call):
-            self._outside.take(step)
+        if not isinstance(step, BrokerCall):
+            self._outside.apply_event(step)
             return
         _, ours = self._outside.arguments(step.args, is_logged=False)
-        asked = Asked(OPERATIONS[step.op], ours, step.faults, step.now)
+        asked = CallInput(OPERATIONS[step.op], ours, step.faults, step.now)
         front = BLANK if step.op == "open" else self._fronts[step.broker]
-        found = foreseen(asked, front, self._outside.world)
+        found = predict(asked, front, self._outside.world)
         if found.exchanges:
             self._outside.world = found.exchanges[-1].world
         self._fronts[step.broker] = found.front
         self._remember(step, found.reply)
 
-    def _remember(self, step: Call, reply: object) -> None:
+    def _remember(self, step: BrokerCall, reply: object) -> None:
         """Save the journal or the cursor in a reply, for use by later calls."""
         if step.op == "take_journal" and isinstance(reply, tuple):
             self.taken = reply
@@ -115,13 +97,13 @@ class Walker:
         if cursor is not None:
             self.cursors[step.args["range"]] = cursor
 
-    def listed(self, broker: str | None = None) -> Metadata:
+    def metadata(self, broker: str | None = None) -> Metadata:
         """Return the control plane's metadata or, if a broker is named, that of its view."""
         if not self.brokers or (broker is None and self.mode != "memory"):
             return merged(self._outside.world.authority)
         return merged(self._fronts[broker or self.brokers[0]].view)
 
-    def one(self, some: Iterable[Value], other: Value) -> Value:
+    def choose(self, some: Iterable[Value], other: Value) -> Value:
         """Choose one element of `some` at random; return `other` if there is none."""
         found = sorted(some)  # type: ignore[type-var] # ids compare
         return self.chance.choice(found) if found else other
@@ -130,28 +112,28 @@ class Walker:
         """Pick a random range id, usually one that the broker's view lists."""
         if self.rarely():
             return RangeId(self.topic(), Sequence(self.chance.randrange(9)))
-        return self.one(self.listed(broker).ranges, RangeId(TOPICS[0], Sequence(0)))
+        return self.choose(self.metadata(broker).ranges, RangeId(TOPICS[0], Sequence(0)))
 
     def active_ranges(self) -> list[RangeId]:
         """Return the sorted ids of the ranges that are active in the control plane."""
-        listed = self.listed().ranges.items()
+        listed = self.metadata().ranges.items()
         return sorted(key for key, one in listed if one.state.value == "active")
 
     def active_range(self, broker: str) -> RangeId:
         """Draw the id of an active range, if there is one."""
-        listed = self.listed(broker).ranges.items()
+        listed = self.metadata(broker).ranges.items()
         active = [key for key, one in listed if one.state.value == "active"]
-        return self.one(active, RangeId(TOPICS[0], Sequence(0)))
+        return self.choose(active, RangeId(TOPICS[0], Sequence(0)))
 
     def segment_id(self, broker: str | None = None) -> SegmentId:
         """Pick a random segment id, usually one that is listed in a view or cached as a head."""
         if self.rarely():
             root = RangeId(self.topic(), Sequence(0))
             return SegmentId(root, Sequence(self.chance.randrange(5)))
-        known = set(self.listed(broker).segments)
+        known = set(self.metadata(broker).segments)
         if broker is not None:
             known |= {head.id for head in self._fronts[broker].heads.values()}
-        return self.one(known, SegmentId(RangeId(TOPICS[0], Sequence(0)), Sequence(0)))
+        return self.choose(known, SegmentId(RangeId(TOPICS[0], Sequence(0)), Sequence(0)))
 
     def head_id(self, broker: str) -> SegmentId:
         """Pick a random segment id, usually one that the broker appends to or is fencing."""
@@ -159,13 +141,15 @@ class Walker:
         known = {head.id for head in front.heads.values()}
         known |= {fencing.segment_id for fencing in front.fencing.values()}
         return (
-            self.one(known, self.segment_id(broker)) if self.mostly() else self.segment_id(broker)
+            self.choose(known, self.segment_id(broker))
+            if self.mostly()
+            else self.segment_id(broker)
         )
 
     def segment_and_start(self) -> tuple[SegmentId, Offset]:
         """Draw a segment id from the control plane, and return it with its start offset."""
         segment_id = self.segment_id()
-        known = self.listed().segments.get(segment_id)
+        known = self.metadata().segments.get(segment_id)
         return segment_id, Offset(0) if known is None else known.start_offset
 
     def end_of(self, segment_id: SegmentId, start: Offset) -> Offset:
@@ -173,7 +157,7 @@ class Walker:
         log = self._outside.world.logs.get(segment_id)
         return start if log is None else log.end
 
-    def topic(self) -> TopicName:
+    def topic(self) -> vocabulary.TopicName:
         """Draw a topic name, usually of the topic that exists from the start."""
         return self.chance.choices(TOPICS, (5, 1))[0]
 
@@ -181,18 +165,18 @@ class Walker:
         """Pick a random offset from 0 to 7."""
         return Offset(self.chance.randrange(8))
 
-    def records(self) -> tuple[Record, ...]:
+    def records(self) -> tuple[vocabulary.Record, ...]:
         """Draw one to four records; some are long, so that segments fill up."""
         return tuple(
-            Record(self.chance.choice(KEYS), b"v" * self.chance.choice((0, 1, 1, 90)))
+            vocabulary.Record(self.chance.choice(KEYS), b"v" * self.chance.choice((0, 1, 1, 90)))
             for _ in range(self.chance.choice((1, 1, 2, 4)))
         )
 
-    def some_brokers(self) -> tuple[Broker, ...]:
+    def some_brokers(self) -> tuple[vocabulary.Broker, ...]:
         """Draw one to three brokers on which to place segments."""
         return tuple(self.chance.sample(BROKERS, self.chance.choice((1, 2, 3, 3))))
 
-    def attributes(self) -> Map[Broker, Attributes]:
+    def attributes(self) -> Map[vocabulary.Broker, vocabulary.Attributes]:
         """Draw a rack for some of the brokers; the others get no attributes."""
         return Map({one: Map({"rack": self.chance.choice(RACKS)}) for one in self.some_brokers()})
 
@@ -209,7 +193,7 @@ class Walker:
             "view": ViewOf(),
         }
 
-    def roll(self, broker: str) -> Roll:
+    def roll(self, broker: str) -> vocabulary.Roll:
         """Pick a random roll (a request to close a segment), usually a pending one.
 
         Otherwise the roll is for the segment that the broker appends to, or for any other segment.
@@ -222,14 +206,14 @@ class Walker:
         if found is not None:
             return found
         segment_id = self.segment_id(broker)
-        return Roll(segment_id.range_id, segment_id, BROKERS[0], self.offset())
+        return vocabulary.Roll(segment_id.range_id, segment_id, BROKERS[0], self.offset())
 
     def command(self) -> Command:
         """Pick a random command that another party could send to the control plane."""
         segment_id, range_id = self.segment_id(), self.active_range(self.brokers[0])
-        listed = self.listed().segments.get(segment_id)
+        listed = self.metadata().segments.get(segment_id)
         start = Offset(0) if listed is None else listed.start_offset
-        length = Count(self.chance.randrange(4))
+        length = vocabulary.Count(self.chance.randrange(4))
         new = SegmentId(range_id, Sequence(self.chance.randrange(5)))
         return self.chance.choice(
             (
@@ -252,7 +236,7 @@ class Walker:
     def heal_command(self) -> Command:
         """Draw a command of the heal coordinator, which moves replicas and seals segments."""
         segment_id = self.segment_id()
-        length = Count(self.chance.randrange(4))
+        length = vocabulary.Count(self.chance.randrange(4))
         if self.evenly():
             return commands.SetSegmentReplicas(segment_id, self.some_brokers())
         return commands.SealSegment(segment_id, length, ByteSize(length * 40), self.now)
@@ -265,16 +249,16 @@ class Walker:
     def position(self, range_id: RangeId) -> CommittedPosition:
         """Pick a random cursor for a consumer: where it last stopped, the start, or anywhere."""
         last = self.cursors.get(range_id)
-        if last is not None and last != DONE and self.evenly():
+        if last is not None and last != vocabulary.DONE and self.evenly():
             found: CommittedPosition = last
             return found
         if self.evenly():
-            return START
-        return Cursor(self.chance.randrange(3), self.offset())
+            return vocabulary.START
+        return vocabulary.Cursor(self.chance.randrange(3), self.offset())
 
     def segments(self, broker: str) -> tuple[tuple[SegmentId, Segment], ...]:
         """Pick one or two random segments with their ids, as the argument of `request_rolls`."""
-        known = self.listed(self.chance.choice((None, broker))).segments
+        known = self.metadata(self.chance.choice((None, broker))).segments
         ids = sorted(known)
         chosen = sorted(self.chance.sample(ids, min(len(ids), self.chance.choice((1, 2)))))
         return tuple((one, known[one]) for one in chosen)

@@ -10,9 +10,9 @@ from types import MappingProxyType
 from typing import Any
 
 from malachi_model.checker.model.calls.calls import OPTIONS
-from malachi_model.checker.model.calls.terms import Term, fields, text_of
-from malachi_model.checker.model.calls.wire_codecs import Codec, fields_writer, once, record_of
-from malachi_model.checker.model.calls.wire_values import BOOK, as_listed, parts_of, record_codec
+from malachi_model.checker.model.calls.terms import Term, fields, to_json_bytes
+from malachi_model.checker.model.calls.wire_codecs import Codec, fields_writer, memoize, record_of
+from malachi_model.checker.model.calls.wire_values import BOOK, as_listed, codecs_of, record_codec
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
@@ -39,7 +39,7 @@ class State:
     view: Metadata
 
 
-merged: Callable[[vnodes.View], Metadata] = once(lambda view: as_listed(vnodes.merged(view)))
+merged: Callable[[vnodes.View], Metadata] = memoize(lambda view: as_listed(vnodes.merged(view)))
 """Merges the metadata of all vnodes of a view, with caching."""
 
 
@@ -57,7 +57,7 @@ def state_of(front: Frontend) -> State:
     )
 
 
-PARTS: Mapping[str, Codec[Any]] = MappingProxyType(parts_of(State))
+PARTS: Mapping[str, Codec[Any]] = MappingProxyType(codecs_of(State))
 """Maps each field of a frontend's state to the codec that converts it to and from JSON."""
 state: Codec[State] = record_of(State, **PARTS)
 
@@ -78,11 +78,12 @@ class StateReader:
         missing = [name for name in self.names if name not in found]
         if missing or found.keys() - PARTS.keys():
             state.decode(term, path)
-        return {name: self._part(name, found[name], path) for name in self.names}
+        return {name: self._decode_field(name, found[name], path) for name in self.names}
 
-    def _part(self, name: str, term: Term, path: str) -> object:
+    def _decode_field(self, name: str, term: Term, path: str) -> object:
+        """Decode one field of the state, or reuse its last value if the text is the same."""
         # Texts are compared, not terms: Python holds 1 for equal to true.
-        text = text_of(term)
+        text = to_json_bytes(term)
         last = self._last.get(name)
         if last is not None and last[0] == text:
             return last[1]
@@ -92,25 +93,25 @@ class StateReader:
 
 
 ONCE: Mapping[str, Codec[Any]] = MappingProxyType(
-    {name: replace(codec, encode=once(codec.encode)) for name, codec in PARTS.items()}
+    {name: replace(codec, encode=memoize(codec.encode)) for name, codec in PARTS.items()}
 )
 """The codec of each field of a state, with a cache: an unchanged value is encoded once."""
 _write = fields_writer({name: codec for name, codec in ONCE.items() if name != "view"}, "it.{}")
-TEXTS = tuple((name, once(text_of)) for name in PARTS)
+TEXTS = tuple((name, memoize(to_json_bytes)) for name in PARTS)
 SHAPE = b"{%b}" % b",".join(b'"%b":%%b' % name.encode() for name in PARTS)
 """The JSON template of a frontend's state, with a placeholder for each field's value."""
 
 
-@once
-def written(front: Frontend) -> dict[str, Term]:
+@memoize
+def encode_state(front: Frontend) -> dict[str, Term]:
     """Encode the state of a frontend as a dict of JSON values."""
     found = _write(front)
     found["view"] = ONCE["view"].encode(merged(front.view))
     return found
 
 
-@once
-def written_text(front: Frontend) -> bytes:
+@memoize
+def encode_state_text(front: Frontend) -> bytes:
     """Encode the state of a frontend as JSON text."""
-    terms = written(front)
+    terms = encode_state(front)
     return SHAPE % tuple([text(terms[name]) for name, text in TEXTS])

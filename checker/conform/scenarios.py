@@ -11,9 +11,9 @@ from functools import cache
 from importlib.resources import files
 from pathlib import Path
 
-from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf
-from malachi_model.checker.model.calls.calls import PROFILES, Profile, opened_with
-from malachi_model.checker.model.calls.environment import Fault, World
+from malachi_model.checker.conform.steps import BrokerCall, Fork, Load, StateCheck, Step, ViewOf
+from malachi_model.checker.model.calls.calls import PROFILES, Profile, plain_options
+from malachi_model.checker.model.calls.environment import Backend, Injected
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, write_args
@@ -21,9 +21,9 @@ from malachi_model.checker.model.calls.recorded_calls import answer as written_r
 from malachi_model.checker.model.calls.recording_codecs import form_of
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases.call_cases import begun as case_begun
-from malachi_model.checker.model.cases.case_files import located, parse, read
+from malachi_model.checker.model.cases.case_files import locate_error, parse, read
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
-from malachi_model.checker.model.cases.machine import Called, options_of, written_args
+from malachi_model.checker.model.cases.machine import MadeCall, encode_args, options_of
 from malachi_model.checker.model.cases.recordings import case_of_recording
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
@@ -38,7 +38,7 @@ class Scenario:
     """A test scenario: its id, its initial environment and its steps."""
 
     id: str
-    world: World
+    world: Backend
     steps: tuple[Step, ...]
     clauses: tuple[str, ...] = ()
     about: str = ""
@@ -60,12 +60,14 @@ class Scenario:
     @property
     def ops(self) -> frozenset[str]:
         """The names of the calls that the scenario makes."""
-        return frozenset(step.op for step in self.steps if isinstance(step, Call))
+        return frozenset(step.op for step in self.steps if isinstance(step, BrokerCall))
 
     @property
     def brokers(self) -> int:
         """The number of brokers that the scenario opens."""
-        return len({step.broker for step in self.steps if isinstance(step, Call | Load | Fork)})
+        return len(
+            {step.broker for step in self.steps if isinstance(step, BrokerCall | Load | Fork)}
+        )
 
     @property
     def called_profiles(self) -> frozenset[Profile]:
@@ -94,7 +96,7 @@ def scenario_of(name: str, case: CallCase) -> Scenario:
     begun, called = run.caller.machine.world, run.calls()
     heading = case.heading
     about = heading.about or heading.name
-    return Scenario(name, begun, tuple(played(called)), heading.clauses, about)
+    return Scenario(name, begun, tuple(case_steps(called)), heading.clauses, about)
 
 
 def scenario_of_recording(path: Path) -> Scenario:
@@ -102,50 +104,52 @@ def scenario_of_recording(path: Path) -> Scenario:
     return scenario_of(path.stem, case_of_recording(path))
 
 
-def played(called: Iterable[Called]) -> Iterator[Step]:
+def case_steps(called: Iterable[MadeCall]) -> Iterator[Step]:
     """Yield the steps for a case's calls; a restart repeats the frontend's last `open`."""
-    last: dict[str, Called] = {}
+    last: dict[str, MadeCall] = {}
     for one in called:
         if one.call == "open":
             last[one.frontend] = one
         yield from steps_of(last[one.frontend] if one.call == "restart" else one)
 
 
-def steps_of(called: Called) -> Iterator[Step]:
+def steps_of(called: MadeCall) -> Iterator[Step]:
     """Yield the scenario steps for one call of a case; none if it concerns no broker."""
     broker, args = called.frontend, called.args
     match called.call:
         case "open":
             options, keeps_journal = options_of(**args)
-            yield Call(broker, "open", opened_with(options) | {"view": ViewOf()})
+            yield BrokerCall(broker, "open", plain_options(options) | {"view": ViewOf()})
             if keeps_journal and called.shown == "ok":
-                yield Call(broker, "journal")
+                yield BrokerCall(broker, "journal")
         case "refresh":
-            yield from refreshed(called)
+            yield from refresh_steps(called)
         case "put_cache":
             view = ViewOf(None, args["blank"])
-            yield Call(broker, "put_cache", {"view": view, "unreachable": args["unreachable"]})
+            yield BrokerCall(
+                broker, "put_cache", {"view": view, "unreachable": args["unreachable"]}
+            )
         case name if name in BY_OTHERS:
             yield OuterEvent(name, args)
         case "domain_violations" if args["over"] is not None:
-            yield Call(broker, "domain_violations_over", {"view": ViewOf()})
+            yield BrokerCall(broker, "domain_violations_over", {"view": ViewOf()})
         case "domain_violations":
-            yield Call(broker, "domain_violations")
+            yield BrokerCall(broker, "domain_violations")
         case name if name in ARGUMENTS:
-            yield Call(broker, name, args, called.faults)
+            yield BrokerCall(broker, name, args, called.faults)
         case _:
             return
 
 
-def refreshed(called: Called) -> Iterator[Step]:
+def refresh_steps(called: MadeCall) -> Iterator[Step]:
     """Yield the four calls by which a frontend refreshes its view of the control plane."""
     broker, unread = called.frontend, called.args["unreachable"]
     replayed = form_of(Map[str, tuple[Command, ...]]).decode(called.shown, "reply")
     view = ViewOf(called.args["snapshot"], unread)
-    yield Call(broker, "take_journal")
-    yield Call(broker, "put_cache", {"view": view, "unreachable": unread})
-    yield Call(broker, "replay_journal", {"commands": replayed["replayed"]})
-    yield Call(broker, "drop_stale_active_segments")
+    yield BrokerCall(broker, "take_journal")
+    yield BrokerCall(broker, "put_cache", {"view": view, "unreachable": unread})
+    yield BrokerCall(broker, "replay_journal", {"commands": replayed["replayed"]})
+    yield BrokerCall(broker, "drop_stale_active_segments")
 
 
 SUITES = "malachi_model.checker.conform.suites"
@@ -154,11 +158,8 @@ RECORDED = ".jsonl"
 
 
 @cache
-def shipped() -> tuple[Scenario, ...]:
-    """Return the shipped scenarios, sorted by id.
-
-    The id is the name of the file, and never changes.
-    """
+def shipped_scenarios() -> tuple[Scenario, ...]:
+    """Return the shipped scenarios, sorted by id. An id is the file's name, and never changes."""
     return tuple(map(shipped_named, shipped_names()))
 
 
@@ -194,7 +195,7 @@ def of_text(name: str, text: str) -> Scenario:
     return scenario_of(name, case)
 
 
-def of_paths(paths: Iterable[Path]) -> Iterator[Scenario]:
+def read_scenarios(paths: Iterable[Path]) -> Iterator[Scenario]:
     """Yield the scenarios in these files and folders. Raises MalformedError.
 
     A scenario is a case file that lists calls, or a recording. Other files in a folder are skipped.
@@ -207,11 +208,13 @@ def of_paths(paths: Iterable[Path]) -> Iterator[Scenario]:
             raise MalformedError(f"{path}: expected a case (.toml) or a recording (.jsonl)")
         inside = path.rglob("*") if path.is_dir() else [path]
         saved = (each for each in sorted(inside) if each.suffix in {SUFFIX, RECORDED})
-        for file, named in {as_calls(each, is_named=each == path): each for each in saved}.items():
-            yield replace(of_file(file), path=named)
+        for file, named in {
+            playable_file(each, is_named=each == path): each for each in saved
+        }.items():
+            yield replace(read_scenario(file), path=named)
 
 
-def as_calls(path: Path, *, is_named: bool) -> Path:
+def playable_file(path: Path, *, is_named: bool) -> Path:
     """Return the file to play for a saved run: the recording beside `path`, or else `path`.
 
     `findings --out` writes such a recording beside each case file.
@@ -223,10 +226,10 @@ def as_calls(path: Path, *, is_named: bool) -> Path:
     try:
         return path if stem == path.stem and isinstance(parse(read(path)), CallCase) else recording
     except MalformedError:
-        return path  # `of_file` reports it with its place
+        return path  # `read_scenario` reports it with its place
 
 
-def of_file(path: Path) -> Scenario:
+def read_scenario(path: Path) -> Scenario:
     """Read a case or a recording from a file as a scenario."""
     written = ""
     try:
@@ -235,7 +238,7 @@ def of_file(path: Path) -> Scenario:
         written = read(path)
         return replace(of_text(path.stem, written), path=path)
     except MalformedError as error:
-        raise MalformedError(located(path, written, error)) from None
+        raise MalformedError(locate_error(path, written, error)) from None
 
 
 class UnwritableError(Exception):
@@ -248,36 +251,31 @@ def case_of(scenario: Scenario, steps: tuple[Step, ...], about: str = "") -> Cal
     vnodes = None if len(ring) == 1 else tuple((vnode, token) for token, vnode in ring)
     plane = Plane(scenario.world.mode, vnodes, dict(scenario.world.policies))
     heading = Heading(scenario.id, about or scenario.about, scenario.clauses)
-    return CallCase(heading, plane, tuple(each for step in steps for each in written(step)))
+    return CallCase(heading, plane, tuple(each for step in steps for each in to_case_steps(step)))
 
 
-def written(step: Step) -> Iterator[CallStep]:
+def to_case_steps(step: Step) -> Iterator[CallStep]:
     """Yield the case steps that represent one scenario step."""
     match step:
-        case Call():
-            yield called(step)
+        case BrokerCall():
+            yield to_case_call(step)
         case OuterEvent(call, args):
-            yield CallStep("f1", call, written_args(call, args))
-        case Load() | Fork() | Look():
+            yield CallStep("f1", call, encode_args(call, args))
+        case Load() | Fork() | StateCheck():
             raise UnwritableError("a case cannot load, copy or inspect a broker's state")
 
 
-def around(call: str, /, **args: object) -> CallStep:
-    """Return the step of a case file in which another party, not the tested broker, acts."""
-    return CallStep("f1", call, written_args(call, args))
-
-
-def called(step: Call) -> CallStep:
+def to_case_call(step: BrokerCall) -> CallStep:
     """Convert a scenario's call to a case step."""
     if step.op == "domain_violations_over":
         return CallStep(step.broker, "domain_violations", {"over": "authority"})
     args = write_args(ARGUMENTS[step.op], step.args)
     if step.op == "put_cache":
-        args |= installed(step.args["view"])
-    return CallStep(step.broker, step.op, args, answers(step.faults))
+        args |= view_arguments(step.args["view"])
+    return CallStep(step.broker, step.op, args, fault_answers(step.faults))
 
 
-def installed(view: ViewOf) -> dict[str, Term]:
+def view_arguments(view: ViewOf) -> dict[str, Term]:
     """Return the arguments that describe the view of a `put_cache` call in a case file.
 
     They list only the vnodes that could not be read. Raises UnwritableError for an older view.
@@ -287,7 +285,7 @@ def installed(view: ViewOf) -> dict[str, Term]:
     return {"blank": list(view.blank)} if view.blank else {}
 
 
-def answers(faults: tuple[Fault, ...]) -> dict[str, Term]:
+def fault_answers(faults: tuple[Injected, ...]) -> dict[str, Term]:
     """Convert a call's injected faults to the answers that a case file lists for that call.
 
     They are keyed by the kind of effect, such as `command` or `read`.

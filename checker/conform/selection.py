@@ -6,13 +6,18 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from malachi_model.checker.conform.configuration import Adapter
-from malachi_model.checker.conform.defensive import DEFENSIVE, tamed
-from malachi_model.checker.conform.known_failures import Known, KnownError, read_known
+from malachi_model.checker.conform.configuration import AdapterSpec
+from malachi_model.checker.conform.defensive import DEFENSIVE, realistic_scenario
+from malachi_model.checker.conform.known_failures import KnownError, KnownFailure, read_known
 from malachi_model.checker.conform.messages import Level, Limits
 from malachi_model.checker.conform.probes import probes
 from malachi_model.checker.conform.reports.summary import Rerun
-from malachi_model.checker.conform.scenarios import Scenario, of_paths, shipped_named, shipped_names
+from malachi_model.checker.conform.scenarios import (
+    Scenario,
+    read_scenarios,
+    shipped_named,
+    shipped_names,
+)
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.conform.walks import WalkKind, walk, walks
 from malachi_model.checker.model.calls.calls import PROFILES, Profile
@@ -25,10 +30,10 @@ FOUNDATION: frozenset[Profile] = frozenset({"core", "plan"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Settings:
+class ConformSettings:
     """The settings of a conformance run. Fields are named after the options of `conform run`."""
 
-    adapter: Adapter
+    adapter: AdapterSpec
     rerun: Rerun
     """The `conform run` command line that plays one of the scenarios again."""
     config: Path | None = None
@@ -56,18 +61,17 @@ class Settings:
         return OF_FRONTENDS.intersection(self.repairs)
 
     def available(self) -> list[Scenario]:
-        """Return the scenarios to select from: the user's files, or the shipped and random ones.
-
-        Raises CommandError.
-        """
+        """Return the user's scenarios, or the shipped and random ones. Raises CommandError."""
         profiles = profiles_named(self.profiles)
         try:
-            known = list(of_paths(self.files))
+            known = list(read_scenarios(self.files))
         except MalformedError as error:
             raise CommandError(str(error)) from None
         if not self.files:
-            drawn = walks(profiles, self.walks, self.seed) if may_draw(self.only) else ()
-            wanted = (name for name in shipped_names() if is_wanted(name, self.only))
+            drawn = (
+                walks(profiles, self.walks, self.seed) if needs_random_scenarios(self.only) else ()
+            )
+            wanted = (name for name in shipped_names() if name_matches(name, self.only))
             own = (each.scenario for each in probes() if each.repair in self.demanded)
             known = [*own, *map(shipped_named, wanted), *drawn]
         names = {one.id for one in known}
@@ -78,7 +82,9 @@ class Settings:
         """Return each `--scenarios` and `--only` option that matches none of these scenarios."""
         files = [one.path for one in scenarios if one.path is not None]
         empty = (each for each in self.files if not any(one.is_relative_to(each) for one in files))
-        unused = (each for each in self.only if not any(is_named(one, [each]) for one in scenarios))
+        unused = (
+            each for each in self.only if not any(id_matches(one, [each]) for one in scenarios)
+        )
         return (*(f"--scenarios {each}" for each in empty), *(f"--only {each}" for each in unused))
 
     def chosen(self, scenarios: Iterable[Scenario]) -> list[Scenario]:
@@ -90,19 +96,20 @@ class Settings:
         has_others = {*self.profiles} != {DEFENSIVE}
 
         def is_in_a_profile(one: Scenario) -> bool:
+            """Return whether the selected profiles include this scenario."""
             is_spoken_for = bool(wanted.intersection(one.spoken_for)) or not one.spoken_for
             if has_others and is_spoken_for and wanted | FOUNDATION >= one.called_profiles:
                 return True
-            return is_defensive and tamed(one) is not one
+            return is_defensive and realistic_scenario(one) is not one
 
         return [
             one if is_defensive or one.path else replace(one, may_be_tamed=True)
             for one in scenarios
-            if is_named(one, self.only) and is_in_a_profile(one)
+            if id_matches(one, self.only) and is_in_a_profile(one)
         ]
 
 
-def known_failures(path: Path | None) -> tuple[Known, ...]:
+def known_failures(path: Path | None) -> tuple[KnownFailure, ...]:
     """Read the list of known failures, if a path is given. Raises CommandError."""
     try:
         return () if path is None else read_known(path)
@@ -121,7 +128,7 @@ def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:
     return tuple(one for one in PROFILES if not names or one in names)
 
 
-def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> None:
+def refuse_unmatched(known: Iterable[KnownFailure], scenarios: Sequence[Scenario]) -> None:
     """Raise CommandError if a known failure names a scenario that does not exist.
 
     Scenarios that are generated, at random or from a scope's transitions, are exempt: not every run
@@ -134,32 +141,29 @@ def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> N
                 raise CommandError(f"the known failures name an unknown scenario, {name!r}")
 
 
-def may_draw(only: Sequence[str]) -> bool:
+def needs_random_scenarios(only: Sequence[str]) -> bool:
     """Return whether the `--only` patterns need the random scenarios to be generated.
 
     Generating them is slow. It is skipped if each pattern either cannot match a random scenario or
     is the exact name of one.
     """
     return not only or any(
-        not WALK.fullmatch(pattern) and may_begin(pattern, "walk-") for pattern in only
+        not WALK.fullmatch(pattern) and may_match_prefix(pattern, "walk-") for pattern in only
     )
 
 
-def may_begin(pattern: str, prefix: str) -> bool:
-    """Return whether a glob pattern could match a name that begins with `prefix`.
-
-    Only the text before the first wildcard is considered.
-    """
+def may_match_prefix(pattern: str, prefix: str) -> bool:
+    """Return whether a glob, up to its first wildcard, fits names that begin with `prefix`."""
     begun = re.split(r"[*?[]", pattern, maxsplit=1)[0]
     return begun.startswith(prefix) or (begun != pattern and prefix.startswith(begun))
 
 
-def is_named(scenario: Scenario, only: Sequence[str]) -> bool:
+def id_matches(scenario: Scenario, only: Sequence[str]) -> bool:
     """Return whether a scenario's id matches one of the patterns; True if there are none."""
-    return is_wanted(scenario.id, only)
+    return name_matches(scenario.id, only)
 
 
-def is_wanted(name: str, only: Sequence[str]) -> bool:
+def name_matches(name: str, only: Sequence[str]) -> bool:
     """Return whether a name matches one of the patterns; True if there are none."""
     return not only or any(fnmatchcase(name, pattern) for pattern in only)
 

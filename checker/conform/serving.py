@@ -10,43 +10,19 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, BinaryIO, cast
 
-from malachi_model.checker.conform import messages
+from malachi_model.checker.conform import messages, reported_state
 from malachi_model.checker.conform.channel import AnswerFun
 from malachi_model.checker.conform.messages import Message
 from malachi_model.checker.conform.pipes_and_sockets import HOST, PORT, TOKEN
-from malachi_model.checker.conform.reported_state import (
-    BLANK,
-    PARTS,
-    State,
-    options,
-    state,
-    written,
-)
+from malachi_model.checker.conform.reported_state import options, state
 from malachi_model.checker.conform.variants import FETCH, with_repairs
+from malachi_model.checker.model.calls import environment, terms
 from malachi_model.checker.model.calls.calls import Kind
-from malachi_model.checker.model.calls.environment import (
-    ANSWERS,
-    EFFECTS,
-    CommandAnswer,
-    CommandEffect,
-    Effect,
-    Environment,
-    Installed,
-    PolicyEffect,
-    Settled,
-    world_of,
-)
+from malachi_model.checker.model.calls.environment import ANSWERS, Effect, Performed, PolicyEffect
 from malachi_model.checker.model.calls.operations import OPERATIONS, Operation
-from malachi_model.checker.model.calls.recorded_calls import owned
-from malachi_model.checker.model.calls.repairs import decided
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    Term,
-    count,
-    read_line,
-    text,
-    write_line,
-)
+from malachi_model.checker.model.calls.recorded_calls import owned_by
+from malachi_model.checker.model.calls.repairs import decide_command
+from malachi_model.checker.model.calls.terms import MalformedError, Term, count, text
 from malachi_model.checker.model.calls.wire_values import as_view, ring
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference import vnodes
@@ -68,7 +44,7 @@ class CrashError(Exception):
         self.kind = kind
 
 
-class Remote(Environment):
+class HarnessEffects(environment.Environment):
     """The control plane and stores as seen by one call: each request goes to the harness."""
 
     def __init__(self, number: Term, now: Millis, ask: AnswerFun, repairs: Collection[str]) -> None:
@@ -78,27 +54,30 @@ class Remote(Environment):
         self._repairs = repairs
         self._count = 0
 
-    def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
+    def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
         """Send one request (such as a command or a read) to the harness; return the answer."""
         answer: Any = ANSWERS[kind].decode(
-            self._asked(kind, EFFECTS[kind].encode(effect)), "answer"
+            self._request(kind, environment.EFFECTS[kind].encode(effect)), "answer"
         )
-        if isinstance(answer, CommandAnswer) and isinstance(effect, CommandEffect):
+        if isinstance(answer, environment.CommandAnswer) and isinstance(
+            effect, environment.CommandEffect
+        ):
             match answer.view:
-                case Installed(told):
+                case environment.Installed(told):
                     view = as_view(told)
                 case "apply":
-                    view = self._applied(view, effect.command)
+                    view = self._view_after(view, effect.command)
                 case "keep":
                     pass
-        return Settled(self.world, answer, view)
+        return Performed(self.world, answer, view)
 
-    def _asked(self, kind: str, args: Term) -> Term:
+    def _request(self, kind: str, args: Term) -> Term:
+        """Send an effect to the harness, and return the value of its answer."""
         self._count += 1
         asked: Message = {"type": "effect", "id": self._count, "call": self._number, "kind": kind}
         return self._ask(asked | {"args": args})["value"]
 
-    def _applied(self, view: View, command: Command) -> View:
+    def _view_after(self, view: View, command: Command) -> View:
         """Return the view after the control plane has answered a command.
 
         With the repair REP-1 the command's topic is fetched; otherwise the command is applied to
@@ -106,19 +85,19 @@ class Remote(Environment):
         """
         topic = vnodes.topic_of(command)
         if FETCH in self._repairs and topic is not None:
-            said = self._asked(messages.FETCH, {"topic": topic})
+            said = self._request(messages.FETCH, {"topic": topic})
             if (listed := messages.FETCHED.decode(said, "answer")) is not None:
                 return with_topic(view, as_view(listed), topic)
-        return decided(self._repairs, partial(vnodes.submit, now=self.now), view, command)[0]
+        return decide_command(self._repairs, partial(vnodes.submit, now=self.now), view, command)[0]
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
         """Ask the harness for the topic policy with this name; None if there is none."""
-        answer = self.settled("policy", PolicyEffect(name), self.world.authority).answer
+        answer = self.carry_out("policy", PolicyEffect(name), self.world.authority).answer
         assert answer is None or isinstance(answer, TopicPolicy)
         return answer
 
 
-ELSEWHERE = world_of("raft")
+ELSEWHERE = environment.new_backend("raft")
 """A placeholder for the environment; the real one is simulated by the harness."""
 
 
@@ -130,7 +109,7 @@ class ReferenceAdapter:
     brokers: dict[str, Frontend]
     implementation: str = IMPLEMENTATION
     token: str = ""
-    blank: Frontend = BLANK
+    blank: Frontend = reported_state.BLANK
     repairs: Collection[str] = ()
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
@@ -139,8 +118,8 @@ class ReferenceAdapter:
         if kind == "call":
             return self._call(message, effect)
         if kind == "snapshot":
-            front = self._front(message)
-            return self._said("state", message, written(front))
+            front = self._frontend(message)
+            return self._response("state", message, reported_state.encode_state(front))
         if kind == "hello":
             return self._welcome()
         if kind == "bye":
@@ -149,11 +128,12 @@ class ReferenceAdapter:
         return {"type": "ready", "id": message["id"]}
 
     def _prepare(self, kind: str, message: Message) -> None:
+        """Execute a `reset`, `load` or `fork` message."""
         match kind:
             case "reset":
                 self.brokers.clear()
             case "load":
-                self.brokers[text(message["broker"], "broker")] = frontend_told(
+                self.brokers[text(message["broker"], "broker")] = loaded_frontend(
                     message, self.blank.options
                 )
             case "fork":
@@ -163,12 +143,13 @@ class ReferenceAdapter:
                 raise MalformedError(f"unknown message type {kind[:60]}")
 
     def _call(self, message: Message, effect: AnswerFun) -> Message:
+        """Execute a `call` message on a frontend, and return the reply or the crash."""
         operation = self.operations[text(message["op"], "op")]
         name = text(message["broker"], "broker")
         args = operation.decode(message["args"])
         now = Millis(count(message["now"], "now"))
         front = self.blank if operation.name == "open" else self.brokers[name]
-        effects = Remote(message["id"], now, effect, self.repairs)
+        effects = HarnessEffects(message["id"], now, effect, self.repairs)
         try:
             front, reply = operation.run(front, args, effects)
         except CrashError as error:
@@ -176,18 +157,21 @@ class ReferenceAdapter:
             return {"type": "crash", "id": message["id"], **said}
         if front is not self.blank:
             self.brokers[name] = front
-        answer = self._said("reply", message, operation.reply.encode(reply))
+        answer = self._response("reply", message, operation.reply.encode(reply))
         if "show" in message and name in self.brokers:
-            answer["state"] = written(self.brokers[name])
+            answer["state"] = reported_state.encode_state(self.brokers[name])
         return answer
 
-    def _front(self, message: Message) -> Frontend:
+    def _frontend(self, message: Message) -> Frontend:
+        """Return the frontend that a message names."""
         return self.brokers[text(message["broker"], "broker")]
 
-    def _said(self, kind: str, message: Message, value: Term) -> Message:
+    def _response(self, kind: str, message: Message, value: Term) -> Message:
+        """Return a message of this kind that answers `message` with a value."""
         return {"type": kind, "id": message["id"], "value": value}
 
     def _welcome(self) -> Message:
+        """Return the `welcome` message, with the calls and capabilities of this adapter."""
         return {
             "type": "welcome",
             "protocol": messages.PROTOCOL,
@@ -205,21 +189,21 @@ class ReferenceAdapter:
         }
 
 
-def frontend_told(message: Message, hashing: Options) -> Frontend:
+def loaded_frontend(message: Message, hashing: Options) -> Frontend:
     """Build a frontend from the options, the state and the ring in a `load` message."""
-    found: State = state.decode(message["state"], "state")
+    found: reported_state.State = state.decode(message["state"], "state")
     given = options.decode(message["options"], "options")
     tokens = ring.decode(message["ring"], "ring")
     empty = vnodes.sharded((vnode, token) for token, vnode in tokens)
     hashed = replace(given, position_fun=hashing.position_fun, rank_fun=hashing.rank_fun)
-    return showing(Frontend(hashed, empty), found)
+    return frontend_in_state(Frontend(hashed, empty), found)
 
 
-def showing(front: Frontend, found: State) -> Frontend:
+def frontend_in_state(front: Frontend, found: reported_state.State) -> Frontend:
     """Return a frontend in the state `found`, with the options and the vnode ring of `front`."""
     view = front.view
-    owners = {each: owned(found.view, each, view, found.view.migrating) for each in view.vnodes}
-    parts = {name: getattr(found, name) for name in PARTS}
+    owners = {each: owned_by(found.view, each, view, found.view.migrating) for each in view.vnodes}
+    parts = {name: getattr(found, name) for name in reported_state.PARTS}
     return replace(front, **parts | {"view": replace(view, vnodes=view.vnodes.update(owners))})
 
 
@@ -240,15 +224,17 @@ def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> 
     """Serve messages line by line, until `bye` or the end of the input."""
 
     def send(message: Message) -> None:
-        outgoing.write(write_line(message))
+        """Write one message, and flush it."""
+        outgoing.write(terms.write_line(message))
         outgoing.flush()
 
     def ask(effect: Message) -> Message:
+        """Send an effect to the harness, and read its answer."""
         send(effect)
-        return read_line(incoming.readline())
+        return terms.read_line(incoming.readline())
 
     while line := incoming.readline():
-        answer = adapter.handle(read_line(line), ask)
+        answer = adapter.handle(terms.read_line(line), ask)
         if answer is None:
             return
         send(answer)

@@ -5,21 +5,29 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from malachi_model.checker.conform import messages
+from malachi_model.checker.conform import messages, mismatches, ways
 from malachi_model.checker.conform.breaches import with_clause
-from malachi_model.checker.conform.channel import Channel, ChannelError, Due
+from malachi_model.checker.conform.channel import Channel, ChannelError, ExpectedMessage
 from malachi_model.checker.conform.logged_views import log_of
 from malachi_model.checker.conform.messages import Level, Limits, Message, Welcome
-from malachi_model.checker.conform.mismatches import Finding, clause_of_state, nearest
+from malachi_model.checker.conform.mismatches import CallMismatch
 from malachi_model.checker.conform.oracles import OracleAnswers, Question, UnaskedError
-from malachi_model.checker.conform.reported_state import written, written_text
+from malachi_model.checker.conform.reported_state import encode_state, encode_state_text
 from malachi_model.checker.conform.state_comparison import StateComparison
-from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf, WorldOfRun
-from malachi_model.checker.conform.turns import Turn, orders, same_id
+from malachi_model.checker.conform.steps import (
+    BrokerCall,
+    Fork,
+    Load,
+    RunEnvironment,
+    StateCheck,
+    Step,
+    ViewOf,
+)
+from malachi_model.checker.conform.turns import CallChecker, check_id, reordered_ways
 from malachi_model.checker.conform.variants import NONE, Repairs
-from malachi_model.checker.conform.ways import UNLEARNED, Asked, Branch, Way, planned_after, ways
+from malachi_model.checker.conform.ways import UNLEARNED, Behaviour, CallInput, PossibleState
 from malachi_model.checker.model.calls.calls import Arguments
-from malachi_model.checker.model.calls.environment import World
+from malachi_model.checker.model.calls.environment import Backend
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.operations import OPERATIONS, Operation
 from malachi_model.checker.model.calls.terms import MalformedError, Term
@@ -43,7 +51,7 @@ def greet(channel: Channel, limits: Limits) -> Welcome:
         raise ChannelError("error/protocol", f"sent a wrong welcome: {error}") from None
 
 
-class Session:
+class AdapterSession:
     """One run of a scenario against an adapter.
 
     It simulates the control plane and the stores, and tracks the states in which each tested broker
@@ -54,7 +62,7 @@ class Session:
         self,
         channel: Channel,
         welcome: Welcome,
-        begun: World,
+        begun: Backend,
         level: Level = "L3",
         knowledge: OracleAnswers | None = None,
         repairs: Repairs = NONE,
@@ -63,11 +71,13 @@ class Session:
         self._channel = channel
         self._welcome = welcome
         self._level = level
-        self._outside = WorldOfRun(with_plane(begun, repairs) if repairs.of_plane else begun)
+        self._outside = RunEnvironment(
+            with_plane_repairs(begun, repairs) if repairs.of_plane else begun
+        )
         self._is_logged = welcome.capabilities.view == "log"
         self._is_shown = level == "L3" and welcome.capabilities.show
         """Whether each reply includes the broker's state, so that no snapshot is needed."""
-        self._branches: dict[str, tuple[Branch, ...]] = {}
+        self._branches: dict[str, tuple[PossibleState, ...]] = {}
         """The states in which each broker may be."""
         self._planned: dict[str, frozenset[RangeId]] = {}
         """For each broker, the ranges whose next offset it knows only from `produce_plan`."""
@@ -83,37 +93,38 @@ class Session:
         self._at = 0
         self.calls = 0
 
-    def run(self, steps: Sequence[Step]) -> Finding | None:
+    def run(self, steps: Sequence[Step]) -> CallMismatch | None:
         """Play steps from an empty state; return the first mismatch, or None."""
-        self._oracles, self._blank, self._foresee = self._knowledge.of(universe_of(steps))
-        if (found := self._ready()) is not None:
+        self._oracles, self._blank, self._foresee = self._knowledge.of(storage_brokers(steps))
+        if (found := self._reset()) is not None:
             return found
         for at, step in enumerate(steps):
             self._at = at
             self._later = steps[at + 1] if at + 1 < len(steps) else None
             try:
-                found = self._play(step)
+                found = self._play_step(step)
             except (ChannelError, MalformedError) as error:
-                found = broken_off(error, step.op if isinstance(step, Call) else "")
+                found = channel_mismatch(error, step.op if isinstance(step, BrokerCall) else "")
             if found is not None:
                 return replace(found, step=at, messages=self._number, replies=self._replies)
-        found = self._ready()
+        found = self._reset()
         return None if found is None else replace(found, step=len(steps))
 
     def fronts(self, broker: str) -> tuple[Frontend, ...]:
         """Return the reference states that are consistent with a broker's behaviour so far."""
         return tuple(each.front for each in self._branches.get(broker, ()))
 
-    def _ready(self) -> Finding | None:
+    def _reset(self) -> CallMismatch | None:
         """Reset the adapter; return a mismatch if it answers anything other than `ready`."""
         try:
-            received = self._channel.exchange(messages.reset(self._next()))
+            received = self._channel.exchange(messages.reset(self._next_id()))
             self._expect(received, "ready")
         except (ChannelError, MalformedError) as error:
-            return replace(broken_off(error), messages=self._number)
+            return replace(channel_mismatch(error), messages=self._number)
         return None
 
-    def _next(self) -> int:
+    def _next_id(self) -> int:
+        """Return a new message id."""
         self._number += 1
         return self._number
 
@@ -121,56 +132,58 @@ class Session:
         """Raise MalformedError unless a message has the expected type, fields and id."""
         if messages.type_of(received) != kind:
             raise MalformedError(f"said {messages.type_of(received)[:60]} instead of {kind}")
-        messages.exactly(received, "id", *names)
-        same_id(received, self._number)
+        messages.check_fields(received, "id", *names)
+        check_id(received, self._number)
 
-    def _play(self, step: Step) -> Finding | None:
+    def _play_step(self, step: Step) -> CallMismatch | None:
+        """Play one step, and return its mismatch or None."""
         match step:
-            case Call():
+            case BrokerCall():
                 return self._call(step)
             case Load():
                 return self._load(step)
             case Fork():
                 return self._fork(step)
-            case Look():
+            case StateCheck():
                 return self._judge_state(step.broker, "")
             case OuterEvent():
-                self._outside.take(step)
+                self._outside.apply_event(step)
                 return None
 
-    def _load(self, step: Load) -> Finding | None:
+    def _load(self, step: Load) -> CallMismatch | None:
         """Load a state into a broker, and check that the broker then reports this state."""
         ours = self._blank.options
         told = replace(step.front.options, position_fun=ours.position_fun, rank_fun=ours.rank_fun)
         front = replace(step.front, options=told)
         log = log_of(front.view) if self._is_logged else None
-        message = messages.load(self._next(), step.broker, front, log)
+        message = messages.load(self._next_id(), step.broker, front, log)
         self._expect(self._channel.exchange(message), "ready")
-        self._branches[step.broker] = (Branch(front),)
+        self._branches[step.broker] = (PossibleState(front),)
         return self._judge_state(step.broker, "load")
 
-    def _fork(self, step: Fork) -> Finding | None:
+    def _fork(self, step: Fork) -> CallMismatch | None:
         """Copy a broker under a new name, unless shrinking has removed the source broker."""
         if step.source in self._branches:
-            message = messages.fork(self._next(), step.broker, step.source)
+            message = messages.fork(self._next_id(), step.broker, step.source)
             self._expect(self._channel.exchange(message), "ready")
             self._branches[step.broker] = self._branches[step.source]
         return None
 
-    def _call(self, step: Call) -> Finding | None:
-        operation = self._showing.settled(OPERATIONS[step.op])
+    def _call(self, step: BrokerCall) -> CallMismatch | None:
+        """Make one call of a broker, check all its messages, and return a mismatch or None."""
+        operation = self._showing.mask_operation(OPERATIONS[step.op])
         is_open = step.op == "open"
-        branches = (Branch(self._blank),) if is_open else self._branches.get(step.broker)
+        branches = (PossibleState(self._blank),) if is_open else self._branches.get(step.broker)
         if branches is None:
             # Shrinking may have taken the call that opens it, or nobody knows its state any more.
             return None
         told, ours = self._outside.arguments(step.args, is_logged=self._is_logged)
-        turn = self._turn(asked_of(step, operation, ours), branches, step.broker)
+        turn = self._start_turn(call_input(step, operation, ours), branches, step.broker)
         args = encoded(operation, told)
         message = messages.call(
             self._number, step.broker, step.op, args, step.now, show=self._is_shown
         )
-        received = self._channel.exchange(message, turn.answer, turn.due)
+        received = self._channel.exchange(message, turn.answer, turn.expected_message)
         ended = turn.end(received)
         self.calls += 1
         self._outside.world = ended.world
@@ -185,7 +198,7 @@ class Session:
         planned = self._planned.get(step.broker, frozenset())
         if planned or step.op == "produce_plan":
             before, after = branches[0].front, ended.branches[0].front
-            self._planned[step.broker] = planned_after(step.op, ours, before, after, planned)
+            self._planned[step.broker] = ways.planned_ranges(step.op, ours, before, after, planned)
         is_none = is_open and ended.branches[0].front is self._blank
         if not is_none:
             self._branches[step.broker] = ended.branches
@@ -194,11 +207,11 @@ class Session:
         else:
             found = None if is_none else self._judge_state(step.broker, step.op)
         if found is None:
-            self._tell_holes(step.broker)
+            self._record_holes(step.broker)
             return None
         return with_clause(found, branches[0].front, ours, *turn.replies)
 
-    def _tell_holes(self, broker: str) -> None:
+    def _record_holes(self, broker: str) -> None:
         """Record in `holes` each hole on which all of a broker's possible states agree.
 
         They agree if the hole is closed in all of them, or open in all. The states then stop
@@ -210,39 +223,49 @@ class Session:
         agreed = frozenset.intersection(*(each.holes for each in branches))
         for name, is_closed in agreed:
             self.holes[name] = is_closed and self.holes.get(name, True)
-        self._branches[broker] = tuple(Branch(each.front, each.holes - agreed) for each in branches)
+        self._branches[broker] = tuple(
+            PossibleState(each.front, each.holes - agreed) for each in branches
+        )
 
-    def _turn(self, asked: Asked, branches: tuple[Branch, ...], broker: str) -> Turn:
+    def _start_turn(
+        self, asked: CallInput, branches: tuple[PossibleState, ...], broker: str
+    ) -> CallChecker:
         """Return an object that checks one call's messages against what the reference allows.
 
         The adapter is first asked for the key positions and broker rankings that the reference
         needs.
         """
         world, repairs = self._outside.world, self._repairs
-        self._oracles.ask = self._answer_of_oracle
+        self._oracles.ask = self._ask_hash
         try:
             found = [
-                way for each in branches for way in ways(asked, each, world, self._foresee, repairs)
+                way
+                for each in branches
+                for way in ways.all_ways(asked, each, world, self._foresee, repairs)
             ]
             if asked.operation.name == UNLEARNED.name:
-                found += self._unlearned(asked, branches, broker)
-            others = orders(asked, tuple(each.front for each in branches), found, world, repairs)
+                found += self._unrecovered_ways(asked, branches, broker)
+            others = reordered_ways(
+                asked, tuple(each.front for each in branches), found, world, repairs
+            )
         finally:
             self._oracles.ask = None
-        return Turn(
+        return CallChecker(
             asked,
             found,
             others,
             world,
             self._level,
-            self._next(),
+            self._next_id(),
             self._is_logged,
             self._is_shown,
-            partial(self._last, broker),
+            partial(self._expected_reply, broker),
             repairs,
         )
 
-    def _unlearned(self, asked: Asked, branches: tuple[Branch, ...], broker: str) -> list[Way]:
+    def _unrecovered_ways(
+        self, asked: CallInput, branches: tuple[PossibleState, ...], broker: str
+    ) -> list[Behaviour]:
         """Return the extra behaviours allowed for a call of `seed_unrecovered_range`.
 
         If the broker knows the range's next offset only from `produce_plan`, and no store has
@@ -256,11 +279,13 @@ class Session:
             for each in branches
         ]
 
-    def _last(self, broker: str, reply: Message, front: Frontend, world: World) -> Due | None:
+    def _expected_reply(
+        self, broker: str, reply: Message, front: Frontend, world: Backend
+    ) -> ExpectedMessage | None:
         """Return the expected reply, including the broker's state if that was requested."""
         if self._level == "L3" and not self._is_shown:
             # The next that is due is the state.
-            return Due(reply, partial(written_text, front))
+            return ExpectedMessage(reply, partial(encode_state_text, front))
         ahead = partial(self._look_ahead, broker, front, world)
         if front is self._blank:
             # Nothing was opened: the name stands for what it stood for before.
@@ -269,80 +294,81 @@ class Session:
         else:
             shown = front
         if shown is None or not self._is_shown:
-            return Due(reply, ahead)
-        return self._showing.due(reply, "state", shown, ahead)
+            return ExpectedMessage(reply, ahead)
+        return self._showing.expected_message(reply, "state", shown, ahead)
 
-    def _look_ahead(self, broker: str, front: Frontend, world: World) -> None:
+    def _look_ahead(self, broker: str, front: Frontend, world: Backend) -> None:
         """Precompute the next call on the reference while the adapter is still working."""
         step = self._later
-        if not isinstance(step, Call) or step.op == "open":
+        if not isinstance(step, BrokerCall) or step.op == "open":
             return
         if any(isinstance(each, ViewOf) for each in step.args.values()):
             return  # it waits for a view of the control plane
         fronts = (front,) if step.broker == broker else self.fronts(step.broker)
-        asked = asked_of(step, self._showing.settled(OPERATIONS[step.op]), step.args)
+        asked = call_input(step, self._showing.mask_operation(OPERATIONS[step.op]), step.args)
         for each in fronts:
             with suppress(UnaskedError):
                 self._foresee(asked, each, world)
         encoded(asked.operation, step.args)
 
-    def _answer_of_oracle(self, question: Question) -> Position | tuple[Broker, ...]:
+    def _ask_hash(self, question: Question) -> Position | tuple[Broker, ...]:
         """Ask the adapter for a key's position, or for its order of brokers for a segment."""
         if isinstance(question, SegmentId):
             universe = self._oracles.universe
             args = {"segment": SEGMENT.encode(question), "brokers": BROKERS.encode(universe)}
-            ranking = BROKERS.decode(self._asked("rank", args), "reply")
+            ranking = BROKERS.decode(self._call_oracle("rank", args), "reply")
             if sorted(ranking) != sorted(universe):
                 raise MalformedError("`rank` must return exactly the brokers that it was given")
             return ranking
         args = {"key": KEY.encode(question[0]), "size": SIZE.encode(question[1])}
-        return POSITION.decode(self._asked("position", args), "reply")
+        return POSITION.decode(self._call_oracle("position", args), "reply")
 
-    def _asked(self, oracle: str, args: dict[str, Term]) -> Term:
-        received = self._channel.exchange(messages.call(self._next(), "", oracle, args, 0))
+    def _call_oracle(self, oracle: str, args: dict[str, Term]) -> Term:
+        """Make one of the calls that reveal the adapter's hashing, and return its reply."""
+        received = self._channel.exchange(messages.call(self._next_id(), "", oracle, args, 0))
         self._expect(received, "reply", "value")
         return received["value"]
 
-    def _judge_state(self, broker: str, op: str) -> Finding | None:
+    def _judge_state(self, broker: str, op: str) -> CallMismatch | None:
         """Request a snapshot of a broker's state, and return a mismatch if it is wrong."""
         fronts = self.fronts(broker)
         if self._level != "L3" or not fronts:
             return None
-        message = messages.snapshot(self._next(), broker)
+        message = messages.snapshot(self._next_id(), broker)
         ahead = partial(self._look_ahead, broker, fronts[0], self._outside.world)
         before: Message = {"type": "state", "id": self._number}
-        due = self._showing.due(before, "value", fronts[0], ahead)
+        due = self._showing.expected_message(before, "value", fronts[0], ahead)
         received = self._channel.exchange(message, None, lambda: due)
         if due is None or received is not due.message:
             self._expect(received, "state", "value")
-        return self._judge_shown(broker, op, fronts, received["value"])
+        return self._judge_reported(broker, op, fronts, received["value"])
 
-    def _judge_reply(self, broker: str, op: str, reply: Message) -> Finding | None:
+    def _judge_reply(self, broker: str, op: str, reply: Message) -> CallMismatch | None:
         """Check the state that came with a reply; it must be present only for an open broker."""
         fronts = self.fronts(broker)
         if ("state" in reply) != bool(fronts):
             which = "missing" if fronts else "unknown: nothing was opened"
             raise MalformedError(f"reply: state is {which}")
-        return self._judge_shown(broker, op, fronts, reply["state"]) if fronts else None
+        return self._judge_reported(broker, op, fronts, reply["state"]) if fronts else None
 
-    def _judge_shown(
+    def _judge_reported(
         self, broker: str, op: str, fronts: tuple[Frontend, ...], term: Term
-    ) -> Finding | None:
+    ) -> CallMismatch | None:
         """Keep the reference states that match the reported one; return a mismatch if none do."""
-        if term is written(fronts[0]):
+        if term is encode_state(fronts[0]):
             # The message was the very one that was due.
-            self._keep(broker, fronts[:1])
+            self._narrow_states(broker, fronts[:1])
             return None
-        fitting, observed = self._showing.fitting(fronts, term)
+        fitting, observed = self._showing.matching_frontends(fronts, term)
         if fitting:
-            self._keep(broker, fitting)
+            self._narrow_states(broker, fitting)
             return None
-        allowed = tuple(self._showing.shown(front) for front in fronts)
-        places = nearest(allowed, observed, "state")
-        clause = clause_of_state(op, places[0].path, self._outside.world.mode)
-        return Finding("fail/state", 0, broker, op, TEXT, clause, observed, allowed, places)
+        allowed = tuple(self._showing.visible_state(front) for front in fronts)
+        places = mismatches.closest_differences(allowed, observed, "state")
+        clause = mismatches.clause_of_state(op, places[0].path, self._outside.world.mode)
+        return CallMismatch("fail/state", 0, broker, op, TEXT, clause, observed, allowed, places)
 
-    def _keep(self, broker: str, fronts: tuple[Frontend, ...]) -> None:
+    def _narrow_states(self, broker: str, fronts: tuple[Frontend, ...]) -> None:
         """Narrow the states in which a broker may be to those in `fronts`."""
         branches = self._branches[broker]
         if len(branches) > 1:
@@ -351,32 +377,32 @@ class Session:
 
 
 @Memoized
-def with_plane(begun: World, repairs: Repairs) -> World:
+def with_plane_repairs(begun: Backend, repairs: Repairs) -> Backend:
     """Return the simulated environment with these repairs applied to its control plane."""
     return replace(begun, repairs=repairs.of_plane)
 
 
-def asked_of(step: Call, operation: Operation, args: Arguments) -> Asked:
+def call_input(step: BrokerCall, operation: Operation, args: Arguments) -> CallInput:
     """Bundle what the reference needs to run a call: operation, arguments, faults and time."""
-    return Asked(operation, args, step.faults, step.now)
+    return CallInput(operation, args, step.faults, step.now)
 
 
 encoded: Memoized[dict[str, Term]] = Memoized(lambda operation, args: operation.encode(args))
 """Encodes the arguments of a call for the wire, with caching."""
 
 
-def broken_off(error: ChannelError | MalformedError, op: str = "") -> Finding:
+def channel_mismatch(error: ChannelError | MalformedError, op: str = "") -> CallMismatch:
     """Return the mismatch for an adapter that exited or sent a malformed message."""
     outcome = error.outcome if isinstance(error, ChannelError) else "error/protocol"
-    return Finding(outcome, 0, "", op, str(error))
+    return CallMismatch(outcome, 0, "", op, str(error))
 
 
-def universe_of(steps: Sequence[Step]) -> tuple[Broker, ...]:
+def storage_brokers(steps: Sequence[Step]) -> tuple[Broker, ...]:
     """Return the sorted names of all brokers on which these steps may place a segment."""
     found: set[Broker] = set()
     for step in steps:
         if isinstance(step, Load):
             found.update(step.front.options.brokers)
-        elif isinstance(step, Call) and step.op in {"open", "set_brokers"}:
+        elif isinstance(step, BrokerCall) and step.op in {"open", "set_brokers"}:
             found.update(step.args["brokers"])
     return tuple(sorted(found))

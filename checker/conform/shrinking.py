@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Generic, TypeVar
 
-from malachi_model.checker.conform.steps import Call, Step
+from malachi_model.checker.conform.steps import BrokerCall, Step
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.wire_codecs import Memoized
 from malachi_model.spec.vocabulary import Record
@@ -19,11 +19,8 @@ TRIALS = 2_000
 """The maximum number of candidate runs that are tried."""
 
 
-class Shrinker(Generic[Item]):
-    """Makes a failing run shorter and simpler by trying a limited number of candidates.
-
-    No candidate is tried twice.
-    """
+class StepShrinker(Generic[Item]):
+    """Makes a failing run shorter and simpler by trying a limited number of distinct candidates."""
 
     def __init__(self, fails: Fails[Item], trials: int = TRIALS) -> None:
         self._fails = fails
@@ -33,7 +30,7 @@ class Shrinker(Generic[Item]):
 
         The steps are stored too, so that Python cannot reuse their ids.
         """
-        of: Any = forms
+        of: Any = simpler_steps
         self._forms: Memoized[tuple[Item, ...]] = Memoized(lambda step: tuple(of(step)))
         """The simpler forms of each step, cached so that a repeated trial is recognised."""
 
@@ -51,12 +48,12 @@ class Shrinker(Generic[Item]):
         """Remove and simplify steps in turn, until neither is possible."""
         while self.left > 0:
             before = steps
-            steps = self._simpler(self._fewer(steps))
+            steps = self._simplify_steps(self._remove_steps(steps))
             if steps == before:
                 return steps
         return steps
 
-    def _fewer(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
+    def _remove_steps(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
         """Remove steps while the run still fails: long blocks first, then single steps."""
         size = len(steps)
         while size >= 1:
@@ -70,7 +67,7 @@ class Shrinker(Generic[Item]):
                 size //= 2
         return steps
 
-    def _simpler(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
+    def _simplify_steps(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
         """Simplify each step as far as possible while the run still fails."""
         for at in range(len(steps)):
             trying = True
@@ -84,10 +81,10 @@ class Shrinker(Generic[Item]):
         return steps
 
 
-def forms(step: Step) -> Iterator[Step]:
+def simpler_steps(step: Step) -> Iterator[Step]:
     """Yield simpler forms of a step, the simplest first."""
     match step:
-        case Call():
+        case BrokerCall():
             if step.faults:
                 yield replace(step, faults=())
             for name, value in step.args.items():

@@ -30,36 +30,39 @@ class Skeleton:
     """The settings that are written to the configuration file."""
 
 
-def shipped(name: str) -> str:
+def shipped_text(name: str) -> str:
     """Return the text of a shipped adapter file."""
     return files("malachi_model.checker.conform.adapters").joinpath(name).read_text("utf-8")
 
 
-def in_python() -> str:
+def python_skeleton() -> str:
     """Return the Python skeleton: the sample's protocol code, and a broker to fill in."""
-    protocol, _, _ = shipped("sample.py").partition(BROKER)
+    protocol, _, _ = shipped_text("sample.py").partition(BROKER)
     _, _, rest = protocol.partition('"""\n\n')
     protocol = rest.replace("import zlib\n", "").rstrip()
     title = '"""A broker behind protocol 1: fill in the marked places."""'
-    return f"{title}\n\n{protocol}\n\n\n{shipped('skeleton.py.txt')}"
+    return f"{title}\n\n{protocol}\n\n\n{shipped_text('skeleton.py.txt')}"
 
 
 SKELETONS: Mapping[str, Skeleton] = MappingProxyType(
     {
-        "python": Skeleton("adapter.py", ("python3", "adapter.py"), in_python),
+        "python": Skeleton("adapter.py", ("python3", "adapter.py"), python_skeleton),
         "javascript": Skeleton(
-            "adapter.js", ("node", "adapter.js"), lambda: shipped("skeleton.js")
+            "adapter.js", ("node", "adapter.js"), lambda: shipped_text("skeleton.js")
         ),
         "go": Skeleton(
             "adapter.go",
             ("go", "run", "adapter.go"),
-            lambda: shipped("skeleton.go.txt"),
+            lambda: shipped_text("skeleton.go.txt"),
             FIRST + SLOW,
         ),
         "elixir-port": Skeleton(
-            "adapter.exs", ("elixir", "adapter.exs"), lambda: shipped("skeleton.exs"), FIRST + SLOW
+            "adapter.exs",
+            ("elixir", "adapter.exs"),
+            lambda: shipped_text("skeleton.exs"),
+            FIRST + SLOW,
         ),
-        "elixir": Skeleton("adapter.exs", ELIXIR, lambda: shipped("malachi.exs"), FULL + SLOW),
+        "elixir": Skeleton("adapter.exs", ELIXIR, lambda: shipped_text("malachi.exs"), FULL + SLOW),
     }
 )
 ALIASES: Mapping[str, str] = MappingProxyType(

@@ -3,47 +3,35 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from malachi_model.checker.conform.channel import Due
+from malachi_model.checker.conform import reported_state
+from malachi_model.checker.conform.channel import ExpectedMessage
 from malachi_model.checker.conform.messages import Capabilities, Message
-from malachi_model.checker.conform.reported_state import (
-    PARTS,
-    State,
-    StateReader,
-    state_of,
-    written,
-    written_text,
-)
+from malachi_model.checker.conform.reported_state import PARTS, State, encode_state_text
 from malachi_model.checker.model.calls.operations import Operation
-from malachi_model.checker.model.calls.terms import Term, text_of
+from malachi_model.checker.model.calls.terms import Term, to_json_bytes
 from malachi_model.checker.model.calls.wire_codecs import Memoized
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.maps import Map
 
 
-class Shown(Due):
-    """An expected message from the adapter that contains a frontend's state.
-
-    It is either a snapshot or a reply that includes the state.
-    """
+class ExpectedState(ExpectedMessage):
+    """An expected message with a frontend's state: a snapshot, or a reply that includes it."""
 
     def __init__(
         self, before: Message, name: str, front: Frontend, look_ahead: Callable[[], object]
     ) -> None:
-        super().__init__({**before, name: written(front)}, look_ahead)
+        super().__init__({**before, name: reported_state.encode_state(front)}, look_ahead)
         self._before, self._name, self._front = before, name, front
 
     def line(self) -> bytes:
         """Encode the message as a JSON line, using the cached encoding of the state."""
-        before, text = text_of(self._before)[:-1], written_text(self._front)
+        before, text = to_json_bytes(self._before)[:-1], encode_state_text(self._front)
         return b'%b,"%b":%b}\n' % (before, self._name.encode(), text)
 
 
 class StateComparison:
-    """Compares a broker's reported state with the reference's state.
-
-    It ignores the fields that the adapter says it cannot report.
-    """
+    """Compares a broker's state with the reference's, except for fields that it cannot report."""
 
     def __init__(self, capabilities: Capabilities) -> None:
         opaque = set(capabilities.opaque)
@@ -51,31 +39,33 @@ class StateComparison:
             opaque.add("opened_at")
         self._hidden = tuple(name for name in PARTS if name in opaque)
         self._opaque = frozenset(opaque)
-        self._reader = StateReader(opaque)
+        self._reader = reported_state.StateReader(opaque)
         self._settled: Memoized[Operation] = Memoized(
-            lambda one: replace(one, settle=self._settled_view)
+            lambda one: replace(one, settle=self._mask_reply)
         )
 
-    def due(
+    def expected_message(
         self, before: Message, name: str, front: Frontend, look_ahead: Callable[[], object]
-    ) -> Shown | None:
+    ) -> ExpectedState | None:
         """Return the message `before` with a frontend's expected state added as field `name`.
 
         Return None if the adapter cannot report some part of its state.
         """
-        return None if self._opaque else Shown(before, name, front, look_ahead)
+        return None if self._opaque else ExpectedState(before, name, front, look_ahead)
 
-    def fitting(self, fronts: Sequence[Frontend], term: Term) -> tuple[tuple[Frontend, ...], State]:
+    def matching_frontends(
+        self, fronts: Sequence[Frontend], term: Term
+    ) -> tuple[tuple[Frontend, ...], State]:
         """Return those of `fronts` that match a reported state, and the decoded state."""
         observed = self.read(term)
-        found = tuple(front for front in fronts if self.shown(front) == observed)
+        found = tuple(front for front in fronts if self.visible_state(front) == observed)
         return found, observed
 
-    def shown(self, front: Frontend) -> State:
+    def visible_state(self, front: Frontend) -> State:
         """Return a frontend's state without the fields that the adapter cannot report."""
-        return self._masked(state_of(front))
+        return self._mask_state(reported_state.state_of(front))
 
-    def settled(self, operation: Operation) -> Operation:
+    def mask_operation(self, operation: Operation) -> Operation:
         """Return the operation, changed to ignore view fields that the adapter cannot report.
 
         This affects only the reply of the call `metadata`.
@@ -84,28 +74,28 @@ class StateComparison:
             return operation
         return self._settled(operation)
 
-    def _settled_view(self, reply: object) -> object:
-        return self._view(reply) if isinstance(reply, Metadata) else reply
+    def _mask_reply(self, reply: object) -> object:
+        """Mask a reply if it is metadata; return any other reply unchanged."""
+        return self._mask_view(reply) if isinstance(reply, Metadata) else reply
 
     def read(self, term: Term) -> State:
-        """Decode a reported state, without the fields that the adapter cannot report.
-
-        Raises MalformedError.
-        """
+        """Decode a reported state, without the unreportable fields. Raises MalformedError."""
         parts = self._reader.read(term)
         hidden = dict.fromkeys(self._hidden)
-        return self._masked(State(**{**parts, **hidden}))  # type: ignore[arg-type] # by their codecs
+        return self._mask_state(State(**{**parts, **hidden}))  # type: ignore[arg-type] # by their codecs
 
-    def _masked(self, state: State) -> State:
+    def _mask_state(self, state: State) -> State:
+        """Return a state without the fields that the adapter cannot report."""
         if not self._opaque:
             return state
         hidden = dict.fromkeys(self._hidden)
         masked = replace(state, **hidden)  # type: ignore[arg-type] # hidden on both sides alike
         if "view" in self._opaque:
             return masked
-        return replace(masked, view=self._view(masked.view))
+        return replace(masked, view=self._mask_view(masked.view))
 
-    def _view(self, view: Metadata) -> Metadata:
+    def _mask_view(self, view: Metadata) -> Metadata:
+        """Return metadata without the fields that the adapter cannot report."""
         if "migrating" in self._opaque:
             view = replace(view, migrating=frozenset())
         if "opened_at" in self._opaque:

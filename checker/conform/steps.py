@@ -6,10 +6,10 @@ from typing import Any
 
 from malachi_model.checker.conform.logged_views import log_of
 from malachi_model.checker.model.calls import environment as world
-from malachi_model.checker.model.calls.environment import Fault, World
+from malachi_model.checker.model.calls.environment import Backend, Injected
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.wire_codecs import Memoized
-from malachi_model.checker.model.calls.wire_values import LoggedView, blanked
+from malachi_model.checker.model.calls.wire_values import LoggedView, blank_unread
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.vocabulary import Millis, VnodeId
@@ -28,17 +28,17 @@ class ViewOf:
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class BrokerCall:
     """A step that calls a function of a broker, with decoded arguments."""
 
     broker: str
     op: str
     args: Mapping[str, Any] = field(default_factory=dict)
-    faults: tuple[Fault, ...] = ()
+    faults: tuple[Injected, ...] = ()
     now: Millis = EPOCH
 
 
-def by_others(call: str, /, **args: object) -> OuterEvent:
+def outer_event(call: str, /, **args: object) -> OuterEvent:
     """Return a step in which another party acts on the control plane or a store.
 
     The action's name and arguments are those used in case files.
@@ -63,32 +63,32 @@ class Fork:
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class StateCheck:
     """A step that checks between calls that a broker's state has not changed."""
 
     broker: str
 
 
-Step = Call | OuterEvent | Load | Fork | Look
+Step = BrokerCall | OuterEvent | Load | Fork | StateCheck
 
 
 Views = tuple[View, LoggedView]
 """The control plane's state in two forms: a view, and the log of commands that produces it."""
 
 
-class WorldOfRun:
+class RunEnvironment:
     """The simulated environment of a run, and the saved snapshots of its control plane."""
 
-    def __init__(self, begun: World) -> None:
+    def __init__(self, begun: Backend) -> None:
         self.world = begun
         self._remembered: dict[str, Views] = {}
 
-    def take(self, step: Step) -> None:
+    def apply_event(self, step: Step) -> None:
         """Apply a step in which another party acts on the control plane or on a store."""
         if isinstance(step, OuterEvent) and step.call == "snapshot":
-            self._remembered[step.args["name"]] = shown_by(self.world)
+            self._remembered[step.args["name"]] = plane_views(self.world)
         else:
-            self.world = played(self.world, step)
+            self.world = after_outer_event(self.world, step)
 
     def arguments(
         self, args: Mapping[str, Any], *, is_logged: bool
@@ -99,17 +99,17 @@ class WorldOfRun:
         """
         views = [self._views(each) for each in args.values() if isinstance(each, ViewOf)]
         if views:
-            return filled(args, is_logged, *views)
-        return (retold(args) if is_logged else args), args
+            return fill_views(args, is_logged, *views)
+        return (views_as_logs(args) if is_logged else args), args
 
     def _views(self, wanted: ViewOf) -> Views:
         """Return the current control plane, or the saved snapshot that `wanted` names."""
-        now = shown_by(self.world)
+        now = plane_views(self.world)
         return self._remembered.get(wanted.remembered or "", now)
 
 
 @Memoized
-def played(begun: World, step: Step) -> World:
+def after_outer_event(begun: Backend, step: Step) -> Backend:
     """Return the environment after another party acts on the control plane or a store.
 
     The result is cached, because shrinking plays a failing run many times. Runs with a common
@@ -130,7 +130,7 @@ def played(begun: World, step: Step) -> World:
 
 
 @Memoized
-def filled(
+def fill_views(
     args: Mapping[str, Any], is_logged: bool, *views: Views
 ) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
     """Replace each `ViewOf` argument by its view, with the unreadable vnodes emptied.
@@ -142,18 +142,18 @@ def filled(
         if isinstance(value, ViewOf):
             view, log = next(coming)
             if value.blank:
-                view, log = blanked(view, log, value.blank)
+                view, log = blank_unread(view, log, value.blank)
             told[name], ours[name] = (log if is_logged else view), view
     return told, ours
 
 
 @Memoized
-def retold(args: Mapping[str, Any]) -> Mapping[str, Any]:
+def views_as_logs(args: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the arguments with each view replaced by a command log that produces it."""
     return {name: log_of(each) if isinstance(each, View) else each for name, each in args.items()}
 
 
 @Memoized
-def shown_by(begun: World) -> Views:
+def plane_views(begun: Backend) -> Views:
     """Return an environment's control plane, as a view and as a command log."""
-    return begun.authority, begun.logged
+    return begun.authority, begun.as_log

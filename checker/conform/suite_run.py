@@ -7,18 +7,18 @@ from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Any
 
-from malachi_model.checker.conform.channel import Channel, ChannelError, Line, Recorder
-from malachi_model.checker.conform.defensive import tamed
+from malachi_model.checker.conform.channel import Channel, ChannelError, Line, RecordingChannel
+from malachi_model.checker.conform.defensive import realistic_scenario
 from malachi_model.checker.conform.messages import Level, Limits, Welcome
-from malachi_model.checker.conform.mismatches import CauseKey, Finding, Outcome
+from malachi_model.checker.conform.mismatches import CallMismatch, CauseKey, Outcome
 from malachi_model.checker.conform.oracles import OracleAnswers
 from malachi_model.checker.conform.pipes_and_sockets import StartError
-from malachi_model.checker.conform.probes import Probe, Probed, Seen, probed, probes
+from malachi_model.checker.conform.probes import ProbeResults, RepairProbe, Seen, probes, run_probes
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.session import Session, greet
-from malachi_model.checker.conform.shrinking import Shrinker
-from malachi_model.checker.conform.steps import Call, Step
-from malachi_model.checker.conform.variants import Repairs, blamed
+from malachi_model.checker.conform.session import AdapterSession, greet
+from malachi_model.checker.conform.shrinking import StepShrinker
+from malachi_model.checker.conform.steps import BrokerCall, Step
+from malachi_model.checker.conform.variants import Repairs, missing_repair
 from malachi_model.checker.model.calls.calls import Profile
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.repairs import REPAIRS
@@ -41,15 +41,15 @@ REASON_BYTES = 500
 
 
 @dataclass(frozen=True, slots=True)
-class Failure:
+class ShrunkFailure:
     """A mismatch, and the shrunk run that reproduces it."""
 
-    finding: Finding
+    finding: CallMismatch
     steps: tuple[Step, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class ScenarioResult:
     """The result of one scenario."""
 
     scenario: Scenario
@@ -57,7 +57,7 @@ class Result:
     level: Level | None
     """The highest level at which the scenario passes; None if it passes at no level."""
     calls: int
-    finding: Finding | None = None
+    finding: CallMismatch | None = None
     steps: tuple[Step, ...] = ()
     """The failing run, after shrinking."""
     lacks: tuple[Profile, ...] = ()
@@ -72,21 +72,21 @@ class Result:
     """The messages exchanged, if recording them was requested."""
     seconds: float = field(default=0.0, compare=False)
     """The time taken in seconds, including the runs for shrinking."""
-    behind: tuple[Failure, ...] = ()
+    behind: tuple[ShrunkFailure, ...] = ()
     """Further failures of a random scenario, found after removing the steps that failed."""
 
     @property
-    def failures(self) -> tuple[Failure, ...]:
+    def failures(self) -> tuple[ShrunkFailure, ...]:
         """All failures of the scenario, each with a different cause."""
-        first = () if self.finding is None else (Failure(self.finding, self.steps),)
+        first = () if self.finding is None else (ShrunkFailure(self.finding, self.steps),)
         return (*first, *self.behind)
 
 
 @dataclass(frozen=True, slots=True)
-class Played:
+class PlayResult:
     """The result of playing a list of steps once."""
 
-    finding: Finding | None
+    finding: CallMismatch | None
     calls: int
     complaints: bytes = b""
     lines: tuple[Line, ...] = ()
@@ -106,7 +106,7 @@ class Bench:
 
     They are known to be reproducible, so later scenarios are not run twice to confirm them.
     """
-    found: Probed | None = None
+    found: ProbeResults | None = None
     """The results of the scenarios that detect the broker's repairs; None until they are played."""
     _channel: Channel | None = None
     _welcome: Welcome | None = None
@@ -120,23 +120,21 @@ class Bench:
 
         Raises StartError if it does not answer, and ChannelError for a wrong answer.
         """
-        return self._greeted()[1]
+        return self._ensure_started()[1]
 
     def channel(self) -> Channel:
         """Return the channel to the adapter, starting it if necessary (see `welcome`)."""
-        return self._greeted()[0]
+        return self._ensure_started()[0]
 
-    def probe(self, level: Level) -> Probed:
-        """Find out which repairs the broker has, and cache the result.
+    def probe(self, level: Level) -> ProbeResults:
+        """Find out and cache which repairs the broker has, so that later scenarios allow them."""
 
-        Later scenarios accept the behaviour of these repairs.
-        """
-
-        def play(scenario: Scenario, repairs: Repairs) -> Finding | None:
+        def play(scenario: Scenario, repairs: Repairs) -> CallMismatch | None:
+            """Play a probe, and return its mismatch or None."""
             return self.play(scenario, scenario.steps, max(level, "L1"), repairs).finding
 
         if self.found is None:
-            self.found = probed(partial(obstacle, self.welcome()), play)
+            self.found = run_probes(partial(probe_obstacle, self.welcome()), play)
         return self.found
 
     def repairs(self, demanded: frozenset[str]) -> Repairs:
@@ -149,26 +147,25 @@ class Bench:
         steps: tuple[Step, ...],
         level: Level,
         repairs: Repairs | None = None,
-    ) -> Played:
-        """Play steps, after restarting the adapter if it has exited.
-
-        Raises StartError if it cannot be restarted.
-        """
+    ) -> PlayResult:
+        """Play steps, restarting the adapter if it has exited. Raises StartError if that fails."""
         repairs = self.repairs(scenario.demanded) if repairs is None else repairs
         try:
-            channel, welcome = self._greeted()
+            channel, welcome = self._ensure_started()
         except ChannelError as error:
-            return Played(Finding(error.outcome, 0, "", "", str(error)), 0, self.complaints())
-        recorder = Recorder(channel) if self.keep_lines else None
-        session = Session(
+            return PlayResult(
+                CallMismatch(error.outcome, 0, "", "", str(error)), 0, self.complaints()
+            )
+        recorder = RecordingChannel(channel) if self.keep_lines else None
+        session = AdapterSession(
             recorder or channel, welcome, scenario.world, level, self._knowledge, repairs
         )
         finding = session.run(steps)
         complaints = b""
         if finding is not None and finding.outcome.startswith("error/"):
-            complaints = self._drop()
+            complaints = self._stop_adapter()
         lines = tuple(recorder.lines if recorder else ())
-        return Played(finding, session.calls, complaints, lines, session.holes)
+        return PlayResult(finding, session.calls, complaints, lines, session.holes)
 
     def complaints(self) -> bytes:
         """Return the end of the adapter's standard error, even if the adapter has exited."""
@@ -176,9 +173,10 @@ class Bench:
 
     def close(self) -> None:
         """Stop the adapter."""
-        self._drop()
+        self._stop_adapter()
 
-    def _greeted(self) -> tuple[Channel, Welcome]:
+    def _ensure_started(self) -> tuple[Channel, Welcome]:
+        """Start and greet the adapter if it is not running; return its channel and `Welcome`."""
         if self._channel is None:
             if self.restarts > self.limits.restarts:
                 said = f"the adapter was started {self.restarts} times, and had to be again"
@@ -189,18 +187,18 @@ class Bench:
                 self._welcome = greet(self._channel, self.limits)
             except ChannelError as error:
                 # Who was not greeted is not played with.
-                complaints = self._drop()
+                complaints = self._stop_adapter()
                 if error.outcome == "error/protocol":
                     raise
-                raise not_started(error, complaints) from None
+                raise start_error(error, complaints) from None
             except StartError:
-                self._drop()
+                self._stop_adapter()
                 raise
             self._knowledge = OracleAnswers(self._welcome.capabilities)
         assert self._welcome is not None
         return self._channel, self._welcome
 
-    def _drop(self) -> bytes:
+    def _stop_adapter(self) -> bytes:
         """Stop the adapter and return the end of its standard error."""
         channel, self._channel = self._channel, None
         if channel is None:
@@ -217,15 +215,17 @@ The cache of the reference's results is keyed by identity, so it needs that.
 """
 
 
-def obstacle(welcome: Welcome, probe: Probe) -> Seen | None:
+def probe_obstacle(welcome: Welcome, probe: RepairProbe) -> Seen | None:
     """Return why an adapter cannot play a scenario that detects a repair, or None if it can."""
     if probe.repair in welcome.capabilities.unseen:
         return "unseen"
-    is_unfit = lacking(welcome, probe.scenario) or is_out_of_reach(welcome, probe.scenario)
+    is_unfit = missing_features(welcome, probe.scenario) or needs_missing_hash(
+        welcome, probe.scenario
+    )
     return "unsupported" if is_unfit else None
 
 
-def not_started(error: ChannelError, complaints: bytes) -> StartError:
+def start_error(error: ChannelError, complaints: bytes) -> StartError:
     """Return the error for an adapter that sent no welcome.
 
     If the adapter exited after writing a single line, that line is included as the reason.
@@ -239,7 +239,9 @@ def not_started(error: ChannelError, complaints: bytes) -> StartError:
     return StartError(f"{said} and said: {printable(reason.decode(errors='replace'))}")
 
 
-def run_one(bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = True) -> Result:
+def run_one(
+    bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = True
+) -> ScenarioResult:
     """Play a scenario; if it fails, confirm the failure by a second run and shrink it.
 
     Raises StartError if no adapter can be started for it.
@@ -247,7 +249,7 @@ def run_one(bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = Tr
     began = time.monotonic()
     with suppress(ChannelError):  # the trial reports it
         if scenario.may_be_tamed and not bench.welcome().capabilities.defensive:
-            scenario = tamed(scenario)
+            scenario = realistic_scenario(scenario)
     result = Trial(bench, scenario, level, shrink).result()
     return replace(result, seconds=time.monotonic() - began)
 
@@ -262,32 +264,36 @@ class Trial:
     is_shrunk: bool
     """Whether a failing run is shrunk."""
 
-    def result(self) -> Result:
+    def result(self) -> ScenarioResult:
         """Play the scenario and return its result."""
         bench, scenario = self.bench, self.scenario
         try:
-            lack = lacking(bench.welcome(), scenario)
+            lack = missing_features(bench.welcome(), scenario)
         except ChannelError:
             lack = ""
         if lack:
             missing = tuple(sorted(scenario.ops - bench.welcome().ops))
             lacks = tuple(sorted({OPERATIONS[op].profile for op in missing}))
-            return Result(scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack)
-        first = self._first()
+            return ScenarioResult(
+                scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack
+            )
+        first = self._play_first()
         if first.finding is None and not first.calls:
-            return self._result(first, "inconclusive", note="it makes no call of an open broker")
+            return self._make_result(
+                first, "inconclusive", note="it makes no call of an open broker"
+            )
         if first.finding is None:
-            return self._result(first, "pass", self.level)
+            return self._make_result(first, "pass", self.level)
         if first.finding.signature in bench.fatal:
-            return self._ended(first, first.finding)
+            return self._stopped_result(first, first.finding)
         try:
-            return self._seen_twice(first, first.finding)
+            return self._confirm_failure(first, first.finding)
         except StartError as error:
             # It could be started before this scenario.
             note = f"the adapter could not be started again: {error}"
-            return self._ended(first, first.finding, note)
+            return self._stopped_result(first, first.finding, note)
 
-    def _first(self) -> Played:
+    def _play_first(self) -> PlayResult:
         """Play the scenario, and play it again if its failure may be due to a repair.
 
         At the broker's first failure, a few short scenarios find out which repairs it has. If it
@@ -299,30 +305,33 @@ class Trial:
             return self._play(self.scenario.steps)
         return first
 
-    def _blamed(self, finding: Finding, steps: tuple[Step, ...]) -> Finding:
+    def _blame_repair(self, finding: CallMismatch, steps: tuple[Step, ...]) -> CallMismatch:
         """Return the mismatch, with a repair's clause if the call only lacks a required repair."""
 
         def passes(repairs: Repairs) -> bool:
+            """Return whether the steps up to the mismatch pass with these repairs."""
             until = steps[: finding.step + 1]
             return self.bench.play(self.scenario, until, self.level, repairs).finding is None
 
         repairs = self.bench.repairs(self.scenario.demanded)
-        repair = blamed(repairs, finding.op, passes) if finding.op in OPERATIONS else None
+        repair = missing_repair(repairs, finding.op, passes) if finding.op in OPERATIONS else None
         if probe := next((each for each in probes() if each.scenario.id == self.scenario.id), None):
             repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
         return finding if repair is None else replace(finding, clause=repair.clause)
 
-    def _play(self, steps: tuple[Step, ...]) -> Played:
+    def _play(self, steps: tuple[Step, ...]) -> PlayResult:
+        """Play steps of this scenario at this trial's level."""
         return self.bench.play(self.scenario, steps, self.level)
 
-    def _result(
+    def _make_result(
         self,
-        first: Played,
+        first: PlayResult,
         outcome: Outcome,
         level: Level | None = None,
         **more: Any,  # noqa: ANN401 # fields of a result
-    ) -> Result:
-        return Result(
+    ) -> ScenarioResult:
+        """Build the scenario's result from its first run."""
+        return ScenarioResult(
             self.scenario,
             outcome,
             level,
@@ -330,48 +339,50 @@ class Trial:
             **{"complaints": first.complaints, "lines": first.lines, **more},
         )
 
-    def _ended(self, played: Played, finding: Finding, note: str = "") -> Result:
+    def _stopped_result(
+        self, played: PlayResult, finding: CallMismatch, note: str = ""
+    ) -> ScenarioResult:
         """Return the result of a run that stopped the adapter, with its steps up to there."""
         steps = self.scenario.steps[: finding.step + 1]
-        return self._result(played, finding.outcome, finding=finding, steps=steps, note=note)
+        return self._make_result(played, finding.outcome, finding=finding, steps=steps, note=note)
 
-    def _seen_twice(self, first: Played, found: Finding) -> Result:
+    def _confirm_failure(self, first: PlayResult, found: CallMismatch) -> ScenarioResult:
         """Replay the scenario: shrink it if it fails the same way, else report it as flaky."""
         again = self._play(self.scenario.steps)
         if signature(again) != signature(first):
             note = f"once {signature(first) or 'pass'}, then {signature(again) or 'pass'}"
-            return Result(self.scenario, "flaky", None, first.calls, found, note=note)
+            return ScenarioResult(self.scenario, "flaky", None, first.calls, found, note=note)
         if found.outcome.startswith("error/"):
             self.bench.fatal.add(found.signature)
-            return self._ended(first, found)
-        small, near = self._small(self.scenario.steps, found)
+            return self._stopped_result(first, found)
+        small, near = self._shrink(self.scenario.steps, found)
         shown = self._play(small)
-        behind = tuple(self._found_behind(found))
-        finding = replace(self._blamed(shown.finding or found, small), near=near)
+        behind = tuple(self._further_failures(found))
+        finding = replace(self._blame_repair(shown.finding or found, small), near=near)
         level = self._passed_level(finding.outcome)
         more = {"steps": small, "lines": shown.lines, "behind": behind}
-        return self._result(first, finding.outcome, level, finding=finding, **more)
+        return self._make_result(first, finding.outcome, level, finding=finding, **more)
 
-    def _small(
-        self, steps: tuple[Step, ...], finding: Finding
+    def _shrink(
+        self, steps: tuple[Step, ...], finding: CallMismatch
     ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
         """Shrink a failing run; return it with the failure causes seen while shrinking."""
         if not self.is_shrunk:
             return steps, frozenset()
         near: set[CauseKey] = set()
-        small = made_small(
+        small = shrink_scenario(
             self.bench, replace(self.scenario, steps=steps), finding, self.level, near
         )
         return small, frozenset(near)
 
-    def _found_behind(self, first: Finding) -> Iterator[Failure]:
+    def _further_failures(self, first: CallMismatch) -> Iterator[ShrunkFailure]:
         """Yield further failures of a random scenario, found by removing the failing steps.
 
         Otherwise a broker's first defect would hide all others in most random scenarios.
         """
         if not self.scenario.id.startswith(WALK):
             return
-        causes, steps = {first.cause}, without(self.scenario.steps, first)
+        causes, steps = {first.cause}, without_failing_step(self.scenario.steps, first)
         for _ in range(BEHIND):
             found = self._play(steps).finding
             if found is None:
@@ -379,18 +390,18 @@ class Trial:
             small = steps[: found.step + 1]
             if found.outcome.startswith("error/"):
                 if signature(self._play(steps)) == found.signature:
-                    yield Failure(found, small)
+                    yield ShrunkFailure(found, small)
                 return
             if found.cause in causes:
-                steps = without(steps, found, is_op_left_out=True)
+                steps = without_failing_step(steps, found, is_op_left_out=True)
                 continue
             causes.add(found.cause)
-            small, near = self._small(small, found)
+            small, near = self._shrink(small, found)
             shown = self._play(small).finding
             if shown is None or shown.signature != found.signature:
                 return
-            yield Failure(replace(shown, near=near), small)
-            steps = without(steps, found)
+            yield ShrunkFailure(replace(shown, near=near), small)
+            steps = without_failing_step(steps, found)
 
     def _passed_level(self, outcome: Outcome) -> Level | None:
         """Return the highest conformance level that a failed scenario still passes, or None."""
@@ -407,8 +418,8 @@ class Trial:
         return None
 
 
-def without(
-    steps: tuple[Step, ...], found: Finding, *, is_op_left_out: bool = False
+def without_failing_step(
+    steps: tuple[Step, ...], found: CallMismatch, *, is_op_left_out: bool = False
 ) -> tuple[Step, ...]:
     """Return the steps without the failing one.
 
@@ -416,19 +427,21 @@ def without(
     """
     rest = steps[found.step + 1 :]
     if is_op_left_out:
-        rest = tuple(each for each in rest if not (isinstance(each, Call) and each.op == found.op))
+        rest = tuple(
+            each for each in rest if not (isinstance(each, BrokerCall) and each.op == found.op)
+        )
     return (*steps[: found.step], *rest)
 
 
-def signature(played: Played) -> str:
+def signature(played: PlayResult) -> str:
     """Return the outcome, call and wrong field of a run's mismatch; empty if it passed."""
     return "" if played.finding is None else played.finding.signature
 
 
-def made_small(
+def shrink_scenario(
     bench: Bench,
     scenario: Scenario,
-    finding: Finding,
+    finding: CallMismatch,
     level: Level,
     near: set[CauseKey] | None = None,
 ) -> tuple[Step, ...]:
@@ -438,6 +451,7 @@ def made_small(
     """
 
     def fails(steps: tuple[Step, ...]) -> bool:
+        """Return whether these steps fail in the same way as the original run."""
         other = bench.play(scenario, steps, level).finding
         if other is None or other.signature != finding.signature:
             return False
@@ -445,10 +459,10 @@ def made_small(
             near.add(other.key_by_place)
         return other.key == finding.key and other.raised == finding.raised
 
-    return Shrinker(fails).shrink(scenario.steps[: finding.step + 1])
+    return StepShrinker(fails).shrink(scenario.steps[: finding.step + 1])
 
 
-def lacking(welcome: Welcome, scenario: Scenario) -> str:
+def missing_features(welcome: Welcome, scenario: Scenario) -> str:
     """Describe what an adapter lacks for a scenario; an empty string if it lacks nothing."""
     missing = sorted(scenario.ops - welcome.ops)
     if missing:
@@ -458,13 +472,13 @@ def lacking(welcome: Welcome, scenario: Scenario) -> str:
     return ""
 
 
-def is_out_of_reach(welcome: Welcome, scenario: Scenario) -> bool:
+def needs_missing_hash(welcome: Welcome, scenario: Scenario) -> bool:
     """Return whether a scenario assigns topics to vnodes by a hash that the adapter lacks.
 
     An adapter with its own hash is never asked for a topic's vnode, so it can only be tested with
     one vnode.
     """
-    given = (each.args.get("view") for each in scenario.steps if isinstance(each, Call))
+    given = (each.args.get("view") for each in scenario.steps if isinstance(each, BrokerCall))
     views = (scenario.world.authority, *(each for each in given if isinstance(each, View)))
     has_routes = any(len(each.ring) > 1 for each in views) or not views[0].ring
     return has_routes and welcome.capabilities.position == "oracle"

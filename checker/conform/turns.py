@@ -3,62 +3,32 @@
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform.channel import ChannelError, Due
+from malachi_model.checker.conform import messages, mismatches
+from malachi_model.checker.conform.channel import ChannelError, ExpectedMessage
 from malachi_model.checker.conform.logged_views import log_of
-from malachi_model.checker.conform.messages import (
-    Level,
-    Message,
-    answer,
-    effect,
-    exactly,
-    fetched,
-    is_fetch,
-    read_effect,
-    reply,
-    type_of,
-)
-from malachi_model.checker.conform.mismatches import (
-    Finding,
-    Outcome,
-    clause_of_call,
-    clause_of_effect,
-    clause_of_refusal,
-    clause_of_reply,
-    nearest,
-)
+from malachi_model.checker.conform.messages import answer, effect, reply
+from malachi_model.checker.conform.mismatches import CallMismatch, Outcome, clause_of_call
 from malachi_model.checker.conform.variants import Repairs
 from malachi_model.checker.conform.ways import (
-    Asked,
-    Branch,
-    Heard,
+    Behaviour,
+    CallInput,
     Holes,
-    Way,
-    informed_ways,
+    PossibleState,
+    StoreRead,
+    allowed_read_results,
     is_readable,
     other_ways,
 )
+from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import Kind
-from malachi_model.checker.model.calls.environment import (
-    ANSWERS,
-    KINDS,
-    Answer,
-    CommandAnswer,
-    Effect,
-    Fault,
-    Installed,
-    PolicyEffect,
-    ReadEffect,
-    Script,
-    World,
-    settle,
-)
-from malachi_model.checker.model.calls.terms import MalformedError, Term, shown, text
+from malachi_model.checker.model.calls.environment import Answer, CommandAnswer, Effect, Installed
+from malachi_model.checker.model.calls.terms import MalformedError, Term, describe, text
 from malachi_model.checker.model.calls.wire_values import INVALID_ARGUMENT, on_the_wire
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.freedoms import READS, is_documented
 from malachi_model.spec.replies import Failed, ReadReply, Refusal
 
-LastFun = Callable[[Message, Frontend, World], Due | None]
+LastFun = Callable[[messages.Message, Frontend, environment.Backend], ExpectedMessage | None]
 """A function that builds the message with which the adapter should end a call.
 
 It takes the expected reply and the resulting state. It returns None if the message cannot be
@@ -68,15 +38,15 @@ OVER = Failed("the run is over")
 """The error with which every request of the adapter is answered after the first mismatch."""
 
 
-class Ended(NamedTuple):
+class CallEnd(NamedTuple):
     """The result of a call: the broker's remaining possible states, and the environment."""
 
-    branches: tuple[Branch, ...]
+    branches: tuple[PossibleState, ...]
     """The possible states; empty if the specification guarantees nothing for this call."""
-    world: World
+    world: environment.Backend
 
 
-class Turn:
+class CallChecker:
     """Checks the messages of one call as they arrive from the adapter.
 
     It keeps those allowed behaviours of the call that match all messages so far.
@@ -84,11 +54,11 @@ class Turn:
 
     def __init__(
         self,
-        asked: Asked,
-        ways: list[Way],
-        others: Iterator[Way] | None,
-        world: World,
-        level: Level,
+        asked: CallInput,
+        ways: list[Behaviour],
+        others: Iterator[Behaviour] | None,
+        world: environment.Backend,
+        level: messages.Level,
         number: int,
         is_logged: bool,
         is_shown: bool,
@@ -107,23 +77,23 @@ class Turn:
         self._alive = ways
         self._others = others
         self._seen: list[Effect] = []
-        self._script = Script(asked.faults)
-        self._due: tuple[Message, object] | None = None
+        self._script = environment.FaultSchedule(asked.faults)
+        self._due: tuple[messages.Message, object] | None = None
         """The message that the adapter should send next, and its decoded content."""
         self._is_loose = False
         """Whether the adapter's commands, appends and reads are answered without a check.
 
         They are not checked below the conformance level L2, or where the specification allows any.
         """
-        self._heard: list[Heard] = []
+        self._heard: list[StoreRead] = []
         """The replies that stores gave to this call's reads."""
         self._is_typed = is_documented(asked.operation.name, asked.args)
         """Whether the arguments have their documented types; if not, any reply is allowed."""
-        self.finding: Finding | None = None
+        self.finding: CallMismatch | None = None
         self.replies: tuple[object, ...] = ()
         """A tuple of the broker's decoded reply; empty after a crash or an earlier mismatch."""
 
-    def due(self) -> Due | None:
+    def expected_message(self) -> ExpectedMessage | None:
         """Return the message that the adapter will most likely send next, or None.
 
         It is taken from the first allowed behaviour that matches the messages so far.
@@ -133,77 +103,79 @@ class Turn:
         one, at = self._alive[0], len(self._seen)
         if at < len(one.exchanges) and not self._is_loose:
             asked = one.exchanges[at].effect
-            message = effect(at + 1, self._number, KINDS[type(asked)], asked)
+            message = effect(at + 1, self._number, environment.KINDS[type(asked)], asked)
             self._due = message, asked
-            return Due(message)
+            return ExpectedMessage(message)
         message = reply(self._number, self._asked.operation.reply.encode(one.reply))
         last = self._last(message, one.front, self._world)
         self._due = None if last is None else (last.message, one.reply)
         return last
 
-    def _read_effect(self, message: Message) -> tuple[Kind, Effect]:
+    def _read_effect(self, message: messages.Message) -> tuple[Kind, Effect]:
         """Validate an adapter's request, such as a read; return its kind and its content."""
         if self._due is not None and message is self._due[0]:
             asked: Any = self._due[1]
-            return KINDS[type(asked)], asked
-        if type_of(message) != "effect":
-            said = f"said {type_of(message)[:60]} instead of an effect"
+            return environment.KINDS[type(asked)], asked
+        if messages.type_of(message) != "effect":
+            said = f"said {messages.type_of(message)[:60]} instead of an effect"
             raise ChannelError("error/protocol", said)
         try:
-            found = read_effect(message)
+            found = messages.read_effect(message)
         except MalformedError as error:
             raise ChannelError("error/protocol", str(error)) from None
         if message["call"] != self._number:
-            said = f"an effect of call {shown(message['call'])} came during call {self._number}"
+            said = f"an effect of call {describe(message['call'])} came during call {self._number}"
             raise ChannelError("error/protocol", said)
         return found
 
-    def answer(self, message: Message) -> Message:
+    def answer(self, message: messages.Message) -> messages.Message:
         """Answer an adapter's request, such as a read, even if the request is not allowed."""
-        if is_fetch(message):
-            return fetched(message, self._world, is_logged=self._is_logged)
+        if messages.is_fetch(message):
+            return messages.answer_fetch(message, self._world, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
-        return answer(message["id"], self._answered(kind, asked))
+        return answer(message["id"], self._encoded_answer(kind, asked))
 
-    def _answered(self, kind: Kind, effect: Effect) -> Term:
-        return ANSWERS[kind].encode(self._told(self._answer_to(kind, effect)))
+    def _encoded_answer(self, kind: Kind, effect: Effect) -> Term:
+        """Return the answer to an adapter's request, encoded for the protocol."""
+        return environment.ANSWERS[kind].encode(self._for_adapter(self._answer_to(kind, effect)))
 
     def _answer_to(self, kind: Kind, effect: Effect) -> Answer:
-        if isinstance(effect, PolicyEffect):
+        """Check an adapter's request against the allowed behaviours, and return its answer."""
+        if isinstance(effect, environment.PolicyEffect):
             return self._world.policies.get(effect.name)
         if self.finding is not None:
             return CommandAnswer(OVER, "keep") if kind == "command" else OVER
-        if self._is_loose or not self._fits(effect):
-            return self._unfit(kind, effect)
+        if self._is_loose or not self._is_allowed(effect):
+            return self._answer_unexpected(kind, effect)
         self._seen.append(effect)
         fault = self._script.next(kind, effect)
         at = len(self._seen) - 1
         exchange = self._alive[0].exchanges[at]
-        self._hear(effect, exchange.answer, fault)
+        self._remember_read(effect, exchange.answer, fault)
         if len(self._alive) > 1:
             answer = exchange.answer
             self._alive = [each for each in self._alive if each.exchanges[at].answer == answer]
         self._world = exchange.world
         return exchange.answer
 
-    def _unfit(self, kind: Kind, effect: Effect) -> Answer:
+    def _answer_unexpected(self, kind: Kind, effect: Effect) -> Answer:
         """Answer a request that the adapter may not send now, and record a mismatch.
 
         No mismatch is recorded below level L2, or if the specification leaves this request open.
         """
-        if self._level in {"L0", "L1"} or self._is_free(effect):
+        if self._level in {"L0", "L1"} or self._is_optional(effect):
             self._is_loose = True
             self._seen.append(effect)
             fault = self._script.next(kind, effect)
             view = self._alive[0].front.view
-            settled = settle(self._world, effect, fault, view, self._asked.now)
+            settled = environment.perform(self._world, effect, fault, view, self._asked.now)
             self._world = settled.world
-            self._hear(effect, settled.answer, fault)
+            self._remember_read(effect, settled.answer, fault)
             return settled.answer
-        self._refuse("fail/effect", effect, "asks for an effect that is not allowed")
+        self._record_mismatch("fail/effect", effect, "asks for an effect that is not allowed")
         return self._answer_to(kind, effect)
 
-    def _is_free(self, effect: Effect) -> bool:
+    def _is_optional(self, effect: Effect) -> bool:
         """Return whether the broker may send this request although the reference does not.
 
         Then only the result of the call is checked.
@@ -211,17 +183,19 @@ class Turn:
         if not self._is_typed:
             return True
         op, args = self._asked.operation.name, self._asked.args
-        return isinstance(effect, ReadEffect) and any(
+        return isinstance(effect, environment.ReadEffect) and any(
             is_readable(each.front, op, args["range"], effect) for each in self._alive
         )
 
-    def _hear(self, effect: Effect, answer: Answer, fault: Fault | None) -> None:
+    def _remember_read(
+        self, effect: Effect, answer: Answer, fault: environment.Injected | None
+    ) -> None:
         """If the adapter's request is a read, remember it together with the store's reply."""
-        if isinstance(effect, ReadEffect):
+        if isinstance(effect, environment.ReadEffect):
             assert isinstance(answer, ReadReply)
-            self._heard.append(Heard(effect, answer, fault is None))
+            self._heard.append(StoreRead(effect, answer, fault is None))
 
-    def _fits(self, effect: Effect) -> bool:
+    def _is_allowed(self, effect: Effect) -> bool:
         """Return whether the specification allows the adapter to send this request next.
 
         If so, drop the allowed behaviours that send something else.
@@ -229,13 +203,13 @@ class Turn:
         at = len(self._seen)
         found = [each for each in self._alive if is_next(each, at, effect)]
         if not found and self._others is not None:
-            self._open_others()
+            self._allow_other_orders()
             found = [each for each in self._alive if is_next(each, at, effect)]
         if found:
             self._alive = found
         return bool(found)
 
-    def _open_others(self) -> None:
+    def _allow_other_orders(self) -> None:
         """Also allow the call to handle its ranges in another order than the reference.
 
         Only orders that match the adapter's requests so far are added.
@@ -250,7 +224,7 @@ class Turn:
         ]
         self._others = None
 
-    def end(self, message: Message) -> Ended:
+    def end(self, message: messages.Message) -> CallEnd:
         """Check the message that ends the call, and return the broker's possible states.
 
         If the message is not allowed, the mismatch is recorded in `finding`.
@@ -261,57 +235,67 @@ class Turn:
         if not is_due:
             self._read_end(message)
         elif len(self._alive) > 1:
-            self._replied(self._alive[0].reply)
+            self._check_reply(self._alive[0].reply)
         if len(self._alive) <= 1:
             # Mostly there is only one, and hashing a frontend takes longer than a call.
-            return Ended(tuple(Branch(each.front, each.holes) for each in self._alive), self._world)
+            return CallEnd(
+                tuple(PossibleState(each.front, each.holes) for each in self._alive), self._world
+            )
         found: dict[Frontend, Holes] = {}
         for each in self._alive:
             found[each.front] = found.get(each.front, frozenset()) | each.holes
-        return Ended(tuple(map(Branch._make, found.items())), self._world)
+        return CallEnd(tuple(map(PossibleState._make, found.items())), self._world)
 
-    def _read_end(self, message: Message) -> None:
+    def _read_end(self, message: messages.Message) -> None:
         """Decode and check a reply or a crash that differs from the predicted message."""
-        kind = type_of(message)
+        kind = messages.type_of(message)
         if kind not in {"reply", "crash"}:
             raise MalformedError(f"said {kind[:60]} instead of a reply")
         names = ("value",) if kind == "reply" else ("kind", "message")
         is_shown = self._is_shown and kind == "reply" and "state" in message
-        exactly(message, "id", *names, *(("state",) if is_shown else ()))
-        same_id(message, self._number)
+        messages.check_fields(message, "id", *names, *(("state",) if is_shown else ()))
+        check_id(message, self._number)
         if self.finding is None:
             if kind == "crash":
-                self._crashed(message)
+                self._check_crash(message)
             else:
                 operation = self._asked.operation
                 observed = operation.reply.decode(message["value"], "reply")
                 # In one process, a codec may return the very value that it encoded last.
                 self.replies = (operation.settle(on_the_wire(observed)),)
-                self._replied(*self.replies)
+                self._check_reply(*self.replies)
 
-    def _crashed(self, message: Message) -> None:
+    def _check_crash(self, message: messages.Message) -> None:
         """Record a mismatch for a crash, unless the crash is an allowed way to refuse.
 
         Some languages raise an exception for an invalid argument instead of returning an error.
         """
         kind, said = text(message["kind"], "kind"), text(message["message"], "message")
-        if (kind == "argument" and self._keep(INVALID_ARGUMENT)) or self._accept_undocumented():
+        if (
+            kind == "argument" and self._accept_reply(INVALID_ARGUMENT)
+        ) or self._accept_undocumented():
             return
-        self._refuse("fail/crash", None, f"crashed ({kind[:60]}): {said[:200]}")
+        self._record_mismatch("fail/crash", None, f"crashed ({kind[:60]}): {said[:200]}")
 
-    def _replied(self, observed: object) -> None:
+    def _check_reply(self, observed: object) -> None:
         """Record a mismatch unless this reply is allowed after the call's earlier messages."""
-        if self._keep(observed):
+        if self._accept_reply(observed):
             return
-        self._open_others()
-        if self._keep(observed) or self._keep_informed(observed) or self._accept_undocumented():
+        self._allow_other_orders()
+        if (
+            self._accept_reply(observed)
+            or self._accept_read_reply(observed)
+            or self._accept_undocumented()
+        ):
             return
         if self._is_finished():
-            self._refuse("fail/reply", observed, "answers what is not allowed")
+            self._record_mismatch("fail/reply", observed, "answers what is not allowed")
         else:
-            self._refuse("fail/effect", observed, "answers before it asked for what is due")
+            self._record_mismatch(
+                "fail/effect", observed, "answers before it asked for what is due"
+            )
 
-    def _keep(self, observed: object) -> bool:
+    def _accept_reply(self, observed: object) -> bool:
         """Return whether this reply is allowed; if so, drop the behaviours with another reply."""
         is_any = self._are_effects_free()
         found = [
@@ -323,7 +307,7 @@ class Turn:
             self._alive = found
         return bool(found)
 
-    def _keep_informed(self, observed: object) -> bool:
+    def _accept_read_reply(self, observed: object) -> bool:
         """Return whether a read's reply is right, given what the stores answered to the broker.
 
         If so, keep only the allowed behaviours that end in this reply.
@@ -331,7 +315,7 @@ class Turn:
         if not self._heard:
             return False
         fronts = list({id(each.front): each.front for each in self._alive}.values())
-        found = informed_ways(self._asked, fronts, self._world, self._heard, self._repairs)
+        found = allowed_read_results(self._asked, fronts, self._world, self._heard, self._repairs)
         kept = [each for each in found if each.reply == observed]
         if kept:
             self._alive = kept
@@ -359,26 +343,31 @@ class Turn:
             len(each.exchanges) == len(self._seen) for each in self._alive
         )
 
-    def _refuse(self, outcome: Outcome, observed: object, said: str) -> None:
-        self._open_others()
+    def _record_mismatch(self, outcome: Outcome, observed: object, said: str) -> None:
+        """Record a mismatch, with the allowed messages and the clause that it breaks."""
+        self._allow_other_orders()
         at = len(self._seen)
         is_effect = outcome == "fail/effect"
         allowed = tuple(
-            dict.fromkeys(due(each, at) if is_effect else each.reply for each in self._alive)
+            dict.fromkeys(
+                predicted_message(each, at) if is_effect else each.reply for each in self._alive
+            )
         )
         path = "effect" if is_effect else "reply"
-        places = () if observed is None else nearest(allowed, observed, path)
+        places = () if observed is None else mismatches.closest_differences(allowed, observed, path)
         op = self._asked.operation.name
         first = places[0].path if places else ""
         if is_effect:
-            clause = clause_of_effect(op, allowed[0], first)
+            clause = mismatches.clause_of_effect(op, allowed[0], first)
         else:
-            clause = clause_of_refusal(op, (*allowed[:1], observed)) or clause_of_reply(op, first)
-        self.finding = Finding(
+            clause = mismatches.clause_of_refusal(
+                op, (*allowed[:1], observed)
+            ) or mismatches.clause_of_reply(op, first)
+        self.finding = CallMismatch(
             outcome, 0, "", op, said, clause or clause_of_call(op), observed, allowed, places
         )
 
-    def _told(self, value: Answer) -> Answer:
+    def _for_adapter(self, value: Answer) -> Answer:
         """Return an answer with its view replaced by a command log, if this adapter needs that."""
         if not (
             self._is_logged
@@ -387,13 +376,17 @@ class Turn:
         ):
             return value
         told, world = value.view.view, self._world
-        log = world.logged if told is world.authority else log_of(told)
+        log = world.as_log if told is world.authority else log_of(told)
         return CommandAnswer(value.reply, Installed(log))
 
 
-def orders(
-    asked: Asked, fronts: tuple[Frontend, ...], ways: list[Way], world: World, repairs: Repairs
-) -> Iterator[Way] | None:
+def reordered_ways(
+    asked: CallInput,
+    fronts: tuple[Frontend, ...],
+    ways: list[Behaviour],
+    world: environment.Backend,
+    repairs: Repairs,
+) -> Iterator[Behaviour] | None:
     """Return the allowed behaviours of a call that handles its ranges in another order.
 
     Return None if the order does not matter for this call. The result is usually computed lazily.
@@ -408,17 +401,17 @@ def orders(
     return iter(list(others)) if is_asked else others
 
 
-def same_id(message: Message, number: int) -> None:
+def check_id(message: messages.Message, number: int) -> None:
     """Raise MalformedError unless a message has the id `number`.
 
     An id of True is rejected explicitly, because Python treats it as equal to 1.
     """
     if message["id"] != number or message["id"] is True:
-        said = f"the id is {shown(message['id'])}, and that of the message was {number}"
+        said = f"the id is {describe(message['id'])}, and that of the message was {number}"
         raise MalformedError(said)
 
 
-def is_next(one: Way, at: int, effect: Effect) -> bool:
+def is_next(one: Behaviour, at: int, effect: Effect) -> bool:
     """Return whether `effect` is request number `at` (from 0) of the predicted call `one`."""
     if at >= len(one.exchanges):
         return False
@@ -426,6 +419,6 @@ def is_next(one: Way, at: int, effect: Effect) -> bool:
     return asked is effect or asked == effect
 
 
-def due(one: Way, at: int) -> object:
+def predicted_message(one: Behaviour, at: int) -> object:
     """Return request number `at` (from 0) of a predicted call; after the last, its reply."""
     return one.exchanges[at].effect if at < len(one.exchanges) else one.reply

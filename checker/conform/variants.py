@@ -12,8 +12,8 @@ from typing import NamedTuple, cast
 
 from malachi_model.checker.conform import forms_of_repairs as forms
 from malachi_model.checker.model.calls.calls import CALLS, Arguments
-from malachi_model.checker.model.calls.environment import ReadEffect, World
-from malachi_model.checker.model.calls.operations import ALIKE, Operation, wrapped
+from malachi_model.checker.model.calls.environment import Backend, ReadEffect
+from malachi_model.checker.model.calls.operations import ALIKE, Operation, wrap_operation
 from malachi_model.checker.model.calls.repairs import OF_PLANE, PRODUCES, READS, REPAIRS, Repair
 from malachi_model.checker.model.calls.rules import Function
 from malachi_model.checker.model.calls.wire_values import as_view
@@ -69,20 +69,20 @@ class Repairs:
 NONE = Repairs()
 
 
-def blamed(repairs: Repairs, op: str, passes: Callable[[Repairs], bool]) -> Repair | None:
+def missing_repair(repairs: Repairs, op: str, passes: Callable[[Repairs], bool]) -> Repair | None:
     """Return the required repair that a failing call lacks, or None.
 
     `passes` replays the call with another set of required repairs. The result is None if the call
     fails even when no repair is required.
     """
-    names = [each for each in REPAIRS if each in repairs.demanded and _changes(each, op)]
+    names = [each for each in REPAIRS if each in repairs.demanded and _changes_call(each, op)]
     if not names or not passes(repairs.waiving(names)):
         return None
     alone = (each for each in names if not passes(repairs.waiving({*names} - {each})))
     return REPAIRS[next(alone, names[0])]
 
 
-def _changes(name: str, op: str) -> bool:
+def _changes_call(name: str, op: str) -> bool:
     """Return whether a repair changes a call."""
     is_sent = name == FETCH and "command" in CALLS[op].effects
     return is_sent or ALIKE.get(op, op) in REPAIRS[name].changes
@@ -102,7 +102,7 @@ def variants(
     repairs: Repairs,
     front: Frontend,
     args: Arguments,
-    world: World,
+    world: Backend,
     reads: Iterable[ReadEffect] = (),
 ) -> Iterator[Variant]:
     """Yield each way in which a broker with these repairs may execute a call.
@@ -117,15 +117,15 @@ def variants(
         each for each in _variants(op, repairs) if has_topics or each.bring is not forms.fetch_vnode
     )
     if op == "put_cache" and "no-replay" in repairs.every:
-        older = forms.maybe_older(front.view, as_view(args["view"]), world)
+        older = forms.maybe_newer_topics(front.view, as_view(args["view"]), world)
         subsets = (some for n in range(len(older)) for some in combinations(older, len(older) - n))
-        yield from (_keeping(repairs, some) for some in islice(subsets, MOST))
+        yield from (_keep_topics_variant(repairs, some) for some in islice(subsets, MOST))
     if op in READS and HORIZON in repairs.optional:
         low, own = forms.lowest_horizon(front, args["range"]), args["range"]
         high = max(front.offsets.get(own, 0), reference.horizon(front, own))
         asked = (each.offset + each.max for each in reads if each.segment.range_id == own)
         ends = {*range(low, min(high + 1, low + MOST)), *(each for each in asked if each > low)}
-        yield from (_with_horizon(op, repairs, end - low) for end in sorted(ends))
+        yield from (_horizon_variant(op, repairs, end - low) for end in sorted(ends))
 
 
 @cache
@@ -134,33 +134,33 @@ def _variants(op: str, repairs: Repairs) -> tuple[Variant, ...]:
 
     The call may have all the repairs, all but one optional repair, or only the required ones.
     """
-    optional = [each for each in REPAIRS if each in repairs.optional and _changes(each, op)]
+    optional = [each for each in REPAIRS if each in repairs.optional and _changes_call(each, op)]
     if op not in {*READS, "seed_unrecovered_range"} and HORIZON in optional:
         optional.remove(HORIZON)  # there it only keeps its marks
     last: tuple[Function, ...] = ()
     if HORIZON in repairs.optional and STEADY not in repairs.every and not CALLS[op].is_query:
-        last = (partial(forms.marks_follow_counters, ALIKE.get(op, op)),)
+        last = (partial(forms.clamp_marks, ALIKE.get(op, op)),)
     found = [
         each._replace(changes=each.changes + last)
         for left_out in dict.fromkeys([(), *((each,) for each in optional), tuple(optional)])
-        for each in islice(_forms(op, repairs, left_out), 1 if left_out else None)
+        for each in islice(_implementations(op, repairs, left_out), 1 if left_out else None)
     ]
     return tuple(found)
 
 
-def _forms(op: str, repairs: Repairs, left_out: Collection[str]) -> Iterator[Variant]:
+def _implementations(op: str, repairs: Repairs, left_out: Collection[str]) -> Iterator[Variant]:
     """Yield the implementations of a call that has all repairs except those in `left_out`.
 
     The reference's own comes first, then the alternatives from `forms_of_repairs.py`.
     """
     names = repairs.every.difference(left_out)
-    is_fetched = FETCH in names and _changes(FETCH, op)
+    is_fetched = FETCH in names and _changes_call(FETCH, op)
     bring = forms.fetch_topic if is_fetched else None
     yield Variant(changes_of(op, names), bring)
     inner = [changes_of(op, names - {FETCH})]
     if op in PRODUCES and AT_EDGE in names:
         by_range = forms.produce_by_range if op == "produce" else forms.plan_by_range
-        own = (by_range,) if PAST_CLOSED in names else (by_range, forms.passing_nothing)
+        own = (by_range,) if PAST_CLOSED in names else (by_range, forms.ignore_refusals)
         inner.append(own + changes_of(op, names - {FETCH, AT_EDGE, PAST_CLOSED}))
     if not is_fetched:
         yield from map(Variant, inner[1:])
@@ -174,14 +174,16 @@ def _forms(op: str, repairs: Repairs, left_out: Collection[str]) -> Iterator[Var
 
 
 @cache
-def _with_horizon(op: str, repairs: Repairs, above: int) -> Variant:
+def _horizon_variant(op: str, repairs: Repairs, above: int) -> Variant:
+    """Return the variant of a read that stops `above` offsets past the lowest horizon."""
     other = partial(forms.read_to_own_horizon, above)
     changes = changes_of(op, repairs.every)
     return Variant(tuple(other if e is reference.read_to_the_horizon else e for e in changes))
 
 
 @cache
-def _keeping(repairs: Repairs, topics: tuple[TopicName, ...]) -> Variant:
+def _keep_topics_variant(repairs: Repairs, topics: tuple[TopicName, ...]) -> Variant:
+    """Return the variant of `put_cache` that keeps the old view of these topics."""
     changes = changes_of("put_cache", repairs.every)
     return Variant((*changes, partial(forms.put_cache_keeping, topics)))
 
@@ -193,7 +195,7 @@ def changes_of(op: str, names: Collection[str]) -> tuple[Function, ...]:
     if op == "replay_journal" and (of_plane := OF_PLANE.intersection(names)):
         return (partial(forms.replay_with, of_plane), *changes)
     if op in PRODUCES and PAST_CLOSED in names:
-        return (*changes, forms.sending_the_true_view)
+        return (*changes, forms.produce_on_real_view)
     return changes
 
 
@@ -201,4 +203,4 @@ def with_repairs(
     operations: Mapping[str, Operation], names: Collection[str]
 ) -> Mapping[str, Operation]:
     """Return the table of operations with the named repairs applied to each."""
-    return {op: wrapped(each, changes_of(op, names)) for op, each in operations.items()}
+    return {op: wrap_operation(each, changes_of(op, names)) for op, each in operations.items()}

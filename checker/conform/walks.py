@@ -11,26 +11,16 @@ from random import Random
 from typing import TYPE_CHECKING, Literal
 
 from malachi_model.checker.conform import arguments, random_values
-from malachi_model.checker.conform.arguments import drawn
+from malachi_model.checker.conform.arguments import draw_arguments
 from malachi_model.checker.conform.random_values import Walker
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.steps import Call, Step, by_others
+from malachi_model.checker.conform.steps import BrokerCall, Step, outer_event
 from malachi_model.checker.model.calls.calls import PROFILES, Kind, Profile
-from malachi_model.checker.model.calls.environment import MODES, Fault, world_of
+from malachi_model.checker.model.calls.environment import MODES, Injected, new_backend
 from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.spec import commands, replies
+from malachi_model.spec import commands, replies, vocabulary
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import (
-    ByteSize,
-    Count,
-    Offset,
-    PolicyName,
-    SegmentId,
-    Sequence,
-    TopicName,
-    TopicPolicy,
-    VnodeId,
-)
+from malachi_model.spec.vocabulary import ByteSize, Count, Offset, PolicyName, TopicPolicy, VnodeId
 
 OFTEN_MADE: Mapping[int, str] = {
     10: "produce",
@@ -79,8 +69,8 @@ def walk(kind: WalkKind, seed: int, length: int = LENGTH) -> Scenario:
     """
     chance = Random(f"{kind} {seed}")  # noqa: S311 # the same for the same seed
     mode = chance.choice(MODES)
-    begun = world_of(mode, chance.choice((VNODES, *[VNODES[:1]] * 4)), POLICIES)
-    steps = walked(Walker(chance, begun), kind, length)
+    begun = new_backend(mode, chance.choice((VNODES, *[VNODES[:1]] * 4)), POLICIES)
+    steps = random_steps(Walker(chance, begun), kind, length)
     profiles: tuple[Profile, ...] = () if kind == "mixed" else (kind,)
     return Scenario(f"walk-{kind}-{seed}", begun, steps, (), f"{mode}, at random", profiles)
 
@@ -101,7 +91,7 @@ def walks(
             yield walk(kind, number, length)
 
 
-def walked(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...]:
+def random_steps(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...]:
     """Generate the steps of a random scenario.
 
     They may first fill the control plane. Then they open one or two brokers and make random calls.
@@ -110,19 +100,21 @@ def walked(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...]:
     ops = [op for op in WEIGHTS if OPERATIONS[op].profile in profiles_of(kind)]
     weights = [WEIGHTS[op] * (3 if OPERATIONS[op].profile == kind else 1) for op in ops]
     if walker.evenly():
-        a_past(walker)
+        add_past(walker)
     for broker in ("f1", "f2")[: chance.choice((1, 1, 2))]:
-        walker.take(Call(broker, "open", walker.options()))
+        walker.add_step(BrokerCall(broker, "open", walker.options()))
         walker.brokers.append(broker)
         if "journal" in ops and walker.mostly():
-            walker.take(Call(broker, "journal"))
-    walker.take(Call("f1", "create_topic", {"topic": "t", "bits": chance.choice((1, 2, 3))}))
+            walker.add_step(BrokerCall(broker, "journal"))
+    walker.add_step(
+        BrokerCall("f1", "create_topic", {"topic": "t", "bits": chance.choice((1, 2, 3))})
+    )
     end = len(steps) + length
     while len(steps) < end:
         if chance.random() < AROUND:
-            around(walker)
+            add_outer_event(walker)
         else:
-            called(walker, chance.choices(ops, weights)[0])
+            add_call(walker, chance.choices(ops, weights)[0])
     return tuple(steps)
 
 
@@ -133,73 +125,75 @@ def profiles_of(kind: WalkKind) -> frozenset[Profile]:
     return frozenset({"core"} if kind == "core" else {"core", "plan", kind})
 
 
-def a_past(walker: Walker) -> None:
+def add_past(walker: Walker) -> None:
     """Add steps that create a topic with split and merged ranges and sealed segments."""
-    chance, topic = walker.chance, TopicName("t")
-    walker.take(
-        by_others(
+    chance, topic = walker.chance, vocabulary.TopicName("t")
+    walker.add_step(
+        outer_event(
             "authority_command", command=commands.CreateTopic(topic, chance.choice((1, 2, 3)))
         )
     )
     for _ in range(chance.choice((0, 1, 2, 3))):
-        some_segments(walker)
+        add_segments(walker)
         active = walker.active_ranges()
         if len(active) > 1 and walker.evenly():
-            walker.take(
-                by_others(
+            walker.add_step(
+                outer_event(
                     "authority_command", command=commands.MergeRanges(*chance.sample(active, 2))
                 )
             )
         else:
-            walker.take(
-                by_others("authority_command", command=commands.SplitRange(chance.choice(active)))
+            walker.add_step(
+                outer_event("authority_command", command=commands.SplitRange(chance.choice(active)))
             )
-    some_segments(walker)
+    add_segments(walker)
 
 
-def some_segments(walker: Walker) -> None:
+def add_segments(walker: Walker) -> None:
     """Add steps that create consecutive sealed segments in a range, and sometimes delete one."""
     chance = walker.chance
     range_id = chance.choice(walker.active_ranges())
     start = Offset(0)
     for number in range(chance.choice((0, 1, 2, 3))):
-        segment_id = SegmentId(range_id, Sequence(number))
+        segment_id = vocabulary.SegmentId(range_id, vocabulary.Sequence(number))
         replicas = walker.some_brokers()
-        walker.take(
-            by_others(
+        walker.add_step(
+            outer_event(
                 "authority_command",
                 command=commands.RegisterSegment(range_id, segment_id, replicas, start),
             )
         )
-        walker.take(
-            by_others(
+        walker.add_step(
+            outer_event(
                 "store_append", segment=segment_id, base_offset=start, records=walker.records()
             )
         )
         stored = walker.end_of(segment_id, start) - start
         length = Count(chance.choice((0, stored, stored, max(0, stored - 1))))
         size = ByteSize(40 * length)
-        walker.take(
-            by_others(
+        walker.add_step(
+            outer_event(
                 "authority_command",
                 command=commands.SealSegment(segment_id, length, size, walker.now),
             )
         )
         start = Offset(start + length)
         if chance.randrange(4) == 0:
-            walker.take(by_others("authority_command", command=commands.DeleteSegment(segment_id)))
+            walker.add_step(
+                outer_event("authority_command", command=commands.DeleteSegment(segment_id))
+            )
 
 
-def called(walker: Walker, op: str) -> None:
+def add_call(walker: Walker, op: str) -> None:
     """Add one call with arguments drawn from the current state, possibly with a fault."""
     broker = walker.chance.choice(walker.brokers)
-    args = drawn(walker, broker, op)
-    faults = tuple(drawn_faults(walker, op))
+    args = draw_arguments(walker, broker, op)
+    faults = tuple(draw_faults(walker, op))
     walker.clock += walker.chance.choice((0, 1, 10))
-    walker.take(Call(broker, op, args, faults, walker.now))
+    walker.add_step(BrokerCall(broker, op, args, faults, walker.now))
 
 
-def drawn_faults(walker: Walker, op: str) -> list[Fault]:
+def draw_faults(walker: Walker, op: str) -> list[Injected]:
     """Draw at most one fault to inject into a command, an append or a read of the call `op`."""
     chance = walker.chance
     kinds = [kind for kind in OPERATIONS[op].effects for _ in range(OFTEN.get(kind, 0))]
@@ -210,7 +204,7 @@ def drawn_faults(walker: Walker, op: str) -> list[Fault]:
     return [FAULTS[kind](walker, at)]
 
 
-def command_fault(walker: Walker, at: int) -> Fault:
+def command_fault(walker: Walker, at: int) -> Injected:
     """Draw a fault for a command to the control plane.
 
     The command times out, whether it was applied or not, or its reply refers to state that this
@@ -230,10 +224,10 @@ def command_fault(walker: Walker, at: int) -> Fault:
             replies.Ok(),
         )
     )
-    return Fault("command", at, answer, walker.evenly())
+    return Injected("command", at, answer, walker.evenly())
 
 
-def replicate_fault(walker: Walker, at: int) -> Fault:
+def replicate_fault(walker: Walker, at: int) -> Injected:
     """Draw a fault for the append of a batch.
 
     The append fails, whether the batch was stored or not; or it lands at another offset; or it
@@ -247,18 +241,18 @@ def replicate_fault(walker: Walker, at: int) -> Fault:
             replies.Appended(Offset(walker.chance.randrange(1, 9))),
         )
     )
-    return Fault("replicate", at, answer, walker.evenly())
+    return Injected("replicate", at, answer, walker.evenly())
 
 
-def read_fault(walker: Walker, at: int) -> Fault:
+def read_fault(walker: Walker, at: int) -> Injected:
     """Draw a fault for a read: it fails, or returns no records."""
     answer = walker.chance.choice(
         (replies.Failed("unreachable"), replies.Eof(), replies.Records(()))
     )
-    return Fault("read", at, answer)
+    return Injected("read", at, answer)
 
 
-FAULTS: Mapping[Kind, Callable[[Walker, int], Fault]] = {
+FAULTS: Mapping[Kind, Callable[[Walker, int], Injected]] = {
     "command": command_fault,
     "replicate": replicate_fault,
     "read": read_fault,
@@ -270,25 +264,25 @@ Policy lookups never get a fault.
 """
 
 
-def around(walker: Walker) -> None:
+def add_outer_event(walker: Walker) -> None:
     """Add one random step in which another party acts on the control plane or a store."""
     match walker.chance.randrange(5):
         case 0:
             name = walker.chance.choice(("early", "late"))
-            walker.take(by_others("snapshot", name=name))
+            walker.add_step(outer_event("snapshot", name=name))
             walker.remembered.add(name)
         case 1:
             segment, start = walker.segment_and_start()
-            walker.take(by_others("store_fence", segment=segment, start_offset=start))
+            walker.add_step(outer_event("store_fence", segment=segment, start_offset=start))
         case 2:
             segment, start = walker.segment_and_start()
-            walker.take(
-                by_others(
+            walker.add_step(
+                outer_event(
                     "store_append", segment=segment, base_offset=start, records=walker.records()
                 )
             )
         case _:
-            walker.take(by_others("authority_command", command=walker.command()))
+            walker.add_step(outer_event("authority_command", command=walker.command()))
 
 
 if not TYPE_CHECKING:  # the type checker should still report a misspelt name

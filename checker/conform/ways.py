@@ -1,4 +1,4 @@
-"""Computes everything that a broker is allowed to do in one call; each option is a `Way`.
+"""Computes everything that a broker is allowed to do in one call; each option is a `Behaviour`.
 
 The call is first run on the reference. The commands, appends and reads that it sends, and its
 reply, are one allowed behaviour. A broker may also handle ranges in another order, apply the remedy
@@ -13,30 +13,14 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.mismatches import unobserved_clauses
 from malachi_model.checker.conform.variants import NONE, Repairs, Variant, variants
-from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Passing, Run
-from malachi_model.checker.model.calls.environment import (
-    CommandAnswer,
-    CommandEffect,
-    Environment,
-    Exchange,
-    Fault,
-    ReadEffect,
-    World,
-    settle,
-)
-from malachi_model.checker.model.calls.operations import (
-    ALIKE,
-    GROUPED,
-    OPERATIONS,
-    GroupsRun,
-    Operation,
-    operation_with,
-    wrapped,
-)
+from malachi_model.checker.model.calls import environment, operations
+from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Forwarder, Run
+from malachi_model.checker.model.calls.environment import Backend, CommandAnswer, ReadEffect
+from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.wire_codecs import Memoized
 from malachi_model.checker.model.calls.wire_values import on_the_wire
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding
-from malachi_model.checker.model.findings.freedoms import choices, together
+from malachi_model.checker.model.findings.freedoms import alternative_sets, combine
 from malachi_model.reference import refreshing
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
@@ -55,7 +39,7 @@ Holes = frozenset[tuple[str, bool]]
 """A set of pairs: the name of a finding, and whether its hole is closed."""
 
 
-class Brought(NamedTuple):
+class AppliedCommand(NamedTuple):
     """A command that a frontend applied to its own view, with the views before and after."""
 
     authority: View
@@ -65,21 +49,21 @@ class Brought(NamedTuple):
     after: View
 
 
-class Way(NamedTuple):
+class Behaviour(NamedTuple):
     """One allowed behaviour of a call: the requests it sends, its reply and the new state."""
 
-    exchanges: tuple[Exchange, ...]
+    exchanges: tuple[environment.RoundTrip, ...]
     reply: object
     front: Frontend
     holes: Holes = frozenset()
     """The holes of the documented protocol that this behaviour shows to be open or closed."""
-    brought: tuple[Brought, ...] = ()
+    brought: tuple[AppliedCommand, ...] = ()
 
 
-class Ahead(Environment):
+class PredictionEffects(environment.Environment):
     """The simulated control plane and stores that the reference uses to predict a call."""
 
-    brought: tuple[Brought, ...] = ()
+    brought: tuple[AppliedCommand, ...] = ()
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
         """Send a command to the control plane, and record how it changes the caller's view."""
@@ -87,54 +71,51 @@ class Ahead(Environment):
         answer = self.exchanges[-1].answer
         assert isinstance(answer, CommandAnswer)
         if self.world.mode == "raft" and answer.view == "apply":
-            told = Brought(self.world.authority, view, command, reply, after)
+            told = AppliedCommand(self.world.authority, view, command, reply, after)
             self.brought = (*self.brought, told)
         return after, reply
 
-    def way(self, operation: Operation, front: Frontend, reply: object) -> Way:
+    def way(self, operation: operations.Operation, front: Frontend, reply: object) -> Behaviour:
         """Return the effects, reply and final state of a call that finished in this environment."""
         reply = operation.settle(on_the_wire(reply))
-        return Way(tuple(self.exchanges), reply, front, brought=self.brought)
+        return Behaviour(tuple(self.exchanges), reply, front, brought=self.brought)
 
 
-class Asked(NamedTuple):
+class CallInput(NamedTuple):
     """A call with its arguments, faults and time, ready to be run on the reference."""
 
-    operation: Operation
+    operation: operations.Operation
     args: Arguments
-    faults: tuple[Fault, ...]
+    faults: tuple[environment.Injected, ...]
     now: Millis
 
 
-def way_of(
-    operation: Operation,
+def run_on_reference(
+    operation: operations.Operation,
     args: Arguments,
-    faults: tuple[Fault, ...],
+    faults: tuple[environment.Injected, ...],
     now: Millis,
     front: Frontend,
-    world: World,
-) -> Way:
+    world: Backend,
+) -> Behaviour:
     """Run a call on the reference, and return its effects, its reply and the new frontend."""
-    ahead = Ahead(world, faults, now)
+    ahead = PredictionEffects(world, faults, now)
     return ahead.way(operation, *operation.run(front, args, ahead))
 
 
-WAYS: Memoized[Way] = Memoized(way_of)
+WAYS: Memoized[Behaviour] = Memoized(run_on_reference)
 """Runs a call on the reference with caching: once for each state and environment."""
 
 
-def foreseen(asked: Asked, front: Frontend, world: World) -> Way:
+def predict(asked: CallInput, front: Frontend, world: Backend) -> Behaviour:
     """Return the reference's behaviour for a call, from the cache if possible."""
     return WAYS(*asked, front, world)
 
 
 def other_ways(
-    asked: Asked, front: Frontend, world: World, repairs: Repairs = NONE
-) -> Iterator[Way]:
-    """Yield the allowed behaviours of a call that handles its items in another order.
-
-    The items are the ranges of a produce, or the segments of a heal.
-    """
+    asked: CallInput, front: Frontend, world: Backend, repairs: Repairs = NONE
+) -> Iterator[Behaviour]:
+    """Yield the behaviours of a produce or a heal that handles its items in another order."""
     grouped = asked.operation.grouped
     if grouped is None:
         return
@@ -148,40 +129,45 @@ def other_ways(
             if tried > 0 or run is not grouped.run:
                 ordered = in_order(asked.operation.name, order, run)
                 for variant in variants(ordered.name, repairs, front, asked.args, world):
-                    yield way_of(*asked._replace(operation=varied(ordered, variant)), front, world)
+                    yield run_on_reference(
+                        *asked._replace(operation=with_variant(ordered, variant)), front, world
+                    )
 
 
 @cache
-def in_order(op: str, order: tuple[int, ...], run: GroupsRun) -> Operation:
+def in_order(op: str, order: tuple[int, ...], run: operations.GroupsRun) -> operations.Operation:
     """Return the operation `op`, changed to handle its ranges or segments in the given order."""
 
-    def ordered(front: Frontend, args: Arguments, effects: Effects) -> Answered:
-        groups: Any = GROUPED[op].route(front, args)
+    def run_in_order(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        """Run the call with its groups of items in the given order."""
+        groups: Any = operations.GROUPED[op].route(front, args)
         return run(front, [groups[at] for at in order if at < len(groups)], effects)
 
-    return replace(OPERATIONS[op], run=ordered)
+    return replace(OPERATIONS[op], run=run_in_order)
 
 
 @Memoized
-def varied(operation: Operation, variant: Variant, bring: "Function | None" = None) -> Operation:
+def with_variant(
+    operation: operations.Operation, variant: Variant, bring: "Function | None" = None
+) -> operations.Operation:
     """Return the operation wrapped in the repairs that `variant` holds.
 
     `bring` computes the view after each command, unless `variant` has its own function for that.
     """
-    made, bring = wrapped(operation, variant.changes), variant.bring or bring
-    return made if bring is None else replace(made, run=bringing(made, bring))
+    made, bring = operations.wrap_operation(operation, variant.changes), variant.bring or bring
+    return made if bring is None else replace(made, run=with_view_update(made, bring))
 
 
 Function = Callable[..., Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Remedied:
+class RemediedCall:
     """A version of a call that includes the remedy for one or more findings."""
 
     findings: tuple[str, ...]
     """The names of the findings that this remedy removes; one remedy may remove several."""
-    operation: Operation
+    operation: operations.Operation
     is_of_views: bool = False
     """Whether the remedy matters only after a refused command, a split or a merge.
 
@@ -190,7 +176,7 @@ class Remedied:
     bring: Function | None = None
     """The function that computes the view after a command, if the remedy changes only that."""
 
-    def is_seen(self, documented: Way) -> bool:
+    def can_differ(self, documented: Behaviour) -> bool:
         """Return whether the call with this remedy can differ from its documented behaviour.
 
         If not, it need not be run.
@@ -202,24 +188,24 @@ class Remedied:
 
 
 @cache
-def remedied() -> Mapping[str, tuple[Remedied, ...]]:
+def remedied_calls() -> Mapping[str, tuple[RemediedCall, ...]]:
     """Map each call to its versions that include a remedy.
 
     Only remedies that need no change outside the frontend are used.
     """
-    found: dict[tuple[str, Function], Remedied] = {}
+    found: dict[tuple[str, Function], RemediedCall] = {}
     for finding in FINDINGS:
         for rule, call in calls_of(finding):
             key = call.operation.name, rule
             names = found[key].findings if key in found else ()
             found[key] = replace(call, findings=(*names, finding.name))
-    calls: dict[str, list[Remedied]] = {}
+    calls: dict[str, list[RemediedCall]] = {}
     for each in found.values():
         calls.setdefault(each.operation.name, []).append(each)
     return {op: tuple(several) for op, several in calls.items()}
 
 
-def calls_of(finding: Finding) -> Iterator[tuple[Function, Remedied]]:
+def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
     """Yield each call that a finding's remedy changes, with the function that changes it."""
     remedy = finding.remedy
     if remedy is None or unobserved_clauses().keys() >= {*remedy.amends}:
@@ -227,7 +213,7 @@ def calls_of(finding: Finding) -> Iterator[tuple[Function, Remedied]]:
     if "command" in remedy.functions:  # it needs the control plane too, so no frontend closes it
         return
     rules = {name: rule for name, rule in remedy.functions.items() if callable(rule)}
-    own = {op: rules[name] for op in OPERATIONS if (name := ALIKE.get(op, op)) in rules}
+    own = {op: rules[name] for op in OPERATIONS if (name := operations.ALIKE.get(op, op)) in rules}
     is_of_views = False
     if own and remedy.is_of_any_call:
         ((op, rule), *_) = own.items()
@@ -235,25 +221,29 @@ def calls_of(finding: Finding) -> Iterator[tuple[Function, Remedied]]:
         own = {op: rule for op, each in OPERATIONS.items() if kind in each.effects}
         is_of_views = kind == "command"
     for op, rule in own.items():
-        yield rule, Remedied((), operation_with(op, rule), is_of_views)
+        yield rule, RemediedCall((), operations.operation_with(op, rule), is_of_views)
     # A remedy that changes calls of its own only borrows `bring` from another finding.
     if not own and (bring := rules.get("bring")) is not None:
         for each in OPERATIONS.values():
             if "command" in each.effects:
-                run = bringing(each, bring)
-                yield bring, Remedied((), replace(each, run=run, grouped=None), True, bring)
+                run = with_view_update(each, bring)
+                yield bring, RemediedCall((), replace(each, run=run, grouped=None), True, bring)
 
 
-def bringing(operation: Operation, bring: Function) -> Run:
+def with_view_update(operation: operations.Operation, bring: Function) -> Run:
     """Return the call's function, changed so that `bring` computes the view after a command.
 
     This affects the commands that the frontend applies to its own view.
     """
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
-        assert isinstance(effects, Ahead), "remedies are run ahead, and never over the wire"
+        """Run the call with the changed `command` effect."""
+        assert isinstance(effects, PredictionEffects), (
+            "remedies are run ahead, and never over the wire"
+        )
 
         def command(view: View, command: Command) -> tuple[View, CommandReply]:
+            """Send a command; in the mode `raft`, let `bring` compute the new view."""
             brought, reply = effects.command(view, command)
             answer = effects.exchanges[-1].answer
             assert isinstance(answer, CommandAnswer)
@@ -261,18 +251,18 @@ def bringing(operation: Operation, bring: Function) -> Run:
                 brought = bring(None, effects.world.authority, view, command, reply)
             return brought, reply
 
-        return operation.run(front, args, Passing(effects, command=command))
+        return operation.run(front, args, Forwarder(effects, command=command))
 
     return run
 
 
 Reads = Sequence[ReadEffect]
 """The read requests that the tested broker sent to stores during one call."""
-Foresee = Callable[[Asked, Frontend, World], Way]
+Foresee = Callable[[CallInput, Frontend, Backend], Behaviour]
 """A function that predicts the behaviour of a call, given the frontend and the environment."""
 
 
-class Branch(NamedTuple):
+class PossibleState(NamedTuple):
     """One state in which the tested broker may be, given its behaviour so far."""
 
     front: Frontend
@@ -280,14 +270,14 @@ class Branch(NamedTuple):
     """The findings tested on the way to this state, each with whether its hole is closed."""
 
 
-def ways(
-    asked: Asked,
-    branch: Branch,
-    world: World,
+def all_ways(
+    asked: CallInput,
+    branch: PossibleState,
+    world: Backend,
     foresee: Foresee,
     repairs: Repairs = NONE,
     reads: Reads = (),
-) -> Iterator[Way]:
+) -> Iterator[Behaviour]:
     """Yield each allowed behaviour of a call: its effects, its reply and the new frontend.
 
     The behaviour that follows all of the broker's repairs comes first.
@@ -295,12 +285,12 @@ def ways(
     if not repairs:
         yield from documented_ways(asked, branch, world, foresee)
         return
-    found: list[Way] = []
+    found: list[Behaviour] = []
     for operation in allowed_calls(asked, branch.front, world, repairs, reads):
         way = foresee(asked._replace(operation=operation), branch.front, world)
         # Of two ways that differ only in what a repair remembers, the first remembers more.
         bare = way._replace(front=replace(way.front, durable=NO_MARKS, closed=NO_MARKS))
-        if all(is_other(bare, each) for each in found):
+        if all(ways_differ(bare, each) for each in found):
             found.append(bare)
             yield way
 
@@ -309,8 +299,8 @@ NO_MARKS: Map[RangeId, Any] = Map()
 
 
 def allowed_calls(
-    asked: Asked, front: Frontend, world: World, repairs: Repairs, reads: Reads = ()
-) -> Iterator[Operation]:
+    asked: CallInput, front: Frontend, world: Backend, repairs: Repairs, reads: Reads = ()
+) -> Iterator[operations.Operation]:
     """Yield every implementation of a call that a broker with these repairs may have.
 
     The implementations that only have repairs come first. Then each is combined with each remedy,
@@ -318,28 +308,30 @@ def allowed_calls(
     """
     op = asked.operation.name
     several = tuple(variants(op, repairs, front, asked.args, world, reads))
-    yield from (varied(asked.operation, variant) for variant in several)
+    yield from (with_variant(asked.operation, variant) for variant in several)
     for each in alternatives(op, front):
         for variant in several:
             if each.bring is None:
-                yield varied(each.operation, variant)
+                yield with_variant(each.operation, variant)
             elif variant.bring is None:
-                yield varied(asked.operation, variant, each.bring)
+                yield with_variant(asked.operation, variant, each.bring)
 
 
-def documented_ways(asked: Asked, branch: Branch, world: World, foresee: Foresee) -> Iterator[Way]:
+def documented_ways(
+    asked: CallInput, branch: PossibleState, world: Backend, foresee: Foresee
+) -> Iterator[Behaviour]:
     """Yield the allowed behaviours of a call for a broker without repairs.
 
     The documented behaviour comes first. The others come from remedies, and from choices that the
     specification leaves open.
     """
     documented = foresee(asked, branch.front, world)
-    found: list[tuple[Remedied, Way]] = []
-    of_views = any(is_telling(each) for each in documented.exchanges)
+    found: list[tuple[RemediedCall, Behaviour]] = []
+    of_views = any(is_affected_by_remedy(each) for each in documented.exchanges)
     for each in alternatives(asked.operation.name, branch.front):
-        if (of_views or not each.is_of_views) and each.is_seen(documented):
+        if (of_views or not each.is_of_views) and each.can_differ(documented):
             other = foresee(asked._replace(operation=each.operation), branch.front, world)
-            if is_other(documented, other):
+            if ways_differ(documented, other):
                 found.append((each, other))
     if not found and not branch.holes:
         yield documented
@@ -350,38 +342,41 @@ def documented_ways(asked: Asked, branch: Branch, world: World, foresee: Foresee
         yield other._replace(holes=branch.holes | {(name, True) for name in each.findings})
 
 
-def alternatives(op: str, front: Frontend) -> tuple[Remedied, ...]:
+def alternatives(op: str, front: Frontend) -> tuple[RemediedCall, ...]:
     """Return the other allowed implementations of a call, beside the documented one.
 
     They apply a remedy, or make a choice that the specification leaves open.
     """
-    return (*remedied().get(op, ()), *(free(op, each) for each in choices(op, front)))
+    return (
+        *remedied_calls().get(op, ()),
+        *(with_free_choices(op, each) for each in alternative_sets(op, front)),
+    )
 
 
 @cache
-def free(op: str, chosen: tuple[Function, ...]) -> Remedied:
+def with_free_choices(op: str, chosen: tuple[Function, ...]) -> RemediedCall:
     """Return a version of the call `op` that makes other choices than the reference.
 
     `chosen` holds the choices, which Malachi's document leaves open.
     """
-    return Remedied((), operation_with(op, together(chosen)))
+    return RemediedCall((), operations.operation_with(op, combine(chosen)))
 
 
-def is_telling(exchange: Exchange) -> bool:
+def is_affected_by_remedy(exchange: environment.RoundTrip) -> bool:
     """Return whether a remedy for view updates could change the result of this command.
 
     It could if the command was refused, or is a split or merge that the frontend applies to its own
     view.
     """
     effect, answer = exchange.effect, exchange.answer
-    if not isinstance(effect, CommandEffect) or not isinstance(answer, CommandAnswer):
+    if not isinstance(effect, environment.CommandEffect) or not isinstance(answer, CommandAnswer):
         return False
     if isinstance(answer.reply, Refusal | Unexpected):
         return True
     return isinstance(effect.command, SplitRange | MergeRanges) and answer.view == "apply"
 
 
-def is_other(one: Way, other: Way) -> bool:
+def ways_differ(one: Behaviour, other: Behaviour) -> bool:
     """Return whether two behaviours differ in their reply, resulting state or effects."""
     return (
         one.reply != other.reply
@@ -390,7 +385,7 @@ def is_other(one: Way, other: Way) -> bool:
     )
 
 
-def unlearned(front: Frontend, args: Arguments, _effects: Effects) -> Answered:
+def seed_without_end(front: Frontend, args: Arguments, _effects: Effects) -> Answered:
     """Run `seed_unrecovered_range` as if the frontend did not know the range's end.
 
     The frontend keeps its next offset, which only `produce_plan` had raised.
@@ -402,16 +397,13 @@ def unlearned(front: Frontend, args: Arguments, _effects: Effects) -> Answered:
     return replace(seeded, offsets=seeded.offsets.set(range_id, held)), Ok()
 
 
-UNLEARNED = replace(OPERATIONS["seed_unrecovered_range"], run=unlearned)
+UNLEARNED = replace(OPERATIONS["seed_unrecovered_range"], run=seed_without_end)
 
 
-def planned_after(
+def planned_ranges(
     call: str, args: Arguments, before: Frontend, after: Frontend, planned: frozenset[RangeId]
 ) -> frozenset[RangeId]:
-    """Return the ranges whose next offset is known only from `produce_plan`, after one call.
-
-    `planned` is that set before the call.
-    """
+    """Update the ranges whose next offset is known only from `produce_plan` after one call."""
     if call == "open":
         return frozenset()
     if call == "produce_plan":
@@ -426,7 +418,7 @@ ANSWERED = frozenset({"adopt_offsets", "seed_range_state", "forget_sealed"})
 """The calls by which a frontend learns where a range ends."""
 
 
-class Heard(NamedTuple):
+class StoreRead(NamedTuple):
     """A read that a broker sent to a store, and the store's reply."""
 
     effect: ReadEffect
@@ -435,14 +427,18 @@ class Heard(NamedTuple):
     """Whether the reply is the store's real content, and not an injected fault."""
 
 
-class Informed(Ahead):
+class ReplayingStores(PredictionEffects):
     """Simulated stores that repeat the injected faults that the tested broker's reads got.
 
     Any other read returns what the store holds.
     """
 
     def __init__(
-        self, asked: Asked, world: World, heard: list[Heard], knows: Frontend | None = None
+        self,
+        asked: CallInput,
+        world: Backend,
+        heard: list[StoreRead],
+        knows: Frontend | None = None,
     ) -> None:
         super().__init__(world, (), asked.now)
         self._heard = heard
@@ -461,12 +457,12 @@ class Informed(Ahead):
         if about and not any(each.is_true for each in about):
             return about[-1].answer
         effect = ReadEffect(broker, segment_id, offset, max_records)
-        answer = settle(self.world, effect, None, self.world.authority, None).answer
+        answer = environment.perform(self.world, effect, None, self.world.authority, None).answer
         assert isinstance(answer, ReadReply)
-        return answer if self._knows is None else known_of(self._knows, segment_id, answer)
+        return answer if self._knows is None else cut_at_known_end(self._knows, segment_id, answer)
 
 
-def known_of(front: Frontend, segment_id: SegmentId, answer: ReadReply) -> ReadReply:
+def cut_at_known_end(front: Frontend, segment_id: SegmentId, answer: ReadReply) -> ReadReply:
     """Drop the records of an active segment that lie past the end that the frontend knows."""
     range_id = segment_id.range_id
     segment = metadata_of(front.view, range_id.topic).segments[segment_id]
@@ -476,9 +472,13 @@ def known_of(front: Frontend, segment_id: SegmentId, answer: ReadReply) -> ReadR
     return Records(tuple(each for each in answer.records if (each.offset or 0) < end))
 
 
-def informed_ways(
-    asked: Asked, fronts: list[Frontend], world: World, heard: list[Heard], repairs: Repairs
-) -> list[Way]:
+def allowed_read_results(
+    asked: CallInput,
+    fronts: list[Frontend],
+    world: Backend,
+    heard: list[StoreRead],
+    repairs: Repairs,
+) -> list[Behaviour]:
     """Return the allowed results of a read call, given what the stores answered to it.
 
     The call may return the correct page, or the error of a store.
@@ -487,10 +487,10 @@ def informed_ways(
     for front in fronts:
         for operation in allowed_calls(asked, front, world, repairs, [e.effect for e in heard]):
             for knows in (None, front):
-                ahead = Informed(asked, world, heard, knows)
+                ahead = ReplayingStores(asked, world, heard, knows)
                 found.append(ahead.way(operation, *operation.run(front, asked.args, ahead)))
         found.extend(
-            Way((), each.answer, front) for each in heard if isinstance(each.answer, Refusal)
+            Behaviour((), each.answer, front) for each in heard if isinstance(each.answer, Refusal)
         )
     return found
 

@@ -18,26 +18,14 @@ from typing import Literal
 import orjson
 
 from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.observe.histories import formats
-from malachi_model.checker.observe.histories.history_files import (
-    HEAD,
-    WHOLE_BYTES,
-    HistoryError,
-    Source,
-)
-from malachi_model.checker.observe.logs.json_documents import one_a_line
+from malachi_model.checker.observe.histories import formats, history_files
+from malachi_model.checker.observe.histories.history_files import HEAD, WHOLE_BYTES, HistoryFile
+from malachi_model.checker.observe.logs.json_documents import one_object_per_line
 from malachi_model.checker.observe.logs.lines import COLOUR, event_named, object_in
 from malachi_model.checker.observe.logs.log_format import Line, holds_event
-from malachi_model.checker.observe.pipes import STANDARD_INPUT, Pipe, piped
-from malachi_model.checker.support.inputs import (
-    FILE_BYTES,
-    UnreadableError,
-    encoding_of,
-    read_batches,
-    read_toml,
-    text_of,
-    toml_of,
-)
+from malachi_model.checker.observe.pipes import STANDARD_INPUT, Pipe, open_pipe
+from malachi_model.checker.support import inputs
+from malachi_model.checker.support.inputs import FILE_BYTES, encoding_of, read_batches
 
 Kind = Literal["case", "recording", "history", "events", "kafka", "jepsen"]
 
@@ -113,7 +101,7 @@ def is_regular(path: Path) -> bool:
     return not is_descriptor and os.path.isfile(path)  # noqa: PTH113 - Path raises where access is denied
 
 
-def examined(path: Path, stack: ExitStack, kind: Kind | None = None) -> Input:
+def detect_input(path: Path, stack: ExitStack, kind: Kind | None = None) -> Input:
     """Return a file or a pipe with its kind, which is detected unless it is given.
 
     `stack` closes the pipe and removes its copy.
@@ -122,23 +110,23 @@ def examined(path: Path, stack: ExitStack, kind: Kind | None = None) -> Input:
         return Input(path, kind)
     pipe = None
     try:
-        pipe = None if is_regular(path) else stack.enter_context(piped(path))
-        sign = Sign(kind) if kind else first_sign(pipe.copying() if pipe else path)
+        pipe = None if is_regular(path) else stack.enter_context(open_pipe(path))
+        sign = KindHint(kind) if kind else first_hint(pipe.copying_stream() if pipe else path)
         if pipe and not sign.ends_reading:
             pipe.copy_the_rest()
-    except UnreadableError as error:
+    except inputs.UnreadableError as error:
         return Input(path, None, f"{Input(path, None).name} cannot be read: {error}", pipe)
     found = Input(path, sign.kind, pipe=pipe)
     if sign.kind and not sign.is_quoted:
         return found
     try:
-        return Input(path, kind_of_whole(Source(found.content, found.name), sign), pipe=pipe)
-    except HistoryError as error:
+        return Input(path, kind_of_whole(HistoryFile(found.content, found.name), sign), pipe=pipe)
+    except history_files.HistoryError as error:
         return Input(path, None, str(error), pipe)
 
 
 @dataclass(frozen=True, slots=True)
-class Sign:
+class KindHint:
     """What the start of a file, up to its first event or header, shows about the file's kind."""
 
     kind: Kind | None = None
@@ -152,23 +140,23 @@ class Sign:
         return self.is_binary or (self.kind == "events" and not self.is_quoted)
 
 
-def first_sign(source: Path | io.RawIOBase) -> Sign:
+def first_hint(source: Path | io.RawIOBase) -> KindHint:
     """Read a file up to its first event or header, and return what is known of the file's kind."""
     before, size = bytearray(), 0
     quoted: list[Kind] = []
     # The reader of the file's kind reports what cannot be read.
-    with suppress(UnreadableError):
-        for _, line in chain.from_iterable(one_a_line(read_batches(source, WHOLE_BYTES))):
+    with suppress(inputs.UnreadableError):
+        for _, line in chain.from_iterable(one_object_per_line(read_batches(source, WHOLE_BYTES))):
             if size < HEAD and b"\0" in line:
-                return Sign(is_binary=True)
+                return KindHint(is_binary=True)
             size += len(line)
             if size <= FILE_BYTES:
                 before += line
             if CLUE.search(line) and (kind := kind_of_line(line)):
                 quoted.append(kind)
                 if size > FILE_BYTES or len(quoted) > QUOTED or not begins_toml(bytes(before)):
-                    return Sign(quoted[0])
-    return Sign(quoted[0], is_quoted=True) if quoted else Sign()
+                    return KindHint(quoted[0])
+    return KindHint(quoted[0], is_quoted=True) if quoted else KindHint()
 
 
 def kind_of_line(line: bytes) -> Kind | None:
@@ -182,10 +170,10 @@ def kind_of_line(line: bytes) -> Kind | None:
         return None
     if (event_named(found) and "node" in found) or "resourceLogs" in found:
         return "events"
-    return BY_FORMAT.get(format_word(found))
+    return BY_FORMAT.get(format_name(found))
 
 
-def format_word(found: Mapping[str, object]) -> str:
+def format_name(found: Mapping[str, object]) -> str:
     """Return `NAME` if an object's `format` is `malachi-NAME/...`, or else an empty string."""
     name = found.get("format")
     named = FORMAT_NAME.match(name) if isinstance(name, str) else None
@@ -193,18 +181,15 @@ def format_word(found: Mapping[str, object]) -> str:
 
 
 def begins_toml(lines: bytes) -> bool:
-    """Return whether these lines can be the start of a TOML file.
-
-    They may end inside a string or an array.
-    """
+    """Return whether these lines, which may end inside a value, can be the start of a TOML file."""
     for closing in ("", '"""', "'''", "]"):
-        with suppress(UnreadableError):
-            toml_of(text_of(lines) + closing)
+        with suppress(inputs.UnreadableError):
+            inputs.parse_toml(inputs.decode_text(lines) + closing)
             return True
     return False
 
 
-def kind_of_whole(source: Source, sign: Sign) -> Kind:
+def kind_of_whole(source: HistoryFile, sign: KindHint) -> Kind:
     """Detect the kind of a file from its whole content, if no single line determines it.
 
     Raises HistoryError if the kind is unknown.
@@ -212,10 +197,10 @@ def kind_of_whole(source: Source, sign: Sign) -> Kind:
     head = source.head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff").replace("\r", "\n")
     if not text.strip() and len(head) < HEAD:
-        raise HistoryError(f"{source.name} is empty: there is nothing to judge")
+        raise history_files.HistoryError(f"{source.name} is empty: there is nothing to judge")
     word = ""
-    with suppress(UnreadableError):
-        word = format_word(read_toml(source.path))
+    with suppress(inputs.UnreadableError):
+        word = format_name(inputs.read_toml(source.path))
     if sign.kind and not word:
         return sign.kind
     looks = None
@@ -227,16 +212,16 @@ def kind_of_whole(source: Source, sign: Sign) -> Kind:
             looks = error.looks
         word = named[1] if (named := NAMED_FORMAT.search(text)) else ""
     if word in NOT_JUDGED:
-        raise HistoryError(f"{source.name} {NOT_JUDGED[word]}")
-    if not sign.is_binary and (kind := BY_FORMAT.get(word) or kind_of_remains(text)):
+        raise history_files.HistoryError(f"{source.name} {NOT_JUDGED[word]}")
+    if not sign.is_binary and (kind := BY_FORMAT.get(word) or kind_of_damaged(text)):
         return kind
     looks = looks or (
         "JSON" if text.lstrip().startswith(("{", "[")) else formats.kind_of_text(text)
     )
-    raise HistoryError(f"{source.name} looks like {looks}; {TAKEN}")
+    raise history_files.HistoryError(f"{source.name} looks like {looks}; {TAKEN}")
 
 
-def kind_of_remains(text: str) -> Kind | None:
+def kind_of_damaged(text: str) -> Kind | None:
     """Guess the kind of a damaged file that has no header and no complete event, or return None."""
     found = (kind for pattern, kind in HEADERLESS if pattern.search(text))
     return next(found, "events" if holds_event(text) else None)

@@ -13,7 +13,7 @@ from malachi_model.checker.support.inputs import CHUNK, UnreadableError
 STANDARD_INPUT = Path("-")
 
 
-class Stream(io.RawIOBase):
+class CallbackStream(io.RawIOBase):
     """A binary stream that gets its bytes from a function. An empty result ends the stream."""
 
     def __init__(self, read: Callable[[int], bytes]) -> None:
@@ -39,28 +39,29 @@ class Pipe:
         self._file, self._kept = file, kept
         self._is_ended = self._is_binary = False
 
-    def copying(self) -> Stream:
+    def copying_stream(self) -> CallbackStream:
         """Return a stream of the pipe that also writes each byte to the temporary file."""
-        return Stream(self._copied)
+        return CallbackStream(self._read_and_copy)
 
     def copy_the_rest(self) -> None:
         """Read the pipe to its end, into the temporary file. Raises UnreadableError."""
         try:
-            while self._copied(CHUNK):
+            while self._read_and_copy(CHUNK):
                 pass
         except OSError as error:
             raise UnreadableError(error.strerror or str(error)) from None
 
-    def from_the_start(self) -> Stream:
+    def from_the_start(self) -> CallbackStream:
         """Return a stream of the pipe's whole content: the bytes already read, then the rest.
 
         The rest is not written to the temporary file.
         """
         self._kept.seek(0)
-        return Stream(lambda size: self._kept.read(size) or self._next(size))
+        return CallbackStream(lambda size: self._kept.read(size) or self._read_chunk(size))
 
-    def _copied(self, size: int) -> bytes:
-        is_first, chunk = not self._kept.tell(), self._next(size)
+    def _read_and_copy(self, size: int) -> bytes:
+        """Read a chunk, and copy it to the temporary file. Raises UnreadableError if binary."""
+        is_first, chunk = not self._kept.tell(), self._read_chunk(size)
         self._kept.write(chunk)
         self._kept.flush()
         self._is_binary |= is_first and b"\0\0\0\0" in chunk.partition(b"\n")[0]
@@ -68,7 +69,8 @@ class Pipe:
             raise UnreadableError("it is not a text file: if it is an archive, unpack it first")
         return chunk
 
-    def _next(self, size: int) -> bytes:
+    def _read_chunk(self, size: int) -> bytes:
+        """Read the next available bytes; none once the pipe has ended."""
         # A terminal would wait for more input after its end.
         chunk = b"" if self._is_ended else self._file.read1(size)
         self._is_ended = not chunk
@@ -76,7 +78,7 @@ class Pipe:
 
 
 @contextmanager
-def piped(path: Path) -> Iterator[Pipe]:
+def open_pipe(path: Path) -> Iterator[Pipe]:
     """Open a pipe or a device; `-` is standard input. Raises UnreadableError."""
     if path == STANDARD_INPUT and sys.stdin is None:
         raise UnreadableError("it is closed")

@@ -17,8 +17,8 @@ from malachi_model.checker.model.mechanisms.variables import (
     Reading,
     Sent,
 )
-from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges, LazyTuple, measured
-from malachi_model.checker.prove.start_states import FIRST_VIEW, placed, sealed_sets
+from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges, LazyTuple, symbolic_len
+from malachi_model.checker.prove.start_states import FIRST_VIEW, first_replicas, sealed_replica_sets
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.replies import Appended, Sealed
@@ -29,29 +29,29 @@ SHAPE = "a_step_ends_in_a_state_of_the_assumed_shape"
 SHAPE_CLAUSE = "RNG-2"
 
 
-def can_be_drawn(old: object, new: object) -> bool:  # noqa: PLR0911 - one for each kind of part
+def has_assumed_form(old: object, new: object) -> bool:  # noqa: PLR0911 - one for each kind of part
     """Return whether a state variable's new value has the form that the proof assumes of states."""
     match new:
         case _ if new is old:
             return True
         case Frontend():
             assert isinstance(old, Frontend), "a frontend stays one"
-            return _is_frontend(old, new)
+            return _is_valid_frontend(old, new)
         case (View() as view) | Reading(_, View() as view):
-            return _is_view(view)
+            return _is_valid_view(view)
         case Answered(sent, Appended(last)):
-            return _is_dispatch(sent) and last >= sent.base_offset + sent.count - 1
+            return _is_valid_dispatch(sent) and last >= sent.base_offset + sent.count - 1
         case Answered(sent, Sealed(end)):
-            return _is_dispatch(sent) and end >= sent.base_offset
+            return _is_valid_dispatch(sent) and end >= sent.base_offset
         case Sent(sent) | Answered(sent):
-            return _is_dispatch(sent)
+            return _is_valid_dispatch(sent)
         case Fence(roll) | (Roll() as roll):
-            return _is_roll(roll)
+            return _is_valid_roll(roll)
         case _:
             return True
 
 
-def _drawn(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
+def _map_values(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
     """Return the values of a map, to be checked.
 
     A `LazyMap` gives none: it comes from the start state, so the step has not changed it.
@@ -59,27 +59,27 @@ def _drawn(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
     return () if isinstance(part, LazyMap) else part.values()
 
 
-def _is_frontend(old: Frontend, new: Frontend) -> bool:
+def _is_valid_frontend(old: Frontend, new: Frontend) -> bool:
     kept = ("options", "journal", "durable", "closed")
     by_range = (each.name for each in fields(Frontend) if each.name not in {*kept, "view"})
     parts = (getattr(new, name) for name in by_range)
     return (
         all(getattr(new, name) == getattr(old, name) for name in kept)
         and all(isinstance(each, LazyMap | LazyRanges) or {*each} <= {RANGE} for each in parts)
-        and (new.view is old.view or _is_view(new.view))
-        and all(each >= 0 for each in (*_drawn(new.offsets), *_drawn(new.sequences)))
+        and (new.view is old.view or _is_valid_view(new.view))
+        and all(each >= 0 for each in (*_map_values(new.offsets), *_map_values(new.sequences)))
         and all(
             head.id.range_id == RANGE
-            and head.replica_set == placed(head.id.seq)
+            and head.replica_set == first_replicas(head.id.seq)
             and head.bytes >= 0
-            for head in _drawn(new.heads)
+            for head in _map_values(new.heads)
         )
-        and all(map(_is_roll, _drawn(new.rolling)))
-        and all(each.segment_id.range_id == RANGE for each in _drawn(new.fencing))
+        and all(map(_is_valid_roll, _map_values(new.rolling)))
+        and all(each.segment_id.range_id == RANGE for each in _map_values(new.fencing))
     )
 
 
-def _is_view(view: View) -> bool:
+def _is_valid_view(view: View) -> bool:
     held: object = view.vnodes
     if isinstance(held, LazyMap):
         return view.ring == FIRST_VIEW.ring
@@ -89,7 +89,7 @@ def _is_view(view: View) -> bool:
         and replace(metadata, segments=empty.segments) == empty
         and all(
             segment_id.range_id == each.range_id == RANGE
-            and _has_replicas(each.replica_set, segment_id.seq, is_sealed=is_sealed)
+            and _has_valid_replicas(each.replica_set, segment_id.seq, is_sealed=is_sealed)
             and (segment_id.seq > 0 or each.start_offset == 0)
             and (each.opened_at, each.sealed_at) == (0, 0 if is_sealed else None)
             and (each.length is not None) == (each.byte_size is not None) == is_sealed
@@ -99,25 +99,25 @@ def _is_view(view: View) -> bool:
     )
 
 
-def _has_replicas(replicas: object, seq: int, *, is_sealed: bool) -> bool:
+def _has_valid_replicas(replicas: object, seq: int, *, is_sealed: bool) -> bool:
     if isinstance(replicas, LazyTuple):
-        return is_sealed and replicas.options == sealed_sets(seq)
-    return replicas in sealed_sets(seq) if is_sealed else replicas == placed(seq)
+        return is_sealed and replicas.options == sealed_replica_sets(seq)
+    return replicas in sealed_replica_sets(seq) if is_sealed else replicas == first_replicas(seq)
 
 
-def _is_roll(roll: Roll) -> bool:
+def _is_valid_roll(roll: Roll) -> bool:
     return (
         roll.range_id == roll.segment_id.range_id == RANGE
-        and roll.primary == placed(roll.segment_id.seq)[0]
+        and roll.primary == first_replicas(roll.segment_id.seq)[0]
     )
 
 
-def _is_dispatch(sent: Dispatch) -> bool:
+def _is_valid_dispatch(sent: Dispatch) -> bool:
     return (
         sent.range_id == sent.segment_id.range_id == RANGE
-        and sent.replica_set == placed(sent.segment_id.seq)
+        and sent.replica_set == first_replicas(sent.segment_id.seq)
         and sent.primary == sent.replica_set[0]
-        and sent.count == measured(sent.records)
+        and sent.count == symbolic_len(sent.records)
         and sent.first >= 0
         and sent.last == sent.first + sent.count - 1
     )

@@ -40,30 +40,30 @@ from typing import TYPE_CHECKING, cast
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.paths import Draw
-from malachi_model.checker.prove.proving import Claim, Obligation, Taken, claim, laws_in
+from malachi_model.checker.prove.proving import Claim, Obligation, ProofStep, claim, invariants_in
 from malachi_model.checker.prove.readers import (
     CHILD,
     FAILING,
     SHORT,
     UNTROUBLED,
-    Asked,
-    Place,
-    Reader,
-    Source,
+    AnyRange,
+    AnyReader,
+    PageRead,
+    StreamPosition,
     Trouble,
-    answered,
+    any_cursor,
     any_place,
+    any_range_with_loss,
+    any_reader,
+    any_source,
     at,
-    drawn_cursor,
-    drawn_loss,
-    drawn_reader,
-    drawn_source,
-    in_words,
+    describe_answer,
     reader_of,
     records_at,
     seen_by,
+    shown_answer,
 )
-from malachi_model.checker.prove.stand_ins import Run
+from malachi_model.checker.prove.stand_ins import AnyRun
 from malachi_model.reference import reading as machine
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.laws import reading
@@ -95,50 +95,56 @@ MOST_OF_A_PAGE = 2
 """The maximum number of segments in the proofs about reading a range without ancestors."""
 
 
-def paging(rules: Rules, segments: int) -> Mapping[str, Obligation]:
+def reading_obligations(rules: Rules, segments: int) -> Mapping[str, Obligation]:
     """Return the proof obligations for reading, by name."""
     most, is_child = min(segments, MOST_OF_A_PAGE), segments > 1
     return {
-        "read": one_read(rules, most),
-        "read_consume": consuming(rules, most, FAILING),
-        "read_consume comes short": consuming(rules, 1, SHORT),
+        "read": read_obligation(rules, most),
+        "read_consume": consume_obligation(rules, most, FAILING),
+        "read_consume comes short": consume_obligation(rules, 1, SHORT),
         **(
-            {"read_consume passes a loss": consuming(rules, most, UNTROUBLED, is_child=True)}
+            {
+                "read_consume passes a loss": consume_obligation(
+                    rules, most, UNTROUBLED, is_child=True
+                )
+            }
             if is_child
             else {}
         ),
-        "read_consume unrecovered": waiting(rules),
-        "stream_history": streaming(rules, is_child=is_child),
-        "read_history": gathering(is_child=is_child),
+        "read_consume unrecovered": unknown_end_obligation(rules),
+        "stream_history": stream_obligation(rules, is_child=is_child),
+        "read_history": history_obligation(is_child=is_child),
     }
 
 
-def one_read(rules: Rules, segments: int) -> Obligation:
+def read_obligation(rules: Rules, segments: int) -> Obligation:
     """Return the proof obligation for one call of `read`, with any offset and record limit."""
 
-    def stage(draw: Draw) -> Iterable[Taken]:
-        reader = drawn_reader(draw, segments, UNTROUBLED, is_child=False)
+    def stage(draw: Draw) -> Iterable[ProofStep]:
+        reader = any_reader(draw, segments, UNTROUBLED, is_child=False)
         offset, budget = Offset(draw.integer("at")), Count(draw.integer("budget"))
         reply = rules.read(reader.front, RANGE, offset, budget, reader.store.read)
         before = reader.shown(asked=lambda: f"{budget} records from {offset}")
         claims = [claim(reading.an_empty_budget_is_refused, budget, reply)]
         if isinstance(reply, Records | Eof):
             records = reply.records if isinstance(reply, Records) else ()
-            claims += [_of_a_read(draw, reader, offset, records), *reads_claims(reader)]
-        yield Taken("a read", before, before | answered(reply), tuple(claims))
+            claims += [_read_claim(draw, reader, offset, records), *reads_claims(reader)]
+        yield ProofStep("a read", before, before | shown_answer(reply), tuple(claims))
 
     return stage
 
 
-def _of_a_read(draw: Draw, reader: Reader, offset: Offset, records: tuple[Record, ...]) -> Claim:
+def _read_claim(
+    draw: Draw, reader: AnyReader, offset: Offset, records: tuple[Record, ...]
+) -> Claim:
     behind = Offset((records[-1].offset or 0) + 1) if records else None
     place = any_place(draw, reader.sources)
     came = tuple(records_at(records, place))
-    each = reader.asked(START, Count(1), Page((), START)).passed(place)
+    each = reader.page_read(START, Count(1), Page((), START)).passed(place)
     return claim(reading.a_read_steps_over_no_stored_record, offset, behind, came, each)
 
 
-def consuming(
+def consume_obligation(
     rules: Rules, segments: int, troubles: Sequence[Trouble], *, is_child: bool = False
 ) -> Obligation:
     """Return the proof obligation for `read_consume`, with any cursor and record limit.
@@ -146,13 +152,13 @@ def consuming(
     With `is_child`, the range has an ancestor whose first segment has expired.
     """
 
-    def stage(draw: Draw) -> Iterable[Taken]:
+    def stage(draw: Draw) -> Iterable[ProofStep]:
         reader = (
-            reader_of(draw, (drawn_loss(draw), Source(CHILD, ())), troubles, only=0)
+            reader_of(draw, (any_range_with_loss(draw), AnyRange(CHILD, ())), troubles, only=0)
             if is_child
-            else drawn_reader(draw, segments, troubles, is_child=False)
+            else any_reader(draw, segments, troubles, is_child=False)
         )
-        cursor = drawn_cursor(draw, len(reader.sources), may_start=segments == 1)
+        cursor = any_cursor(draw, len(reader.sources), may_start=segments == 1)
         budget = Count(draw.integer("budget"))
         front = reader.front
         answer = rules.read_consume(front, reader.range_id, cursor, budget, reader.store.read)
@@ -163,23 +169,22 @@ def consuming(
             *reads_claims(reader),
         ]
         if isinstance(answer, Page):
-            claims += _of_a_page(draw, reader, reader.asked(cursor, budget, answer))
-        yield Taken("a page", before, before | answered(answer), tuple(claims))
+            claims += _page_claims(draw, reader, reader.page_read(cursor, budget, answer))
+        yield ProofStep("a page", before, before | shown_answer(answer), tuple(claims))
 
     return stage
 
 
-def waiting(rules: Rules) -> Obligation:
+def unknown_end_obligation(rules: Rules) -> Obligation:
     """Return the proof obligation for reading a range whose end the frontend does not know."""
 
-    def stage(draw: Draw) -> Iterable[Taken]:
-        reader = drawn_reader(draw, 1, UNTROUBLED, is_child=False)
+    def stage(draw: Draw) -> Iterable[ProofStep]:
+        reader = any_reader(draw, 1, UNTROUBLED, is_child=False)
         front = replace(reader.front, unrecovered=frozenset({reader.range_id}))
-        cursor, budget = drawn_cursor(draw, 1), Count(draw.integer("budget"))
+        cursor, budget = any_cursor(draw, 1), Count(draw.integer("budget"))
         answer = rules.read_consume(front, reader.range_id, cursor, budget, reader.store.read)
         before = reader.shown(
-            asked=lambda: f"{budget} records from {at(cursor)}",
-            recovery=lambda: "is waited for",
+            asked=lambda: f"{budget} records from {at(cursor)}", recovery=lambda: "is waited for"
         )
         claims = (
             claim(reading.an_empty_budget_is_refused, budget, answer),
@@ -189,21 +194,21 @@ def waiting(rules: Rules) -> Obligation:
                 answer,
             ),
         )
-        yield Taken("a page", before, before | answered(answer), claims)
+        yield ProofStep("a page", before, before | shown_answer(answer), claims)
 
     return stage
 
 
-def _of_a_page(draw: Draw, reader: Reader, asked: Asked) -> Iterator[Claim]:
+def _page_claims(draw: Draw, reader: AnyReader, asked: PageRead) -> Iterator[Claim]:
     yield from whole_claims(asked)
-    yield claim(reading.a_page_stands_in_order, asked.stretches())
+    yield claim(reading.a_page_stands_in_order, asked.record_groups())
     if reader.is_level:
         seen = seen_by(reader.front, reader.range_id)
         yield claim(reading.a_page_with_room_has_read_to_the_known_end, asked.whole(), seen)
     yield from place_claims(asked, any_place(draw, reader.sources))
 
 
-def whole_claims(asked: Asked) -> Iterator[Claim]:
+def whole_claims(asked: PageRead) -> Iterator[Claim]:
     """Yield the invariants to prove about a page of records that concern no single record."""
     whole = asked.whole()
     yield claim(reading.a_skip_is_behind_the_cursor, whole)
@@ -213,9 +218,9 @@ def whole_claims(asked: Asked) -> Iterator[Claim]:
     yield claim(reading.a_consumer_never_leaves_the_range_itself, whole)
 
 
-def place_claims(asked: Asked, place: Place) -> Iterator[Claim]:
+def place_claims(asked: PageRead, place: StreamPosition) -> Iterator[Claim]:
     """Yield the invariants to prove about what a page of records holds at one offset, `place`."""
-    passage = asked.near(place)
+    passage = asked.passage_at(place)
     for law in (
         reading.a_page_delivers_what_is_stored_between_its_cursors,
         reading.a_page_lists_what_it_passed_and_is_no_longer_stored,
@@ -226,20 +231,20 @@ def place_claims(asked: Asked, place: Place) -> Iterator[Claim]:
     yield claim(counts, passage, place.source, place.offset, asked.is_gone(place))
 
 
-def reads_claims(reader: Reader) -> Iterator[Claim]:
+def reads_claims(reader: AnyReader) -> Iterator[Claim]:
     """Yield the claim that a reading frontend sent its reads only to the primaries of segments."""
     listing = tuple(sorted(metadata_of(reader.front.view, TOPIC).segments.items()))
     yield claim(reading.a_page_asks_primaries_alone, tuple(reader.store.asked), listing)
 
 
-def streaming(rules: Rules, *, is_child: bool) -> Obligation:
+def stream_obligation(rules: Rules, *, is_child: bool) -> Obligation:
     """Return the proof obligation for `stream_history`, with any cursor and record limit."""
 
-    def stage(draw: Draw) -> Iterable[Taken]:
-        reader = drawn_reader(draw, 1, UNTROUBLED, is_child=is_child)
+    def stage(draw: Draw) -> Iterable[ProofStep]:
+        reader = any_reader(draw, 1, UNTROUBLED, is_child=is_child)
         cursor: HistoryCursor = DONE
         if not draw.pick("is done", (False, True)):
-            cursor = drawn_cursor(draw, len(reader.sources))
+            cursor = any_cursor(draw, len(reader.sources))
         budget = Count(draw.integer("budget"))
         answer = rules.stream_history(
             reader.front, reader.range_id, cursor, budget, reader.store.read
@@ -249,19 +254,19 @@ def streaming(rules: Rules, *, is_child: bool) -> Obligation:
         if isinstance(answer, HistoryPage):
             claims = [
                 claim(reading.a_page_of_a_history_is_further_on, cursor, answer),
-                _of_a_history(draw, reader, cursor, answer),
+                _history_claim(draw, reader, cursor, answer),
                 *reads_claims(reader),
             ]
-        yield Taken("a page of a history", before, before | answered(answer), tuple(claims))
+        yield ProofStep("a page of a history", before, before | shown_answer(answer), tuple(claims))
 
     return stage
 
 
-def gathering(*, is_child: bool) -> Obligation:
+def history_obligation(*, is_child: bool) -> Obligation:
     """Return the proof obligation for `read_history`, which reads a range and its ancestors."""
 
-    def stage(draw: Draw) -> Iterable[Taken]:
-        reader = drawn_reader(draw, 1, UNTROUBLED, is_child=is_child)
+    def stage(draw: Draw) -> Iterable[ProofStep]:
+        reader = any_reader(draw, 1, UNTROUBLED, is_child=is_child)
         for source in reader.sources:
             draw.assume(lambda source=source: source.end <= MOST_OF_A_HISTORY)  # type: ignore[misc] # mypy takes the default for no source
         answer = machine.read_history(reader.front, reader.range_id, reader.store.read)
@@ -269,19 +274,21 @@ def gathering(*, is_child: bool) -> Obligation:
         claims: list[Claim] = []
         if isinstance(answer, Records):
             page = HistoryPage(answer.records, DONE)
-            claims = [_of_a_history(draw, reader, START, page), *reads_claims(reader)]
-        yield Taken("a history", before, before | answered(answer), tuple(claims))
+            claims = [_history_claim(draw, reader, START, page), *reads_claims(reader)]
+        yield ProofStep("a history", before, before | shown_answer(answer), tuple(claims))
 
     return stage
 
 
-def _of_a_history(draw: Draw, reader: Reader, cursor: HistoryCursor, page: HistoryPage) -> Claim:
+def _history_claim(
+    draw: Draw, reader: AnyReader, cursor: HistoryCursor, page: HistoryPage
+) -> Claim:
     place = any_place(draw, reader.sources)
     came = HistoryPage(tuple(records_at(page.records, place)), page.cursor)
     begun, ended = at(cursor, reader.sources), at(page.cursor, reader.sources)
     stretch: tuple[Passed, ...] = ()
     if place.is_a_record and begun <= (place.source, place.offset) < ended:
-        each = reader.asked(START, Count(1), Page((), START)).passed(place)
+        each = reader.page_read(START, Count(1), Page((), START)).passed(place)
         stretch = (replace(each, is_stored=each.is_stored and each.is_known),)
     return claim(reading.a_history_holds_what_is_listed, (came,), stretch)
 
@@ -297,7 +304,7 @@ NOT_OF_ONE_CALL = frozenset(
     }
 )
 """The invariants about reading that are not proved: they need whole runs, or real records."""
-LAWS = tuple(law for law in laws_in(reading) if law.__name__ not in NOT_OF_ONE_CALL)
+LAWS = tuple(law for law in invariants_in(reading) if law.__name__ not in NOT_OF_ONE_CALL)
 """The invariants about reading that this module's obligations prove."""
 LAW_NAMES = frozenset(law.__name__ for law in LAWS)
 
@@ -319,7 +326,7 @@ The proof patches them to stop the loop after one iteration.
 """
 
 
-class Look(Enum):
+class PageAspect(Enum):
     """What the proof checks of a page of records: all of it, its last skip, or one offset.
 
     A skip is a gap in the offsets that the page reports.
@@ -330,10 +337,10 @@ class Look(Enum):
     PLACE = "at one place of the source where it stands"
 
 
-TROUBLES: Mapping[Look, tuple[Trouble, ...]] = {
-    Look.WHOLE: (("limits", 1), ("fails", 1)),
-    Look.SKIPS: (None,),
-    Look.PLACE: (("limits", 1),),
+TROUBLES: Mapping[PageAspect, tuple[Trouble, ...]] = {
+    PageAspect.WHOLE: (("limits", 1), ("fails", 1)),
+    PageAspect.SKIPS: (None,),
+    PageAspect.PLACE: (("limits", 1),),
 }
 """The store faults to inject into one iteration of `read_consume`, for each kind of check.
 
@@ -341,7 +348,7 @@ A read that fails is tried only for the check of the whole page, since a failed 
 """
 
 
-class TurnedError(Exception):
+class IterationDoneError(Exception):
     """Raised to stop `read_consume` after one loop iteration, with its page still incomplete."""
 
     def __init__(self, page: Page) -> None:
@@ -350,7 +357,7 @@ class TurnedError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class SoFar:
+class Partial:
     """A partly filled page of records, with the cursor and the record limit of its request."""
 
     cursor: Cursor
@@ -360,66 +367,65 @@ class SoFar:
 
     def in_words(self) -> str:
         """Describe the partial page for display."""
-        return in_words(self.page) if self.has_begun else "nothing"
+        return describe_answer(self.page) if self.has_begun else "nothing"
 
 
-def turning(segments: int, *, is_child: bool) -> Obligation:
+def iteration_obligation(segments: int, *, is_child: bool) -> Obligation:
     """Return the obligation that one iteration of `read_consume`'s loop keeps the page correct.
 
     The iteration reads in the consumer's range, or in an ancestor of that range.
     """
 
-    def stage(draw: Draw) -> Iterable[Taken]:
+    def stage(draw: Draw) -> Iterable[ProofStep]:
         stands_in = draw.pick("the page stands in", (1, 0) if is_child else (0,))
-        look = draw.pick("it is looked at", tuple(Look))
-        sources = _drawn_sources(draw, segments, stands_in, is_child=is_child)
+        look = draw.pick("it is looked at", tuple(PageAspect))
+        sources = _any_sources(draw, segments, stands_in, is_child=is_child)
         reader = reader_of(draw, sources, TROUBLES[look], stands_in)
-        place = any_place(draw, sources, within=stands_in) if look is Look.PLACE else None
-        sofar = _drawn_page(draw, reader, stands_in, place, look)
-        answer, is_over = _turned(reader, sofar)
+        place = any_place(draw, sources, within=stands_in) if look is PageAspect.PLACE else None
+        sofar = _any_partial_page(draw, reader, stands_in, place, look)
+        answer, is_over = _run_iteration(reader, sofar)
         before = reader.shown(
-            asked=lambda: f"{sofar.budget} records from {at(sofar.cursor)}",
-            page=sofar.in_words,
+            asked=lambda: f"{sofar.budget} records from {at(sofar.cursor)}", page=sofar.in_words
         )
-        claims = tuple(_claims(reader, sofar, place, answer, is_over=is_over))
-        yield Taken("a turn of a page", before, before | answered(answer), claims)
+        claims = tuple(_iteration_claims(reader, sofar, place, answer, is_over=is_over))
+        yield ProofStep("a turn of a page", before, before | shown_answer(answer), claims)
 
     return stage
 
 
-def _turned(reader: Reader, sofar: SoFar) -> tuple[Page | Refusal, bool]:
+def _run_iteration(reader: AnyReader, sofar: Partial) -> tuple[Page | Refusal, bool]:
     """Run one iteration of `read_consume`'s loop.
 
     Return the page or the error, and whether that is the call's final result.
     """
     try:
-        with one_turn(sofar.page if sofar.has_begun else None):
+        with one_iteration(sofar.page if sofar.has_begun else None):
             answer = machine.read_consume(
                 reader.front, reader.range_id, sofar.cursor, sofar.budget, reader.store.read
             )
-    except TurnedError as turned:
+    except IterationDoneError as turned:
         return turned.page, False
     return answer, True
 
 
 @contextmanager
-def one_turn(page: Page | None) -> Iterator[None]:
+def one_iteration(page: Page | None) -> Iterator[None]:
     """Within the block, make `read_consume` resume from `page` and run one loop iteration."""
     names = vars(machine)
     own: dict[str, Callable[..., object]] = {
         name: names[name] for name in ("_consume", *ENDS_OF_A_TURN)
     }
 
-    def going_on(
-        front: object, sources: object, block: object, walk: _Walk, *others: object
+    def resume(
+        front: object, sources: object, block: object, walk: _WalkFields, *others: object
     ) -> object:
         if page is not None:
             held = {each.name: getattr(page, each.name) for each in fields(page)}
             walk = replace(walk, **held)
         return own["_consume"](front, sources, block, walk, *others)
 
-    names["_consume"] = going_on
-    names |= {name: _leaving(own[name]) for name in ENDS_OF_A_TURN}
+    names["_consume"] = resume
+    names |= {name: _stop_after(own[name]) for name in ENDS_OF_A_TURN}
     try:
         yield
     finally:
@@ -427,24 +433,29 @@ def one_turn(page: Page | None) -> Iterator[None]:
 
 
 @dataclass(frozen=True)
-class _Walk:
-    """The fields of `_Walk` in `reference.reading`, which are the same as those of a page."""
+class _WalkFields:
+    """The fields of `_WalkFields` in `reference.reading`, which are the same as those of a page."""
 
     cursor: Cursor
     records: tuple[Record, ...]
     skips: tuple[Skip, ...]
 
 
-def _leaving(function: Callable[..., object]) -> Callable[..., None]:
+def _stop_after(function: Callable[..., object]) -> Callable[..., None]:
     def leave(*given: object) -> None:
-        walk = cast("_Walk", function(*given))
-        raise TurnedError(Page(walk.records, walk.cursor, walk.skips))
+        walk = cast("_WalkFields", function(*given))
+        raise IterationDoneError(Page(walk.records, walk.cursor, walk.skips))
 
     return leave
 
 
-def _claims(
-    reader: Reader, sofar: SoFar, place: Place | None, answer: Page | Refusal, *, is_over: bool
+def _iteration_claims(
+    reader: AnyReader,
+    sofar: Partial,
+    place: StreamPosition | None,
+    answer: Page | Refusal,
+    *,
+    is_over: bool,
 ) -> Iterator[Claim]:
     if place is None:
         yield claim(reading.an_empty_budget_is_refused, sofar.budget, answer)
@@ -452,16 +463,16 @@ def _claims(
         yield from reads_claims(reader)
     if not isinstance(answer, Page):
         return
-    asked = reader.asked(sofar.cursor, sofar.budget, answer)
+    asked = reader.page_read(sofar.cursor, sofar.budget, answer)
     if place is not None:
-        yield claim(reading.a_page_stands_in_order, asked.stretches())
+        yield claim(reading.a_page_stands_in_order, asked.record_groups())
         yield from place_claims(asked, place)
         return
     stood, added = cursor_of(sofar.page.cursor), answer.skips[len(sofar.page.skips) :]
     yield from whole_claims(asked)
     yield claim(reading.a_skip_covers_nothing_that_is_stored, asked.whole())
     yield claim(
-        reading.a_turn_adds_only_of_its_source, asked.whole(), stood, asked.stretches(), added
+        reading.a_turn_adds_only_of_its_source, asked.whole(), stood, asked.record_groups(), added
     )
     yield claim(reading.a_turn_stays_in_its_source_or_begins_the_next, stood, answer)
     if is_over and reader.is_level:
@@ -469,24 +480,24 @@ def _claims(
         yield claim(reading.a_page_with_room_has_read_to_the_known_end, asked.whole(), seen)
 
 
-def _drawn_sources(
+def _any_sources(
     draw: Draw, segments: int, stands_in: int, *, is_child: bool
-) -> tuple[Source, ...]:
+) -> tuple[AnyRange, ...]:
     """Return the symbolic ranges that a page is read from.
 
     The range that the page's cursor is in has segments. With `is_child` there is a second range,
     its ancestor or its child, which has none.
     """
     if not is_child:
-        return (drawn_source(draw, RANGE, segments, is_ancestor=False),)
+        return (any_source(draw, RANGE, segments, is_ancestor=False),)
     if stands_in:
-        return Source(RANGE, ()), drawn_source(draw, CHILD, segments, is_ancestor=False)
-    return drawn_source(draw, RANGE, segments, is_ancestor=True), Source(CHILD, ())
+        return AnyRange(RANGE, ()), any_source(draw, CHILD, segments, is_ancestor=False)
+    return any_source(draw, RANGE, segments, is_ancestor=True), AnyRange(CHILD, ())
 
 
-def _drawn_page(
-    draw: Draw, reader: Reader, stands_in: int, place: Place | None, look: Look
-) -> SoFar:
+def _any_partial_page(
+    draw: Draw, reader: AnyReader, stands_in: int, place: StreamPosition | None, look: PageAspect
+) -> Partial:
     """Return an arbitrary, partly filled page of records that satisfies the invariants.
 
     It may also be the empty page before the first loop iteration.
@@ -494,23 +505,23 @@ def _drawn_page(
     start = Offset(draw.integer("at", 0))
     if not draw.pick("the page has begun", (False, True)):
         cursor = Cursor(stands_in, start)
-        return SoFar(cursor, Count(draw.integer("budget")), Page((), cursor), has_begun=False)
+        return Partial(cursor, Count(draw.integer("budget")), Page((), cursor), has_begun=False)
     cursor = Cursor(draw.pick("the cursor is in", range(stands_in + 1)), start)
     further = draw.integer("further", 0)
     stands = Cursor(stands_in, Offset(start + further if cursor.source == stands_in else further))
-    others = Run(None, BEFORE, count=Count(draw.integer("held", 0)))
+    others = AnyRun(None, BEFORE, count=Count(draw.integer("held", 0)))
     records: tuple[Record, ...] = ()
     skips: tuple[Skip, ...] = ()
-    if look is Look.SKIPS:
+    if look is PageAspect.SKIPS:
         skips = (_any_skip(draw, reader, stands),)
     elif place is not None:
-        passed = reader.asked(cursor, Count(0), Page((), stands))
-        records, skips = _at_a_place(draw, passed, place, stands)
+        passed = reader.page_read(cursor, Count(0), Page((), stands))
+        records, skips = _content_at(draw, passed, place, stands)
     budget = Count(others.count + len(records) + draw.integer("room", 0))
-    return SoFar(cursor, budget, Page((others, *records), stands, skips), has_begun=True)
+    return Partial(cursor, budget, Page((others, *records), stands, skips), has_begun=True)
 
 
-def _any_skip(draw: Draw, reader: Reader, stands: Cursor) -> Skip:
+def _any_skip(draw: Draw, reader: AnyReader, stands: Cursor) -> Skip:
     """Return an arbitrary last skip (a reported gap in the offsets) of a partly filled page.
 
     The next skip must come after it.
@@ -526,8 +537,8 @@ def _any_skip(draw: Draw, reader: Reader, stands: Cursor) -> Skip:
     return _skip(reader.sources, stands.source, begins, count)
 
 
-def _at_a_place(
-    draw: Draw, passed: Asked, place: Place, stands: Cursor
+def _content_at(
+    draw: Draw, passed: PageRead, place: StreamPosition, stands: Cursor
 ) -> tuple[tuple[Record, ...], tuple[Skip, ...]]:
     """Return what a partly filled page holds for one offset, as records and skips.
 
@@ -555,7 +566,7 @@ def _at_a_place(
     return records, (_skip(passed.sources, place.source, begins, count),)
 
 
-def _skip(sources: tuple[Source, ...], source: int, begins: Offset, count: Count | None) -> Skip:
+def _skip(sources: tuple[AnyRange, ...], source: int, begins: Offset, count: Count | None) -> Skip:
     names = [each.range_id for each in sources]
     kind = SourceOf.SELF if names[source] == names[-1] else SourceOf.ANCESTOR
     return Skip(names[-1], names[source], begins, count, Origin.CURSOR, kind)

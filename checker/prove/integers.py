@@ -44,7 +44,7 @@ class Atom(NamedTuple):
 
     def __str__(self) -> str:
         sign = {("<=", True): "<=", ("<=", False): ">", ("==", True): "==", ("==", False): "!="}
-        return f"{_written(self.parts, 0)} {sign[self.kind, self.holds]} {self.bound}"
+        return f"{_format_sum(self.parts, 0)} {sign[self.kind, self.holds]} {self.bound}"
 
     @property
     def negated(self) -> "Atom":
@@ -68,7 +68,7 @@ class Decider(Protocol):
         """Return the integer quotient of a number and a positive constant."""
 
 
-class Spelling:
+class SyntacticEquality:
     """Makes two symbolic sums compare as equal only if they are written identically.
 
     While it is the active `Decider`, values with symbolic integers can be hashed and used as keys.
@@ -111,29 +111,29 @@ class Number:
         self.rest = rest
 
     def __repr__(self) -> str:
-        return _written(self.parts, self.rest)
+        return _format_sum(self.parts, self.rest)
 
     def __format__(self, _spec: str) -> str:
-        return _written(self.parts, self.rest)
+        return _format_sum(self.parts, self.rest)
 
     def __add__(self, other: object) -> int:
-        return _sum(self, other, 1) if is_whole(other) else NotImplemented
+        return _add(self, other, 1) if is_integer(other) else NotImplemented
 
     __radd__ = __add__
 
     def __sub__(self, other: object) -> int:
-        return _sum(self, other, -1) if is_whole(other) else NotImplemented
+        return _add(self, other, -1) if is_integer(other) else NotImplemented
 
     def __rsub__(self, other: object) -> int:
-        return _times(self, -1) + cast("int", other) if is_whole(other) else NotImplemented
+        return _multiply(self, -1) + cast("int", other) if is_integer(other) else NotImplemented
 
     def __neg__(self) -> int:
-        return _times(self, -1)
+        return _multiply(self, -1)
 
     def __mul__(self, other: object) -> int:
         if type(other) is not int:
             raise NotSymbolicError(f"the product of {self} and {other} is not linear")
-        return _times(self, other)
+        return _multiply(self, other)
 
     __rmul__ = __mul__
 
@@ -143,32 +143,32 @@ class Number:
         return cast("int", _decider().quotient(self, other))
 
     def __eq__(self, other: object) -> bool:
-        if not is_whole(other):
+        if not is_integer(other):
             return NotImplemented
-        return _ask(_sum(self, other, -1), "==")
+        return _decide(_add(self, other, -1), "==")
 
     def __ne__(self, other: object) -> bool:
-        if not is_whole(other):
+        if not is_integer(other):
             return NotImplemented
-        return not _ask(_sum(self, other, -1), "==")
+        return not _decide(_add(self, other, -1), "==")
 
     def __le__(self, other: object) -> bool:
-        return _ask(_sum(self, other, -1), "<=") if is_whole(other) else NotImplemented
+        return _decide(_add(self, other, -1), "<=") if is_integer(other) else NotImplemented
 
     def __lt__(self, other: object) -> bool:
-        return _ask(_sum(self, other, -1) + 1, "<=") if is_whole(other) else NotImplemented
+        return _decide(_add(self, other, -1) + 1, "<=") if is_integer(other) else NotImplemented
 
     def __ge__(self, other: object) -> bool:
-        return not _ask(_sum(self, other, -1) + 1, "<=") if is_whole(other) else NotImplemented
+        return not _decide(_add(self, other, -1) + 1, "<=") if is_integer(other) else NotImplemented
 
     def __gt__(self, other: object) -> bool:
-        return not _ask(_sum(self, other, -1), "<=") if is_whole(other) else NotImplemented
+        return not _decide(_add(self, other, -1), "<=") if is_integer(other) else NotImplemented
 
     def __bool__(self) -> bool:
-        return not _ask(cast("int", self), "==")
+        return not _decide(cast("int", self), "==")
 
     def __hash__(self) -> int:
-        if DECIDERS and type(DECIDERS[-1]) is Spelling:
+        if DECIDERS and type(DECIDERS[-1]) is SyntacticEquality:
             return hash((self.parts, self.rest))
         return self._refuse("its hash")
 
@@ -202,12 +202,12 @@ def unknown(name: str) -> int:
     return cast("int", Number(((name, 1),)))
 
 
-def is_whole(value: object) -> bool:
+def is_integer(value: object) -> bool:
     """Return whether a value is an integer, concrete or symbolic."""
     return type(value) is Number or isinstance(value, int)
 
 
-def is_unknown(value: object) -> bool:
+def is_symbolic(value: object) -> bool:
     """Return whether a value is a symbolic integer."""
     return type(value) is Number
 
@@ -224,31 +224,31 @@ def atom_of(number: int, kind: Kind) -> Atom | bool:
 
     Returns a bool instead if the result does not depend on any unknown.
     """
-    if not is_unknown(number):
+    if not is_symbolic(number):
         return number <= 0 if kind == "<=" else number == 0
     found = cast("Number", number)
-    return _atom(found.parts, -found.rest, kind)
+    return _normal_atom(found.parts, -found.rest, kind)
 
 
 @lru_cache(maxsize=1 << 16)
-def _atom(parts: Parts, bound: int, kind: Kind) -> Atom | bool:
+def _normal_atom(parts: Parts, bound: int, kind: Kind) -> Atom | bool:
     divisor = gcd(*(times for _, times in parts))
     if kind == "==" and bound % divisor:
         return False
     if parts[0][1] > 0:
-        return Atom(_over(parts, divisor), kind, bound // divisor)
-    positive = _over(parts, -divisor)
+        return Atom(_divide_parts(parts, divisor), kind, bound // divisor)
+    positive = _divide_parts(parts, -divisor)
     if kind == "==":
         return Atom(positive, kind, -bound // divisor)
     # The sum is at least the negated bound: it is not at most one less.
     return Atom(positive, "<=", -(bound // divisor) - 1, holds=False)
 
 
-def _over(parts: Parts, divisor: int) -> Parts:
+def _divide_parts(parts: Parts, divisor: int) -> Parts:
     return tuple((name, times // divisor) for name, times in parts)
 
 
-def _ask(number: int, kind: Kind) -> bool:
+def _decide(number: int, kind: Kind) -> bool:
     atom = atom_of(number, kind)
     if isinstance(atom, bool):
         return atom
@@ -263,29 +263,29 @@ def _decider() -> Decider:
     return DECIDERS[-1]
 
 
-def _sum(one: Number, other: object, sign: int) -> int:
+def _add(one: Number, other: object, sign: int) -> int:
     if type(other) is not Number:
         return cast("int", Number(one.parts, one.rest + sign * cast("int", other)))
-    parts, rest = _merged(one.parts, other.parts, sign), one.rest + sign * other.rest
+    parts, rest = _merge_parts(one.parts, other.parts, sign), one.rest + sign * other.rest
     return cast("int", Number(parts, rest)) if parts else rest
 
 
 @lru_cache(maxsize=1 << 16)
-def _merged(one: Parts, other: Parts, sign: int) -> Parts:
+def _merge_parts(one: Parts, other: Parts, sign: int) -> Parts:
     counts = dict(one)
     for name, times in other:
         counts[name] = counts.get(name, 0) + sign * times
     return tuple(sorted((name, times) for name, times in counts.items() if times))
 
 
-def _times(number: Number, factor: int) -> int:
+def _multiply(number: Number, factor: int) -> int:
     if factor == 0:
         return 0
     parts = tuple((name, times * factor) for name, times in number.parts)
     return cast("int", Number(parts, number.rest * factor))
 
 
-def _written(parts: Parts, rest: int) -> str:
+def _format_sum(parts: Parts, rest: int) -> str:
     """Format a sum, such as `counter + 2*n - 1`."""
     words: list[str] = []
     for name, times in parts:
@@ -299,7 +299,7 @@ def _written(parts: Parts, rest: int) -> str:
 
 
 @dataclass(slots=True)
-class Facts:
+class KnownBounds:
     """What is known about sums of unknowns: their lower and upper bounds, and excluded values.
 
     It decides simple comparisons without calling the solver.
@@ -340,6 +340,6 @@ class Facts:
             least = bound if atom.kind == "==" else bound + 1
             self.least[parts] = max(least, self.least.get(parts, least))
 
-    def copy(self) -> "Facts":
+    def copy(self) -> "KnownBounds":
         """Return an independent copy of these facts."""
-        return Facts(dict(self.least), dict(self.most), set(self.other))
+        return KnownBounds(dict(self.least), dict(self.most), set(self.other))

@@ -1,17 +1,18 @@
 """Lists all proof obligations: one for each step of the model, and the ones below.
 
-`initially`: the initial state satisfies the invariants.
+`initial_obligation`: the initial state satisfies the invariants.
 
-`growth`: a frontend, a message, a view or a copy stays consistent with the control plane's list of
-segments when that list only grows.
+`growth_obligation`: a frontend, a message, a view or a copy stays consistent with the control
+plane's list of segments when that list only grows.
 
-`overlap`: two acknowledged batches share no offset, and none lies above its segment's sealed end.
-That follows from the other invariants, in every state.
+`overlap_obligation`: two acknowledged batches share no offset, and none lies above its segment's
+sealed end. That follows from the other invariants, in every state.
 
 `f1 refreshes with a journal`: a refresh keeps the commands sent since its read began, whatever the
 numbers in them are.
 
-`pacing`: fences are sent and awaited according to their timeouts, at any time and for any timeout.
+`timeout_obligation`: fences are sent and awaited according to their timeouts, at any time and for
+any timeout.
 
 `three copies ...`: the reference's own quorum and failover keep the invariants: see `replicas`.
 """
@@ -38,26 +39,26 @@ from malachi_model.checker.prove.proving import (
     Claim,
     Drawers,
     Obligation,
-    Taken,
+    ProofStep,
     claim,
     claims_by_table,
     clause_of,
-    front_claims,
-    laws_in,
+    frontend_claims,
+    invariants_in,
     model_for,
     obligation_of,
-    refuse_made_up,
     shape_claim,
-    steps_of,
+    steps_to_prove,
+    view_subset_claim,
 )
 from malachi_model.checker.prove.start_states import (
     FORMS,
     Entries,
     StateDrawer,
     entries_of,
-    listing,
-    placed,
-    sealed_sets,
+    first_replicas,
+    sealed_replica_sets,
+    view_listing,
 )
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
@@ -94,21 +95,21 @@ def obligations(
     def cast(draw: Draw) -> StateDrawer:
         return StateDrawer(draw, segments, without)
 
-    found = {step.name: obligation_of(model, step, cast) for step in steps_of(model)}
+    found = {step.name: obligation_of(model, step, cast) for step in steps_to_prove(model)}
     found |= {
-        "initially": initially(rules, segments),
-        "growth": growth(cast),
-        "overlap": overlap(cast),
-        "pacing": pacing(rules, cast),
-        "three copies take a batch": replicas.quorum(rules),
-        "three copies fail over": replicas.failover(rules),
-        "f1 refreshes with a journal": replaying(rules, cast),
-        **exact_pages.paging(rules, segments),
-        "read_consume goes on": exact_pages.turning(
+        "initially": initial_obligation(rules, segments),
+        "growth": growth_obligation(cast),
+        "overlap": overlap_obligation(cast),
+        "pacing": timeout_obligation(rules, cast),
+        "three copies take a batch": replicas.quorum_obligation(rules),
+        "three copies fail over": replicas.failover_obligation(rules),
+        "f1 refreshes with a journal": replay_obligation(rules, cast),
+        **exact_pages.reading_obligations(rules, segments),
+        "read_consume goes on": exact_pages.iteration_obligation(
             min(segments, exact_pages.MOST), is_child=segments > 1
         ),
     }
-    weights = {step.name: _WEIGHTS.get(step.rule_name, 1) for step in steps_of(model)}
+    weights = {step.name: _WEIGHTS.get(step.rule_name, 1) for step in steps_to_prove(model)}
     weights |= {"read_consume": 6, "read_consume goes on": 6, "read": 3}
     return dict(sorted(found.items(), key=lambda pair: -weights.get(pair[0], 1)))
 
@@ -120,33 +121,33 @@ The slowest start first, so that the parallel processes finish at about the same
 """
 
 
-def initially(rules: Rules, segments: int) -> Obligation:
+def initial_obligation(rules: Rules, segments: int) -> Obligation:
     """Return the obligation that the initial state satisfies the invariants."""
     model = model_for(rules, segments)
 
-    def stage(_draw: Draw) -> Iterable[Taken]:
+    def stage(_draw: Draw) -> Iterable[ProofStep]:
         parts = model.initial
         listed = listing_of(cast("View", parts["control"]))
         claims = [claim(law, listed) for law in LISTING_LAWS]
-        claims += front_claims(cast("Frontend", parts["f1"]), listed)
+        claims += frontend_claims(cast("Frontend", parts["f1"]), listed)
         claims.append(shape_claim((None, parts["control"])))
-        yield Taken("nothing has happened", parts, parts, tuple(claims))
+        yield ProofStep("nothing has happened", parts, parts, tuple(claims))
 
     return stage
 
 
-def growth(drawer_of: Drawers) -> Obligation:
+def growth_obligation(drawer_of: Drawers) -> Obligation:
     """Return the obligation that opening or sealing a segment breaks no invariant elsewhere.
 
     The control plane's list of segments changes, while frontends, messages, views and copies stay
     unchanged. Their invariants must still hold.
     """
 
-    def stage(draw: Draw) -> Iterable[Taken]:
+    def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         before = drawer.control()
         entries = entries_of(before)
-        grown = _grown(draw, entries, drawer.segments)
+        grown = _any_growth(draw, entries, drawer.segments)
         if grown is None:
             return
         after = listing_of(grown)
@@ -155,7 +156,7 @@ def growth(drawer_of: Drawers) -> Obligation:
         if what == "frontend":
             front = drawer.front("f2", entries, floors=False)
             parts["f2"] = front
-            claims = list(front_claims(front, after))
+            claims = list(frontend_claims(front, after))
         elif not entries:
             return
         elif what == "message":
@@ -164,17 +165,17 @@ def growth(drawer_of: Drawers) -> Obligation:
             law = supporting.a_message_names_its_segment_where_it_begins
             claims = [claim(law, segment_of(seq), start, after)]
         elif what == "read":
-            read = drawer.seen("f2.read", entries)
-            claims = [refuse_made_up(read, after)]
+            read = drawer.earlier_view("f2.read", entries)
+            claims = [view_subset_claim(read, after)]
         else:
-            name, copies, claims = _copies(draw, drawer, entries, after)
+            name, copies, claims = _copies_claims(draw, drawer, entries, after)
             parts[name] = copies
-        yield Taken("the listing grows", parts, parts | {"control": grown}, tuple(claims))
+        yield ProofStep("the listing grows", parts, parts | {"control": grown}, tuple(claims))
 
     return stage
 
 
-def _copies(
+def _copies_claims(
     draw: Draw, drawer: StateDrawer, entries: Entries, after: Listing
 ) -> tuple[str, Hashable, list[Claim]]:
     seq = draw.pick("the copies are of", range(len(entries)))
@@ -184,7 +185,7 @@ def _copies(
     return f"s{seq}", copies, [claim(law, segment_of(seq), stored, after)]
 
 
-def _grown(draw: Draw, entries: Entries, segments: int) -> View | None:
+def _any_growth(draw: Draw, entries: Entries, segments: int) -> View | None:
     """Return the control plane after one change: its active segment is sealed, or one is opened.
 
     Returns None if a new segment would exceed the limit `segments`.
@@ -192,22 +193,22 @@ def _grown(draw: Draw, entries: Entries, segments: int) -> View | None:
     if entries and entries[-1].state is State.ACTIVE:
         closed = replace(
             entries[-1],
-            replica_set=draw.pick("closed.replicas", sealed_sets(len(entries) - 1)),
+            replica_set=draw.pick("closed.replicas", sealed_replica_sets(len(entries) - 1)),
             state=State.SEALED,
             length=Count(draw.integer("closed.length", 0)),
             byte_size=ByteSize(draw.integer("closed.bytes")),
             sealed_at=Millis(draw.integer("closed.at")),
         )
-        return listing((*entries[:-1], closed))
+        return view_listing((*entries[:-1], closed))
     if len(entries) == segments:
         return None
     last = entries[-1] if entries else None
     edge = Offset(0) if last is None else Offset(last.start_offset + (last.length or 0))
-    opened = Segment(RANGE, placed(len(entries)), edge, opened_at=Millis(0))
-    return listing((*entries, opened))
+    opened = Segment(RANGE, first_replicas(len(entries)), edge, opened_at=Millis(0))
+    return view_listing((*entries, opened))
 
 
-def replaying(rules: Rules, drawer_of: Drawers) -> Obligation:
+def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
     """Return the obligation that refreshing a view keeps the frontend's recent commands.
 
     These are the commands sent since the read of the control plane began. No other invariant is
@@ -215,32 +216,32 @@ def replaying(rules: Rules, drawer_of: Drawers) -> Obligation:
     plane does not.
     """
 
-    def stage(draw: Draw) -> Iterable[Taken]:
+    def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         view = drawer.control()
         entries = entries_of(view)
         count = draw.pick("the journal holds", (1, 2))
-        commands = tuple(_commanded(draw, f"command {n}", entries) for n in range(count))
-        read = drawer.seen("f1.read", entries)
+        commands = tuple(_any_command(draw, f"command {n}", entries) for n in range(count))
+        read = drawer.earlier_view("f1.read", entries)
         front = replace(drawer.front("f1", entries, floors=False), journal=commands)
         before: dict[str, Hashable] = {"control": view, "f1": front, "f1.read": Reading(0, read)}
         calls = Recorder(rules)
         after = calls.install(front, read)
         law = refreshing.a_refresh_replays_what_was_commanded_since_the_read
         claims = tuple(claims_by_table(calls, law))
-        yield Taken("f1 installs what it read", before, before | {"f1": after}, claims)
+        yield ProofStep("f1 installs what it read", before, before | {"f1": after}, claims)
 
     return stage
 
 
-def _commanded(draw: Draw, name: str, entries: Entries) -> Command:
+def _any_command(draw: Draw, name: str, entries: Entries) -> Command:
     """Return a symbolic command that the frontend may have sent.
 
     The command seals a listed segment, or registers the first segment.
     """
     seq = draw.pick(f"{name} closes", (None, *range(len(entries))))
     if seq is None:
-        return RegisterSegment(RANGE, segment_of(0), placed(0), Offset(0))
+        return RegisterSegment(RANGE, segment_of(0), first_replicas(0), Offset(0))
     return SealSegment(
         segment_of(seq),
         Count(draw.integer(f"{name}.length", 0)),
@@ -249,10 +250,10 @@ def _commanded(draw: Draw, name: str, entries: Entries) -> Command:
     )
 
 
-def overlap(drawer_of: Drawers) -> Obligation:
+def overlap_obligation(drawer_of: Drawers) -> Obligation:
     """Return the obligation that acknowledged batches do not overlap or exceed a sealed end."""
 
-    def stage(draw: Draw) -> Iterable[Taken]:
+    def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         view = drawer.control()
         entries, listed = entries_of(view), listing_of(view)
@@ -262,26 +263,26 @@ def overlap(drawer_of: Drawers) -> Obligation:
         one_at = draw.pick("one batch is in", places)
         other_at = draw.pick("the other is in", [None, *(each for each in places if each > one_at)])
         parts: dict[str, Hashable] = {"control": view}
-        batches = [_acknowledged(drawer, "f1.1", entries, one_at, parts)]
+        batches = [_any_acknowledged(drawer, "f1.1", entries, one_at, parts)]
         if other_at is not None:
-            batches.append(_acknowledged(drawer, "f2.1", entries, other_at, parts))
+            batches.append(_any_acknowledged(drawer, "f2.1", entries, other_at, parts))
         claims = [
             claim(producing.acknowledged_records_lie_below_the_edge, listed, batch)
             for batch in batches
         ]
         if other_at is not None:
             claims.append(claim(supporting.no_offset_is_acknowledged_twice, *batches))
-        yield Taken("nothing happens", parts, parts, tuple(claims))
+        yield ProofStep("nothing happens", parts, parts, tuple(claims))
 
     return stage
 
 
-def _acknowledged(
+def _any_acknowledged(
     drawer: StateDrawer, name: str, entries: Entries, place: int, parts: dict[str, Hashable]
 ) -> Acknowledged:
     """Return a symbolic acknowledged batch that is stored in its segment, as the invariants say."""
     draw, start = drawer.draw, entries[place].start_offset
-    listed = listing_of(listing(entries))
+    listed = listing_of(view_listing(entries))
     copies = drawer.copies(f"{name} in s{place}", start, FORMS)
     stored: Stored | None = None if copies is None else stored_in(copies)
     batch = drawer.acknowledged(name, segment_of(place), start)
@@ -297,13 +298,13 @@ def _acknowledged(
     return batch
 
 
-def pacing(rules: Rules, drawer_of: Drawers) -> Obligation:
+def timeout_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
     """Return the obligation that fences are resent and awaited according to their timeouts.
 
     It covers any current time and any length of timeout.
     """
 
-    def stage(draw: Draw) -> Iterable[Taken]:
+    def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = replace(drawer_of(draw), segments=1)
         entries = entries_of(drawer.control())
         front = drawer.front("f1", entries, floors=False)
@@ -320,7 +321,7 @@ def pacing(rules: Rules, drawer_of: Drawers) -> Obligation:
             rolling.a_fence_is_awaited_only_inside_its_window,
         )
         shape = shape_claim((front, after), *((None, roll) for roll in sent))
-        yield Taken("time passes", {"f1": front}, {"f1": after}, (*claims, shape))
+        yield ProofStep("time passes", {"f1": front}, {"f1": after}, (*claims, shape))
 
     return stage
 
@@ -328,7 +329,7 @@ def pacing(rules: Rules, drawer_of: Drawers) -> Obligation:
 LAWS: tuple[Judgement, ...] = (
     *LISTING_LAWS,
     *FRONT_LAWS,
-    *laws_in(supporting),
+    *invariants_in(supporting),
     *exact_pages.LAWS,
     producing.acknowledged_records_lie_below_the_edge,
     rolling.a_fence_is_awaited_only_inside_its_window,
@@ -338,7 +339,7 @@ LAWS: tuple[Judgement, ...] = (
 """The invariants that the prover checks in addition to the model's own step invariants."""
 
 
-def clause_of_law(name: str) -> str:
+def invariant_clause(name: str) -> str:
     """Return the clause id of an invariant that the prover checks."""
     laws = {law.__name__: law for law in LAWS}
     if name in laws:
@@ -348,9 +349,9 @@ def clause_of_law(name: str) -> str:
 
 
 @cache
-def law_names() -> tuple[str, ...]:
+def invariant_names() -> tuple[str, ...]:
     """Return the sorted names of all invariants that the prover checks."""
     model = model_for(REFERENCE, 1)
-    rules = {step.rule_name for step in steps_of(model)}
+    rules = {step.rule_name for step in steps_to_prove(model)}
     names = {law.name for law in model.step_laws if law.rule_names & rules}
     return tuple(sorted(names | {law.__name__ for law in LAWS}))

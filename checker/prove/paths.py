@@ -3,8 +3,8 @@
 The function gets its integers and its choices among options from a `Draw`. One kind of `Draw`, the
 `Explorer`, returns symbolic integers. Each run repeats the previous run's decisions up to the last
 unexplored branch, and takes that branch. At each comparison, the solver says which branches are
-feasible. `Given` and `Random` return concrete integers, so the same function also runs as one plain
-call.
+feasible. `ReplayedDraw` and `RandomDraw` return concrete integers, so the same function also runs
+as one plain call.
 """
 
 import random
@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar, cast
 
-from malachi_model.checker.prove.integers import DECIDERS, Atom, Facts, Number, unknown
+from malachi_model.checker.prove.integers import DECIDERS, Atom, KnownBounds, Number, unknown
 from malachi_model.checker.prove.solving import Clause, Solver, Values
 
 Value = TypeVar("Value")
@@ -61,7 +61,7 @@ DRAWS: list[Draw] = []
 
 
 @contextmanager
-def drawing(draw: Draw) -> Iterator[None]:
+def using_draw(draw: Draw) -> Iterator[None]:
     """Within the `with` block, let `draw` supply the lazy values: those chosen on first use."""
     DRAWS.append(draw)
     try:
@@ -70,13 +70,13 @@ def drawing(draw: Draw) -> Iterator[None]:
         DRAWS.pop()
 
 
-def current() -> Draw:
+def active_draw() -> Draw:
     """Return the `Draw` that currently supplies the lazy values: those chosen on first use."""
     assert DRAWS, "what is drawn late is asked for while somebody draws"
     return DRAWS[-1]
 
 
-class Given(Draw):
+class ReplayedDraw(Draw):
     """A source of proof inputs that replays given values, such as those of a counterexample.
 
     An integer that is not given is 0, and a choice that is not given is the first option.
@@ -99,7 +99,7 @@ class Given(Draw):
         return options[self.picks.get(name, 0)]
 
 
-class Random(Draw):
+class RandomDraw(Draw):
     """A source of proof inputs that returns random values, and records them.
 
     Most integers are small, so that they are often equal.
@@ -130,7 +130,7 @@ Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True)
-class Path(Generic[Result]):
+class CodePath(Generic[Result]):
     """One execution path through a function, with its constraints and its result."""
 
     picks: Mapping[str, int]
@@ -149,7 +149,7 @@ class Path(Generic[Result]):
 
 
 @dataclass(slots=True)
-class _Turn:
+class _Decision:
     """A decision on an execution path: a comparison, a choice among options, or an assumption."""
 
     atom: Atom | None
@@ -166,7 +166,7 @@ class _Turn:
 
 
 @dataclass(slots=True)
-class _Sofar:
+class _PathSoFar:
     """The decisions and constraints that the current run has collected so far."""
 
     position: int = 0
@@ -184,14 +184,14 @@ class Explorer(Draw):
         super().__init__()
         self.solver = Solver() if solver is None else solver
         self.witness: Values = {}
-        self._base = Facts()
-        self._facts = Facts()
-        self._turns: list[_Turn] = []
-        self._sofar = _Sofar()
+        self._base = KnownBounds()
+        self._facts = KnownBounds()
+        self._turns: list[_Decision] = []
+        self._sofar = _PathSoFar()
         self._names: set[str] = set()
         self._known: dict[str, object] = {}
 
-    def paths(self, run: Callable[[], Result]) -> Generator[Path[Result], None, None]:
+    def paths(self, run: Callable[[], Result]) -> Generator[CodePath[Result], None, None]:
         """Run the function `run` once for each feasible execution path, and yield the paths.
 
         While the caller handles a path, its constraints are still on the solver's stack. Raises
@@ -201,10 +201,10 @@ class Explorer(Draw):
         try:
             while is_open:
                 self.solver.check_time()
-                self._sofar, self._names = _Sofar(), set()
+                self._sofar, self._names = _PathSoFar(), set()
                 self.made = dict(self._known)
                 self._facts = self._base.copy()
-                # As `deciding` and `drawing` do, in less time: it is done very often.
+                # As `deciding` and `using_draw` do, in less time: it is done very often.
                 DECIDERS.append(self)
                 DRAWS.append(self)
                 try:
@@ -217,10 +217,10 @@ class Explorer(Draw):
                     DECIDERS.pop()
                     DRAWS.pop()
                 if not is_left_out:
-                    yield self._path(outcome)
-                is_open = self._turn()
+                    yield self._finished_path(outcome)
+                is_open = self._backtrack()
         finally:
-            self._drop(0)
+            self._drop_decisions(0)
 
     def integer(self, name: str, at_least: int | None = None) -> int:
         """Return a new symbolic integer, with `at_least` as its lower bound if given."""
@@ -231,7 +231,7 @@ class Explorer(Draw):
             self._sofar.domain.append(atom)
             if not self._is_replayed():
                 self.solver.push((atom,))
-                self._turns.append(_Turn(None, 0, 1, frames=1))
+                self._turns.append(_Decision(None, 0, 1, frames=1))
                 self.witness[name] = at_least
             self._sofar.position += 1
             self._facts.learn(atom)
@@ -240,7 +240,7 @@ class Explorer(Draw):
     def pick(self, name: str, options: Sequence[Value]) -> Value:
         """Return the option that this execution path takes; other paths take the others."""
         if not self._is_replayed():
-            self._turns.append(_Turn(None, 0, len(options), other=dict(self.witness)))
+            self._turns.append(_Decision(None, 0, len(options), other=dict(self.witness)))
         taken = self._turns[self._sofar.position].taken
         self._sofar.position += 1
         self._sofar.picks[name] = taken
@@ -254,7 +254,7 @@ class Explorer(Draw):
             ]
             clauses = tuple(condition for condition, _ in found)
             frames = 1 if clauses and all(clauses) else 0
-            self._turns.append(_Turn(None, 0, 1, frames=frames, clauses=clauses))
+            self._turns.append(_Decision(None, 0, 1, frames=frames, clauses=clauses))
             if frames:
                 self.solver.push(*clauses)
                 self.witness = dict(found[0][1])
@@ -268,7 +268,7 @@ class Explorer(Draw):
         if all(clauses):
             self._sofar.assumed.append(clauses)
 
-    def branches(self, run: Callable[[], Result]) -> Generator[Path[Result], None, None]:
+    def branches(self, run: Callable[[], Result]) -> Generator[CodePath[Result], None, None]:
         """Explore the paths of `run` under the current path's constraints, and yield them.
 
         The current path continues unchanged afterwards.
@@ -285,7 +285,7 @@ class Explorer(Draw):
         if plain is not None:
             return plain
         if not self._is_replayed():
-            self._turns.append(self._asked(atom))
+            self._turns.append(self._branch_on(atom))
         turn = self._turns[self._sofar.position]
         self._sofar.position += 1
         decided = atom if turn.taken == 0 else atom.negated
@@ -304,22 +304,22 @@ class Explorer(Draw):
             self._sofar.quotients[name] = (number, divisor)
         return Number(((name, 1),))
 
-    def _asked(self, atom: Atom) -> _Turn:
+    def _branch_on(self, atom: Atom) -> _Decision:
         """Find the feasible branches of a comparison, take the first, and return the decision."""
         is_met = atom.is_true(self.witness)
-        other = self._on_the_edge(atom, is_met=is_met)
+        other = self._boundary_values(atom, is_met=is_met)
         if other is None:
             further = atom.negated if is_met else atom
-            other = self.solver.fulfilled(further, beside=self.witness)
+            other = self.solver.satisfying_values(further, beside=self.witness)
         if other is None:
-            return _Turn(atom, 0 if is_met else 1, 1)
+            return _Decision(atom, 0 if is_met else 1, 1)
         mine = dict(self.witness)
         first, second = (mine, other) if is_met else (other, mine)
         self.witness = first
         self.solver.push((atom,))
-        return _Turn(atom, 0, 2, frames=1, other=second)
+        return _Decision(atom, 0, 2, frames=1, other=second)
 
-    def _on_the_edge(self, atom: Atom, *, is_met: bool) -> Values | None:
+    def _boundary_values(self, atom: Atom, *, is_met: bool) -> Values | None:
         """Try to find values that reverse a comparison's result, without calling the solver.
 
         This works if the constraint has an unknown that nothing else constrains. Otherwise it
@@ -334,13 +334,13 @@ class Explorer(Draw):
         value = self.witness.get(name, 0) + times * (wanted - total)
         return {**self.witness, name: value}
 
-    def _turn(self) -> bool:
+    def _backtrack(self) -> bool:
         """Backtrack to the last unexplored branch and take it; return whether there was one."""
         while self._turns:
             turn = self._turns[-1]
-            self._drop(len(self._turns) - 1)
+            self._drop_decisions(len(self._turns) - 1)
             if turn.ways > 1 and turn.taken + 1 < turn.ways:
-                taken = _Turn(turn.atom, turn.taken + 1, turn.ways)
+                taken = _Decision(turn.atom, turn.taken + 1, turn.ways)
                 assert turn.other is not None, "another way is open, so integers take it"
                 self.witness = turn.other
                 if turn.atom is None:
@@ -352,7 +352,7 @@ class Explorer(Draw):
                 return True
         return False
 
-    def _drop(self, length: int) -> None:
+    def _drop_decisions(self, length: int) -> None:
         while len(self._turns) > length:
             for _ in range(self._turns.pop().frames):
                 self.solver.pop()
@@ -360,9 +360,9 @@ class Explorer(Draw):
     def _is_replayed(self) -> bool:
         return self._sofar.position < len(self._turns)
 
-    def _path(self, outcome: Result) -> Path[Result]:
+    def _finished_path(self, outcome: Result) -> CodePath[Result]:
         sofar = self._sofar
-        return Path(
+        return CodePath(
             dict(sofar.picks),
             tuple(sofar.domain),
             tuple(sofar.assumed),

@@ -24,27 +24,27 @@ from typing import Any
 import malachi_model
 from malachi_model.checker.model.calls.rules import REFERENCE, Rules
 from malachi_model.checker.model.defects.defects import FAULTS
-from malachi_model.checker.model.mechanisms.formatting import of_one_range
+from malachi_model.checker.model.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.mechanisms.variables import Copies
 from malachi_model.checker.prove.durability.proof import prove_step, rules_with
 from malachi_model.checker.prove.obligations import obligations
-from malachi_model.checker.prove.paths import Given, drawing
+from malachi_model.checker.prove.paths import ReplayedDraw, using_draw
 from malachi_model.checker.prove.proving import (
-    Judged,
+    Attempt,
     Obligation,
-    Outcomes,
-    Refuted,
-    again,
-    excluding,
-    work,
+    ObligationResult,
+    StepCounterexample,
+    prove_obligation,
+    replay_refuted,
+    violated_in,
 )
-from malachi_model.checker.prove.readers import InWords
+from malachi_model.checker.prove.readers import LazyText
 from malachi_model.checker.prove.refuting import rules_of
-from malachi_model.checker.prove.solving import Scripts
-from malachi_model.checker.prove.stand_ins import Run, measuring
+from malachi_model.checker.prove.solving import QueryWriter
+from malachi_model.checker.prove.stand_ins import AnyRun, symbolic_lengths
 from malachi_model.checker.search.fingerprints import UnknownValueError
 from malachi_model.checker.search.model import Parts
-from malachi_model.checker.search.verdict_cache import Verdicts
+from malachi_model.checker.search.verdict_cache import VerdictCache
 from malachi_model.checker.support.differences import differences
 from malachi_model.checker.support.differences import shown as words
 from malachi_model.spec.vocabulary import Record
@@ -56,7 +56,7 @@ Plain = dict[str, object]
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ProofSetup:
     """The settings of a proof: its invariants, its segment bound and its time limit."""
 
     segments: int = 3
@@ -87,37 +87,37 @@ class Asked:
         return {**asdict(self), "laws": laws, "without": sorted(self.without)}
 
 
-def asked_in(given: Mapping[str, Any]) -> Asked:
-    """Restore proof settings from the dict that `Asked.as_plain` returns."""
+def settings_from(given: Mapping[str, Any]) -> ProofSetup:
+    """Restore proof settings from the dict that `ProofSetup.as_plain` returns."""
     laws = None if given["laws"] is None else frozenset(given["laws"])
     repairs = None if given["repairs"] is None else tuple(given["repairs"])
     sets: dict[str, Any] = {"laws": laws, "without": frozenset(given["without"])}
-    return Asked(**{**given, **sets, "repairs": repairs})
+    return ProofSetup(**{**given, **sets, "repairs": repairs})
 
 
-def run(name: str, asked: Asked, rules: Rules = REFERENCE) -> Plain:
+def run_obligation(name: str, asked: ProofSetup, rules: Rules = REFERENCE) -> Plain:
     """Try to prove one obligation, and return its result as a dict."""
-    hear = None if asked.scripts is None else Scripts(Path(asked.scripts), name).hear
+    hear = None if asked.scripts is None else QueryWriter(Path(asked.scripts), name).write_query
     if asked.repairs is not None:
         return prove_step(name, rules, asked.segments, asked.timeout, hear)
     stage = obligations(rules, asked.segments, asked.without)[name]
-    return as_plain(stage, work(name, stage, asked.is_about, asked.timeout, hear))
+    return result_json(stage, prove_obligation(name, stage, asked.is_about, asked.timeout, hear))
 
 
-def as_plain(stage: Obligation, worked: Outcomes) -> Plain:
+def result_json(stage: Obligation, worked: ObligationResult) -> Plain:
     """Convert the result of an obligation to a dict that can be written as JSON."""
     return {
         "step": worked.name,
         "shapes": worked.shapes,
         "paths": worked.paths,
         "seconds": round(worked.seconds, 3),
-        "drawing": round(worked.drawing, 3),
+        "drawing": round(worked.setup_seconds, 3),
         "unknown": worked.unknown,
-        "laws": [_law(stage, worked, judged) for judged in worked.laws.values()],
+        "laws": [_invariant_json(stage, worked, judged) for judged in worked.laws.values()],
     }
 
 
-def _law(stage: Obligation, worked: Outcomes, judged: Judged) -> Plain:
+def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt) -> Plain:
     unknown = judged.unknown or worked.unknown
     verdict = judged.verdict
     if verdict == "proved" and unknown is not None:
@@ -129,55 +129,57 @@ def _law(stage: Obligation, worked: Outcomes, judged: Judged) -> Plain:
         "paths": judged.paths,
         "seconds": round(judged.seconds, 3),
         "unknown": unknown if verdict == "unknown" else None,
-        "refuted": None if judged.refuted is None else told(stage, judged.refuted, judged.law),
+        "refuted": None
+        if judged.refuted is None
+        else failure_json(stage, judged.refuted, judged.law),
     }
 
 
-def told(stage: Obligation, refuted: Refuted, law: str) -> Plain:
+def failure_json(stage: Obligation, refuted: StepCounterexample, law: str) -> Plain:
     """Describe the counterexample to a proof step: its label, start state and changes."""
-    taken = again(stage, refuted, law)
-    with measuring(), drawing(Given(refuted.values, refuted.picks)):
-        before, after = shown(taken.before), shown(taken.after)
-        excluded_by = excluding(taken.before)
+    taken = replay_refuted(stage, refuted, law)
+    with symbolic_lengths(), using_draw(ReplayedDraw(refuted.values, refuted.picks)):
+        before, after = brief_state(taken.before), brief_state(taken.after)
+        excluded_by = violated_in(taken.before)
     changes = [
         f"{each.path.strip('[]')}: {words(each.before)} -> {words(each.after)}"
         for each in differences(before, after)
     ]
     return {
         "label": taken.label,
-        "before": in_lines(before),
+        "before": state_lines(before),
         "changes": changes,
-        "after": in_lines(after),
+        "after": state_lines(after),
         "excluded_by": list(excluded_by),
         "picks": dict(refuted.picks),
         "values": dict(refuted.values),
     }
 
 
-def shown(parts: Parts) -> dict[str, object]:
+def brief_state(parts: Parts) -> dict[str, object]:
     """Return a short form of each variable of a state, for display."""
     told: dict[str, object] = {
-        name: value.words() for name, value in parts.items() if isinstance(value, InWords)
+        name: value.words() for name, value in parts.items() if isinstance(value, LazyText)
     }
-    known = {name: _counted(value) for name, value in parts.items() if name != "faults"}
-    return told or dict(of_one_range(known))
+    known = {name: _brief_copies(value) for name, value in parts.items() if name != "faults"}
+    return told or dict(format_one_range(known))
 
 
-def in_lines(state: Mapping[str, object]) -> list[str]:
+def state_lines(state: Mapping[str, object]) -> list[str]:
     """Return one line of text for each variable of a state."""
     return [f"{name}: {words(said)}" for name, said in state.items()]
 
 
-def _counted(value: Hashable) -> Hashable:
+def _brief_copies(value: Hashable) -> Hashable:
     """Return a segment's copies with their symbolic records replaced by short descriptions."""
     if not isinstance(value, Copies):
         return value
     logs = (value.primary, value.majority)
-    return Copies(*(replace(log, records=_in_words(log.records)) for log in logs))
+    return Copies(*(replace(log, records=_brief_records(log.records)) for log in logs))
 
 
-def _in_words(records: tuple[Record, ...]) -> tuple[Record, ...]:
-    count = sum(each.count for each in records if isinstance(each, Run))
+def _brief_records(records: tuple[Record, ...]) -> tuple[Record, ...]:
+    count = sum(each.count for each in records if isinstance(each, AnyRun))
     said = f"{count} record{'' if count == 1 else 's'}".encode()
     return (Record(key=None, value=said),) if count else ()
 
@@ -190,12 +192,14 @@ Done = Callable[[Plain], None]
 """A callback that receives each result as it arrives."""
 
 
-def run_all(names: Iterable[str], asked: Asked, defect: str | None, jobs: int, done: Done) -> None:
+def run_all(
+    names: Iterable[str], asked: ProofSetup, defect: str | None, jobs: int, done: Done
+) -> None:
     """Prove the named obligations in `jobs` processes, and pass each result to `done`."""
     waiting = deque(names)
     results: SimpleQueue[Plain] = SimpleQueue()
     left = len(waiting)
-    workers = [Worker(waiting, asked, defect, results) for _ in range(min(jobs, left))]
+    workers = [ProverThread(waiting, asked, defect, results) for _ in range(min(jobs, left))]
     try:
         for worker in workers:
             worker.start()
@@ -206,17 +210,17 @@ def run_all(names: Iterable[str], asked: Asked, defect: str | None, jobs: int, d
         waiting.clear()
         for worker in workers:
             while worker.is_alive():
-                worker.end()
+                worker.kill()
                 worker.join(PAUSE)
 
 
-class Worker(Thread):
+class ProverThread(Thread):
     """A thread that feeds obligations to one prover process."""
 
     def __init__(
         self,
         waiting: deque[str],
-        asked: Asked,
+        asked: ProofSetup,
         defect: str | None,
         results: "SimpleQueue[Plain]",
     ) -> None:
@@ -234,28 +238,28 @@ class Worker(Thread):
                 name = self.waiting.popleft()
             except IndexError:
                 break
-            self.results.put(self.answer(name))
-        self.end()
-        self._close()
+            self.results.put(self.prove_one(name))
+        self.kill()
+        self._close_process()
 
-    def end(self) -> None:
+    def kill(self) -> None:
         """Kill the prover process. The worker's own thread closes its pipes afterwards."""
         process = self.process
         if process is not None:
             process.kill()
 
-    def _close(self) -> None:
+    def _close_process(self) -> None:
         process, self.process = self.process, None
         if process is not None:
             process.kill()
             process.communicate()
 
-    def answer(self, name: str) -> Plain:
+    def prove_one(self, name: str) -> Plain:
         """Send one obligation's name to the process, and wait for its result."""
         try:
-            process = self.own_process()
+            process = self.ensure_process()
         except OSError as error:
-            return ended(name, f"no process could be started for it: {error}")
+            return crashed_result(name, f"no process could be started for it: {error}")
         try:
             assert process.stdin is not None, "the process is started with a pipe to it"
             assert process.stdout is not None, "and with one from it"
@@ -265,11 +269,11 @@ class Worker(Thread):
             answer: Plain = json.loads(line)
         except (OSError, ValueError):
             # It was killed, or it ran out of memory.
-            self._close()
-            return ended(name)
+            self._close_process()
+            return crashed_result(name)
         return answer
 
-    def own_process(self) -> "subprocess.Popen[str]":
+    def ensure_process(self) -> "subprocess.Popen[str]":
         """Return this worker's process, and start it if necessary."""
         if self.process is None:
             self.process = subprocess.Popen(  # noqa: S603 - this very program
@@ -277,7 +281,7 @@ class Worker(Thread):
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 text=True,
-                env=os.environ | {"PYTHONPATH": path()},
+                env=os.environ | {"PYTHONPATH": prover_pythonpath()},
                 # A terminal's Ctrl-C is for us alone: it reaches no process of another group.
                 process_group=0,
             )
@@ -290,12 +294,12 @@ class Worker(Thread):
         return [sys.executable, "-P", "-c", f"from {__name__} import main; main()", given]
 
 
-def path() -> str:
+def prover_pythonpath() -> str:
     """Return a prover process's PYTHONPATH: this package's root, then the inherited path."""
     return os.pathsep.join(filter(None, (ROOT, os.environ.get("PYTHONPATH"))))
 
 
-def ended(name: str, why: str = "the process that worked on it ended") -> Plain:
+def crashed_result(name: str, why: str = "the process that worked on it ended") -> Plain:
     """Return the `unknown` result for an obligation whose process ended before answering."""
     nothing: Plain = {"step": name, "shapes": 0, "paths": 0, "seconds": 0.0, "drawing": 0.0}
     return {**nothing, "unknown": why, "laws": []}
@@ -309,10 +313,10 @@ def main() -> None:
     # An interrupt is for whoever started this, also where somebody sends it to this process.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     given = json.loads(sys.argv[1])
-    asked = asked_in(given["asked"])
+    asked = settings_from(given["asked"])
     proofs = Proofs(asked, asked.rules(given["defect"]))
     for name in map(str.strip, sys.stdin):
-        result, reason = proofs.work_on(name)
+        result, reason = proofs.prove_and_cache(name)
         sys.stdout.write(json.dumps(result | ({UNCACHED: reason} if reason else {})) + "\n")
         sys.stdout.flush()
 
@@ -323,13 +327,13 @@ UNCACHED = "uncached"
 class Proofs:
     """The cache of obligation results for given proof settings and rules."""
 
-    def __init__(self, asked: Asked, rules: Rules) -> None:
+    def __init__(self, asked: ProofSetup, rules: Rules) -> None:
         self._asked, self._rules = asked, rules
-        self._verdicts: Verdicts | None = None
+        self._verdicts: VerdictCache | None = None
         self._reason: str | None = None
         try:
             about = asked.segments, asked.laws, asked.without, asked.repairs
-            self._verdicts = Verdicts((run, rules, *about))
+            self._verdicts = VerdictCache((run_obligation, rules, *about))
         except UnknownValueError as error:
             self._reason = str(error)
 
@@ -337,16 +341,16 @@ class Proofs:
         """Return the stored result of an obligation, or None."""
         return None if self._verdicts is None else self._verdicts.read(self._verdicts.key(name))
 
-    def work_on(self, name: str) -> tuple[Plain, str | None]:
+    def prove_and_cache(self, name: str) -> tuple[Plain, str | None]:
         """Try to prove an obligation, and cache the result if every invariant was decided.
 
         Returns the result, and the reason why the cache could not be used or None.
         """
         if self._verdicts is None:
-            return run(name, self._asked, self._rules), self._reason
-        self._verdicts.forget()
-        result = run(name, self._asked, self._rules)
+            return run_obligation(name, self._asked, self._rules), self._reason
+        self._verdicts.clear_memos()
+        result = run_obligation(name, self._asked, self._rules)
         laws: Any = result["laws"]
         if result["unknown"] is not None or any(law["verdict"] == "unknown" for law in laws):
-            return result, self._verdicts.doubt()
+            return result, self._verdicts.why_uncacheable()
         return result, self._verdicts.write(self._verdicts.key(name), result)

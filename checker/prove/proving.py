@@ -37,7 +37,7 @@ from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.invariants.bindings import bindings_of
 from malachi_model.checker.model.invariants.projection import seen_by
-from malachi_model.checker.model.invariants.queries import State
+from malachi_model.checker.model.invariants.queries import Queries
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import (
     RANGE,
@@ -51,14 +51,14 @@ from malachi_model.checker.model.mechanisms.variables import (
     stored_in,
 )
 from malachi_model.checker.model.scopes.building import model_of
-from malachi_model.checker.prove.closure import SHAPE, SHAPE_CLAUSE, can_be_drawn
-from malachi_model.checker.prove.paths import Draw, Explorer, Given, drawing
+from malachi_model.checker.prove.closure import SHAPE, SHAPE_CLAUSE, has_assumed_form
+from malachi_model.checker.prove.paths import Draw, Explorer, ReplayedDraw, using_draw
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
-from malachi_model.checker.prove.stand_ins import measuring
+from malachi_model.checker.prove.stand_ins import symbolic_lengths
 from malachi_model.checker.prove.start_states import (
     STATES_BEFORE,
-    NotTakenError,
     StateDrawer,
+    StepDisabledError,
     StepState,
     with_any_batch,
 )
@@ -101,7 +101,7 @@ FRONT_LAWS: tuple[Judgement, ...] = (
 )
 
 
-def laws_in(module: ModuleType) -> tuple[Judgement, ...]:
+def invariants_in(module: ModuleType) -> tuple[Judgement, ...]:
     """Return a module's invariants: the functions whose docstring begins with a clause id."""
     own = (
         each for each in vars(module).values() if getattr(each, "__module__", "") == module.__name__
@@ -124,7 +124,7 @@ def shape_claim(*changes: tuple[object, object]) -> Claim:
 
     Each change is a pair of the old and the new value.
     """
-    return Claim(SHAPE, SHAPE_CLAUSE, lambda: all(can_be_drawn(*each) for each in changes))
+    return Claim(SHAPE, SHAPE_CLAUSE, lambda: all(has_assumed_form(*each) for each in changes))
 
 
 def claims_by_table(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
@@ -135,7 +135,7 @@ def claims_by_table(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
     """
     for invariant in invariants:
         binding = bindings_of(invariant)[-1]
-        holds = partial(binding.holds_in, calls.events, State())
+        holds = partial(binding.holds_in, calls.events, Queries())
         yield Claim(invariant.__name__, clause_of(invariant), holds)
 
 
@@ -145,7 +145,7 @@ def step_claims(
     """Yield a claim for each step invariant that applies to this step."""
     for law in laws:
         if step.rule_name in law.rule_names:
-            yield Claim(law.name, law.clause, _held_to(law, step, before, after))
+            yield Claim(law.name, law.clause, _step_check(law, step, before, after))
 
 
 def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> Iterator[Claim]:
@@ -163,10 +163,7 @@ def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> It
             listings = (listing_of(cast("View", parts["control"])) for parts in (before, after))
             known, listed = listings
             yield claim(
-                supporting.a_recorded_seal_has_the_bytes_of_the_answer,
-                known,
-                fence.closing,
-                listed,
+                supporting.a_recorded_seal_has_the_bytes_of_the_answer, known, fence.closing, listed
             )
         case _:
             pass
@@ -181,7 +178,7 @@ def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
         for law in LISTING_LAWS:
             yield claim(law, listed)
     for name in step.writes:
-        yield from _part_claims(after[name], listed)
+        yield from _variable_claims(after[name], listed)
     for name, value in after.items():
         if isinstance(value, Copies):
             yield from _copies_claims(int(name[1:]), value, listed)
@@ -194,34 +191,34 @@ def claims_of(parts: Parts) -> Iterator[Claim]:
     for law in LISTING_LAWS:
         yield claim(law, listed)
     for name, value in parts.items():
-        yield from _part_claims(value, listed)
+        yield from _variable_claims(value, listed)
         if isinstance(value, Copies):
             yield from _copies_claims(int(name[1:]), value, listed)
-        if batch := placed_by(value):
+        if batch := appended_offsets(value):
             yield claim(producing.acknowledged_records_lie_below_the_edge, listed, batch)
     yield from _message_claims(parts)
 
 
-def is_kept(law: str, parts: Parts) -> bool:
+def holds_in_state(law: str, parts: Parts) -> bool:
     """Return whether the named state invariant holds in a whole or partial state."""
     return all(each.holds() for each in claims_of(parts) if each.law == law)
 
 
-def excluding(parts: Parts) -> tuple[str, ...]:
+def violated_in(parts: Parts) -> tuple[str, ...]:
     """Return the names of the invariants that a whole or partial state violates."""
     if "control" not in parts:
         return ()
     return tuple(sorted({each.law for each in claims_of(parts) if not each.holds()}))
 
 
-def _held_to(law: StepLaw, step: Step, before: Parts, after: Parts) -> Callable[[], bool]:
+def _step_check(law: StepLaw, step: Step, before: Parts, after: Parts) -> Callable[[], bool]:
     return lambda: law.holds(step, before, after)
 
 
-def _part_claims(value: object, listed: Listing) -> Iterator[Claim]:
+def _variable_claims(value: object, listed: Listing) -> Iterator[Claim]:
     match value:
         case Frontend():
-            yield from front_claims(value, listed)
+            yield from frontend_claims(value, listed)
         case Sent(dispatch) | Answered(dispatch):
             yield claim(
                 supporting.a_message_names_its_segment_where_it_begins,
@@ -238,19 +235,19 @@ def _part_claims(value: object, listed: Listing) -> Iterator[Claim]:
             )
         case Reading(_, View() as view):
             yield from view_claims(view)
-            yield refuse_made_up(view, listed)
+            yield view_subset_claim(view, listed)
         case _:
             pass
 
 
-def front_claims(front: Frontend, listed: Listing) -> Iterator[Claim]:
+def frontend_claims(front: Frontend, listed: Listing) -> Iterator[Claim]:
     """Yield the invariants to prove about a frontend, given the control plane's segments."""
     for law in FRONT_LAWS:
-        yield Claim(law.__name__, clause_of(law), _of_front(law, front, listed))
+        yield Claim(law.__name__, clause_of(law), _frontend_check(law, front, listed))
     yield from view_claims(front.view)
 
 
-def _of_front(law: Judgement, front: Frontend, listed: Listing) -> Callable[[], bool]:
+def _frontend_check(law: Judgement, front: Frontend, listed: Listing) -> Callable[[], bool]:
     return lambda: law(seen_by(front, RANGE), listed)
 
 
@@ -260,7 +257,7 @@ def view_claims(view: View) -> Iterator[Claim]:
     yield Claim(law.__name__, clause_of(law), lambda: law(listing_of(view)))
 
 
-def refuse_made_up(view: View, listed: Listing) -> Claim:
+def view_subset_claim(view: View, listed: Listing) -> Claim:
     """Return the claim that a view lists only what the control plane lists."""
     law = supporting.a_view_lists_what_the_control_plane_does
     return Claim(law.__name__, clause_of(law), lambda: supporting.is_of(listing_of(view), listed))
@@ -279,19 +276,19 @@ def _message_claims(after: Parts) -> Iterator[Claim]:
 
     They relate each message to the copies of its segment, and to other batches.
     """
-    placed = {name: batch for name, value in after.items() if (batch := placed_by(value))}
+    placed = {name: batch for name, value in after.items() if (batch := appended_offsets(value))}
     for name, value in after.items():
         if isinstance(value, Fence) and value.closed is not None:
             yield claim(
                 supporting.an_answered_fence_tells_the_latch_of_its_primary,
                 value.closing,
-                _stored(after, value.roll.segment_id.seq),
+                _stored_copies(after, value.roll.segment_id.seq),
             )
-        if (batch := placed.get(name)) and _knows_copies(after, batch):
+        if (batch := placed.get(name)) and _has_copies(after, batch):
             yield claim(
                 supporting.an_answered_batch_lies_in_every_copy_that_counts,
                 batch,
-                _stored(after, batch.segment_id.seq),
+                _stored_copies(after, batch.segment_id.seq),
             )
         if (
             isinstance(value, Answered)
@@ -301,13 +298,13 @@ def _message_claims(after: Parts) -> Iterator[Claim]:
             yield claim(
                 supporting.a_refusal_names_the_end_of_its_primary,
                 value.reply.end_offset,
-                _stored(after, value.dispatch.segment_id.seq),
+                _stored_copies(after, value.dispatch.segment_id.seq),
             )
     for pair in combinations(placed.values(), 2):
         yield claim(supporting.no_offset_is_acknowledged_twice, *pair)
 
 
-def placed_by(value: object) -> Acknowledged | None:
+def appended_offsets(value: object) -> Acknowledged | None:
     """Return the offsets of a batch that its primary has appended; None for anything else."""
     match value:
         case Answered(dispatch, Appended(last)):
@@ -319,17 +316,17 @@ def placed_by(value: object) -> Acknowledged | None:
             return None
 
 
-def _knows_copies(parts: Parts, batch: Acknowledged) -> bool:
+def _has_copies(parts: Parts, batch: Acknowledged) -> bool:
     return f"s{batch.segment_id.seq}" in parts
 
 
-def _stored(parts: Parts, place: int) -> Stored | None:
+def _stored_copies(parts: Parts, place: int) -> Stored | None:
     copies = parts.get(f"s{place}")
     return stored_in(copies) if isinstance(copies, Copies) else None
 
 
 @dataclass(frozen=True, slots=True)
-class Taken:
+class ProofStep:
     """One outcome of a proof step: the states before and after, and the invariants to prove."""
 
     label: str
@@ -343,7 +340,7 @@ Drawers = Callable[[Draw], StateDrawer]
 
 It fixes how many segments those states have, and which invariants they satisfy.
 """
-Obligation = Callable[[Draw], Iterable[Taken]]
+Obligation = Callable[[Draw], Iterable[ProofStep]]
 """A proof obligation: creates a symbolic state, takes a step and yields the step's outcomes.
 
 It yields nothing if the step is not enabled in that state.
@@ -351,7 +348,7 @@ It yields nothing if the step is not enabled in that state.
 
 
 @dataclass(frozen=True, slots=True)
-class Refuted:
+class StepCounterexample:
     """A counterexample to a proof step: the choices and integers that make an invariant fail."""
 
     picks: Mapping[str, int]
@@ -359,14 +356,14 @@ class Refuted:
 
 
 @dataclass(slots=True)
-class Judged:
+class Attempt:
     """The proof result of one invariant for one obligation."""
 
     law: str
     clause: str
     paths: int = 0
     seconds: float = 0.0
-    refuted: Refuted | None = None
+    refuted: StepCounterexample | None = None
     unknown: str | None = None
 
     @property
@@ -378,7 +375,7 @@ class Judged:
 
 
 @dataclass(slots=True)
-class Outcomes:
+class ObligationResult:
     """The proof results of all invariants for one obligation."""
 
     name: str
@@ -386,25 +383,21 @@ class Outcomes:
     paths: int = 0
     seconds: float = 0.0
     unknown: str | None = None
-    laws: dict[str, Judged] = field(default_factory=dict)
+    laws: dict[str, Attempt] = field(default_factory=dict)
 
     @property
-    def drawing(self) -> float:
+    def setup_seconds(self) -> float:
         """The seconds spent creating start states and taking the step, not checking invariants."""
         return max(0.0, self.seconds - sum(law.seconds for law in self.laws.values()))
 
 
-def bounds_for(segments: int) -> World:
+def proof_settings(segments: int) -> World:
     """Return the settings of the model whose steps are proved.
 
     They enable every kind of step and fault that the proof covers.
     """
     return World(
-        batches=((1,), (1,)),
-        segments=segments,
-        refreshes=(1, 0),
-        sweepers=("f1",),
-        faults=1,
+        batches=((1,), (1,)), segments=segments, refreshes=(1, 0), sweepers=("f1",), faults=1
     )
 
 
@@ -414,12 +407,12 @@ def model_for(rules: Rules, segments: int) -> Model:
     Its frontends keep no journal of the commands that they send. `obligations.CUT` gives the
     reason.
     """
-    model = model_of("prove", bounds_for(segments), rules)
+    model = model_of("prove", proof_settings(segments), rules)
     vacuous = refreshing.the_journal_takes_what_changed_the_view.__name__
     return replace(model, step_laws=tuple(it for it in model.step_laws if it.name != vacuous))
 
 
-def steps_of(model: Model) -> tuple[Step, ...]:
+def steps_to_prove(model: Model) -> tuple[Step, ...]:
     """Return the steps to prove: the first frontend's, and those that involve no frontend.
 
     The second frontend's steps are symmetric to the first's.
@@ -434,11 +427,11 @@ def steps_of(model: Model) -> tuple[Step, ...]:
 def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
     """Return the proof obligation for one step: that it preserves the invariants."""
 
-    def stage(draw: Draw) -> Iterable[Taken]:
+    def stage(draw: Draw) -> Iterable[ProofStep]:
         state = StepState(cast(draw), step)
         try:
             STATES_BEFORE[step.rule_name](state)
-        except NotTakenError:
+        except StepDisabledError:
             return
         taken, size = step, ByteSize(0)
         if step.rule_name in {"plan", "open", "open unheard"}:
@@ -446,39 +439,39 @@ def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
             taken, size = with_any_batch(step, (batch,)), encoded_size(batch)
         before = dict(state.parts)
         for outcome in taken.rule(*(before[part] for part in step.reads)):
-            after = _after(before, step, outcome)
+            after = _state_after(before, step, outcome)
             claims = (
                 *step_claims(step, model.step_laws, before, after),
                 *number_claims(step, before, after, size),
                 *state_claims(step, before, after),
                 shape_claim(*((before.get(name), after[name]) for name in step.writes)),
             )
-            yield Taken(outcome.label, before, after, claims)
+            yield ProofStep(outcome.label, before, after, claims)
 
     return stage
 
 
-def _after(before: Parts, step: Step, outcome: Outcome) -> Parts:
+def _state_after(before: Parts, step: Step, outcome: Outcome) -> Parts:
     after = After(before)
     after.update(zip(step.writes, outcome.values, strict=True))
     after.outcome = outcome
     return after
 
 
-def work(
+def prove_obligation(
     name: str,
     stage: Obligation,
     is_about: Callable[[str], bool] = lambda _law: True,
     timeout: float = 300.0,
     hear: Hearer | None = None,
-) -> Outcomes:
+) -> ObligationResult:
     """Try to prove an obligation: check the selected invariants on all its execution paths."""
-    worked = Outcomes(name)
+    worked = ObligationResult(name)
     explorer = Explorer(Solver(timeout, hear))
     started = time.perf_counter()
     shapes: set[frozenset[tuple[str, int]]] = set()
     is_taken = False
-    with measuring():
+    with symbolic_lengths():
         paths = explorer.paths(lambda: tuple(stage(explorer)))
         try:
             for path in paths:
@@ -487,8 +480,8 @@ def work(
                 shapes.add(frozenset(path.picks.items()))
                 for claim in (each for taken in path.outcome for each in taken.claims):
                     if is_about(claim.law):
-                        judged = worked.laws.setdefault(claim.law, Judged(claim.law, claim.clause))
-                        _judge(explorer, claim, judged, path.picks)
+                        judged = worked.laws.setdefault(claim.law, Attempt(claim.law, claim.clause))
+                        _check(explorer, claim, judged, path.picks)
         except UndecidedError as error:
             worked.unknown = str(error)
         finally:
@@ -500,7 +493,7 @@ def work(
     return worked
 
 
-def _judge(explorer: Explorer, claim: Claim, judged: Judged, picks: Mapping[str, int]) -> None:
+def _check(explorer: Explorer, claim: Claim, judged: Attempt, picks: Mapping[str, int]) -> None:
     if judged.refuted is not None:
         return
     judged.paths += 1
@@ -508,17 +501,17 @@ def _judge(explorer: Explorer, claim: Claim, judged: Judged, picks: Mapping[str,
     try:
         for branch in explorer.branches(claim.holds):
             if not branch.outcome:
-                judged.refuted = Refuted({**picks, **branch.picks}, branch.witness)
+                judged.refuted = StepCounterexample({**picks, **branch.picks}, branch.witness)
                 break
     except UndecidedError as error:
         judged.unknown = str(error)
     judged.seconds += time.perf_counter() - started
 
 
-def again(stage: Obligation, refuted: Refuted, law: str) -> Taken:
+def replay_refuted(stage: Obligation, refuted: StepCounterexample, law: str) -> ProofStep:
     """Replay a refuted step on concrete integers, and confirm that the invariant fails."""
-    draw = Given(refuted.values, refuted.picks)
-    with measuring(), drawing(draw):
+    draw = ReplayedDraw(refuted.values, refuted.picks)
+    with symbolic_lengths(), using_draw(draw):
         for taken in stage(draw):
             if not all(claim.holds() for claim in taken.claims if claim.law == law):
                 return taken

@@ -1,7 +1,7 @@
 """A symbolic frontend that serves reads, with its ranges, their segments and their stores.
 
 A store replies as `reference.store.read` does: it returns the records from an offset on, each with
-its offset, and at most as many as were requested. One value (a `Run`) represents consecutive
+its offset, and at most as many as were requested. One value (an `AnyRun`) represents consecutive
 records that look alike. The last record of a reply is separate, so that it has its own offset.
 
 An invariant about a page is proved at one arbitrary offset, and so holds at all offsets. Unless
@@ -14,9 +14,9 @@ from dataclasses import dataclass, field, replace
 
 from malachi_model.checker.model.calls.rules import NOW
 from malachi_model.checker.model.mechanisms.variables import BROKERS, RANGE, TOPIC
-from malachi_model.checker.model.scopes.building import first_view
+from malachi_model.checker.model.scopes.building import initial_view
 from malachi_model.checker.prove.paths import Draw
-from malachi_model.checker.prove.stand_ins import Run
+from malachi_model.checker.prove.stand_ins import AnyRun
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
@@ -53,7 +53,7 @@ INSIDE, OUTSIDE = b"in", b"out"
 
 
 @dataclass(frozen=True, slots=True)
-class Stretch:
+class RecordGroup:
     """Consecutive records of a segment. Either all or none have keys of the range being read."""
 
     first: int
@@ -68,7 +68,7 @@ class StoredSegment:
     segment_id: SegmentId
     segment: Segment
     is_listed: bool
-    stretches: tuple[Stretch, ...]
+    stretches: tuple[RecordGroup, ...]
     """The segment's records below its sealed end, or all of them if it is open."""
     beyond: int = 0
     """The number of extra records that its store holds above the sealed end."""
@@ -83,11 +83,11 @@ class StoredSegment:
         """The number of records below the segment's sealed end."""
         return sum(each.count for each in self.stretches)
 
-    def in_store(self) -> Iterator[Stretch]:
+    def in_store(self) -> Iterator[RecordGroup]:
         """Yield the groups of consecutive records in the store, also those above the sealed end."""
         yield from self.stretches
         if self.segment.state is State.SEALED:
-            yield Stretch(self.start + self.count, self.beyond, is_in_slice=True)
+            yield RecordGroup(self.start + self.count, self.beyond, is_in_slice=True)
 
     def record(self, offset: int, *, is_in_slice: bool) -> Record:
         """Return the record at an offset; its value names the segment."""
@@ -97,7 +97,7 @@ class StoredSegment:
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class AnyRange:
     """A range that a page is read from, with all segments that it ever had.
 
     It is the consumer's own range or one of its ancestors.
@@ -123,11 +123,11 @@ class Source:
 
 
 @dataclass(slots=True)
-class Store:
+class SymbolicStore:
     """A symbolic store that serves and records reads; one read may fail or return too little."""
 
     draw: Draw
-    sources: Sequence[Source]
+    sources: Sequence[AnyRange]
     trouble: tuple[str, int] | None = None
     """The fault to inject, as its kind and the number of the affected read; None for none.
 
@@ -162,24 +162,24 @@ class Store:
             first = max(stretch.first, offset)
             count = min(stretch.first + stretch.count - first, left)
             if count > 0:
-                records += in_a_row(held, first, count, is_in_slice=stretch.is_in_slice)
+                records += consecutive_records(held, first, count, is_in_slice=stretch.is_in_slice)
                 left -= count
         return Records(tuple(records)) if records else Eof()
 
 
-def in_a_row(
+def consecutive_records(
     held: StoredSegment, first: int, count: int, *, is_in_slice: bool
 ) -> tuple[Record, ...]:
     """Return `count` consecutive records of a segment, as two values.
 
-    The first value (a `Run`) represents all records but the last. `count` must be at least 1.
+    The first value (an `AnyRun`) represents all records but the last. `count` must be at least 1.
     """
     one = held.record(first, is_in_slice=is_in_slice)
-    others = Run(one.key, one.value, offset=one.offset, count=Count(count - 1))
+    others = AnyRun(one.key, one.value, offset=one.offset, count=Count(count - 1))
     return others, replace(one, offset=Offset(first + count - 1))
 
 
-def drawn_source(draw: Draw, range_id: RangeId, most: int, *, is_ancestor: bool) -> Source:
+def any_source(draw: Draw, range_id: RangeId, most: int, *, is_ancestor: bool) -> AnyRange:
     """Return a symbolic range with up to `most` segments, each sealed or expired.
 
     The last one may be open, unless this is an ancestor of the range being read. In an ancestor's
@@ -193,55 +193,51 @@ def drawn_source(draw: Draw, range_id: RangeId, most: int, *, is_ancestor: bool)
     start = 0
     for seq in range(count):
         form = "open" if is_open and seq == count - 1 else None
-        held = _drawn_segment(draw, range_id, seq, start, form, is_ancestor=is_ancestor)
+        held = _any_segment(draw, range_id, seq, start, form, is_ancestor=is_ancestor)
         stored.append(held)
         start += held.count
-    return Source(range_id, tuple(stored))
+    return AnyRange(range_id, tuple(stored))
 
 
-def drawn_loss(draw: Draw) -> Source:
+def any_range_with_loss(draw: Draw) -> AnyRange:
     """Return a symbolic range with an expired segment followed by a sealed one.
 
     All its records have keys of the range being read.
     """
-    gone = _drawn_segment(draw, RANGE, 0, 0, "expired", is_ancestor=False)
-    return Source(
-        RANGE, (gone, _drawn_segment(draw, RANGE, 1, gone.count, "sealed", is_ancestor=False))
+    gone = _any_segment(draw, RANGE, 0, 0, "expired", is_ancestor=False)
+    return AnyRange(
+        RANGE, (gone, _any_segment(draw, RANGE, 1, gone.count, "sealed", is_ancestor=False))
     )
 
 
-def drawn_head(draw: Draw, range_id: RangeId) -> Source:
+def any_open_range(draw: Draw, range_id: RangeId) -> AnyRange:
     """Return a symbolic range that has a single open segment."""
-    return Source(range_id, (_drawn_segment(draw, range_id, 0, 0, "open", is_ancestor=False),))
+    return AnyRange(range_id, (_any_segment(draw, range_id, 0, 0, "open", is_ancestor=False),))
 
 
-def _drawn_segment(
+def _any_segment(
     draw: Draw, range_id: RangeId, seq: int, start: int, form: str | None, *, is_ancestor: bool
 ) -> StoredSegment:
     name = f"r{range_id.seq}.s{seq}"
     form = form or draw.pick(f"{name} is", ("sealed", "expired"))
-    stretches: tuple[Stretch, ...] = (
-        Stretch(start, draw.integer(f"{name}.count", 0), is_in_slice=True),
+    stretches: tuple[RecordGroup, ...] = (
+        RecordGroup(start, draw.integer(f"{name}.count", 0), is_in_slice=True),
     )
     if is_ancestor and form == "sealed":
-        stretches = _drawn_slices(draw, name, stretches[0])
+        stretches = _any_key_groups(draw, name, stretches[0])
     segment = Segment(range_id, BROKERS, Offset(start), opened_at=Millis(0))
     beyond = 0
     if form != "open":
         length = Count(sum(each.count for each in stretches))
         segment = replace(
-            segment,
-            state=State.SEALED,
-            length=length,
-            byte_size=ByteSize(0),
-            sealed_at=Millis(0),
+            segment, state=State.SEALED, length=length, byte_size=ByteSize(0), sealed_at=Millis(0)
         )
         beyond = draw.integer(f"{name}.beyond", 0)
     segment_id = SegmentId(range_id, SequenceOf(seq))
     return StoredSegment(segment_id, segment, form != "expired", stretches, beyond)
 
 
-def _drawn_slices(draw: Draw, name: str, inside: Stretch) -> tuple[Stretch, ...]:
+def _any_key_groups(draw: Draw, name: str, inside: RecordGroup) -> tuple[RecordGroup, ...]:
     """Split a segment's records by whether their keys belong to the range being read.
 
     The proof explores three cases: all of them do, none does, or only the last ones do.
@@ -252,12 +248,12 @@ def _drawn_slices(draw: Draw, name: str, inside: Stretch) -> tuple[Stretch, ...]
     if kind == "not":
         return (replace(inside, is_in_slice=False),)
     others = draw.integer(f"{name}.others", 1)
-    outside = Stretch(inside.first, others, is_in_slice=False)
+    outside = RecordGroup(inside.first, others, is_in_slice=False)
     return outside, replace(inside, first=inside.first + others)
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class StreamPosition:
     """A position in a consumer's stream: an offset in its range or in an ancestor range.
 
     `held` is the segment that stored a record there, if any ever did.
@@ -276,8 +272,8 @@ class Place:
 
 
 def any_place(
-    draw: Draw, sources: Sequence[Source], name: str = "x", within: int | None = None
-) -> Place:
+    draw: Draw, sources: Sequence[AnyRange], name: str = "x", within: int | None = None
+) -> StreamPosition:
     """Return an arbitrary offset in any of the ranges `sources`, or in the one at index `within`.
 
     The offset lies in one of that range's segments, or above all of them.
@@ -288,19 +284,19 @@ def any_place(
     above: list[tuple[int, StoredSegment | None]] = [(at, None) for at in chosen]
     at, held = draw.pick(f"{name} lies in", [*stored, *above])
     if held is None:
-        return Place(at, sources[at].range_id, Offset(sources[at].end + inside), None)
+        return StreamPosition(at, sources[at].range_id, Offset(sources[at].end + inside), None)
     stretch = draw.pick(f"{name} lies in the stretch", held.stretches)
     draw.assume(lambda: inside < stretch.count)
     offset = Offset(stretch.first + inside)
-    return Place(at, sources[at].range_id, offset, held, stretch.is_in_slice)
+    return StreamPosition(at, sources[at].range_id, offset, held, stretch.is_in_slice)
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class PageRead:
     """A page of records that was read, with its request and the ranges that it came from."""
 
     front: Frontend
-    sources: tuple[Source, ...]
+    sources: tuple[AnyRange, ...]
     cursor: ConsumeCursor
     budget: Count
     page: Page
@@ -310,24 +306,24 @@ class Asked:
         names = tuple(source.range_id for source in self.sources)
         return Passage(names, self.cursor, self.budget, self.page, ())
 
-    def near(self, place: Place) -> Passage:
+    def passage_at(self, place: StreamPosition) -> Passage:
         """Return the page as an argument for invariants, with only its records at `place`."""
         page = replace(self.page, records=tuple(records_at(self.page.records, place)))
         is_passed = place.is_a_record and self.is_between(place)
         passed = (self.passed(place),) if is_passed else ()
         return replace(self.whole(), page=page, passed=passed)
 
-    def stretches(self) -> tuple[tuple[int, int, int], ...]:
+    def record_groups(self) -> tuple[tuple[int, int, int], ...]:
         """Return each group of consecutive records as (range index, first offset, length)."""
         names = [f"r{source.range_id.seq}." for source in self.sources]
         return tuple(
-            (source, piece.offset or 0, piece.count if isinstance(piece, Run) else 1)
+            (source, piece.offset or 0, piece.count if isinstance(piece, AnyRun) else 1)
             for piece in self.page.records
             for source, name in enumerate(names)
             if piece.value.startswith(name.encode())
         )
 
-    def is_between(self, place: Place) -> bool:
+    def is_between(self, place: StreamPosition) -> bool:
         """Return whether the page covers a position: it lies between the old and new cursors.
 
         The request's cursor is included, and the cursor that the page returns is not.
@@ -335,7 +331,7 @@ class Asked:
         begun, ended = at(self.cursor), at(self.page.cursor, self.sources)
         return bool(begun <= (place.source, place.offset) < ended)
 
-    def passed(self, place: Place) -> Passed:
+    def passed(self, place: StreamPosition) -> Passed:
         """Describe a position for the invariants: its record, and whether that is still stored."""
         held = place.held
         record = Record(None, b"", offset=place.offset)
@@ -349,11 +345,11 @@ class Asked:
             is_known=self.is_known(place),
         )
 
-    def is_known(self, place: Place) -> bool:
+    def is_known(self, place: StreamPosition) -> bool:
         """Return whether a position is below the frontend's next offset for that range."""
         return place.offset < self.front.offsets.get(place.range_id, Offset(0))
 
-    def is_gone(self, place: Place) -> bool:
+    def is_gone(self, place: StreamPosition) -> bool:
         """Return whether the page moved past a position whose record is missing or expired.
 
         Only positions below the frontend's offset counter count.
@@ -362,7 +358,7 @@ class Asked:
         return not is_stored and self.is_known(place) and self.is_between(place)
 
 
-def at(cursor: ConsumeCursor | HistoryCursor, sources: Sequence[Source] = ()) -> tuple[int, int]:
+def at(cursor: ConsumeCursor | HistoryCursor, sources: Sequence[AnyRange] = ()) -> tuple[int, int]:
     """Convert a cursor to a pair: the index of its range in `sources`, and its offset.
 
     The cursor `DONE` comes after the last range.
@@ -372,14 +368,14 @@ def at(cursor: ConsumeCursor | HistoryCursor, sources: Sequence[Source] = ()) ->
     return (cursor.source, cursor.offset) if isinstance(cursor, Cursor) else (0, 0)
 
 
-def records_at(records: Sequence[Record], place: Place) -> Iterator[Record]:
+def records_at(records: Sequence[Record], place: StreamPosition) -> Iterator[Record]:
     """Yield the record delivered at a position, once for each time it was delivered."""
     name = f"r{place.range_id.seq}.".encode()
     for piece in records:
         if not piece.value.startswith(name):
             continue
         assert piece.offset is not None, "what a store answers has an offset"
-        count = piece.count if isinstance(piece, Run) else 1
+        count = piece.count if isinstance(piece, AnyRun) else 1
         if piece.offset <= place.offset < piece.offset + count:
             yield Record(piece.key, piece.value, offset=place.offset)
 
@@ -391,68 +387,65 @@ UNTROUBLED: tuple[Trouble, ...] = (None,)
 FAILING: tuple[Trouble, ...] = (None, ("fails", 1), ("fails", 2))
 SHORT: tuple[Trouble, ...] = (("short", 1), ("short", 2))
 """The faults in which the first or the second read of a page returns too little."""
-SPLIT = vnodes.command(first_view(), SplitRange(RANGE), NOW)[0]
+SPLIT = vnodes.command(initial_view(), SplitRange(RANGE), NOW)[0]
 
 
 @dataclass(frozen=True, slots=True)
-class InWords:
+class LazyText:
     """A value shown in a counterexample, as a function that builds its description on demand."""
 
     words: Callable[[], str]
 
 
 @dataclass(frozen=True, slots=True)
-class Reader:
+class AnyReader:
     """A symbolic frontend with its ranges and stores."""
 
     range_id: RangeId
-    sources: tuple[Source, ...]
+    sources: tuple[AnyRange, ...]
     front: Frontend
-    store: Store
+    store: SymbolicStore
     is_level: bool
     """Whether the open segment, if any, holds records right up to the frontend's counter.
 
     It is False if the counter may be ahead of the stored records.
     """
 
-    def asked(self, cursor: ConsumeCursor, budget: Count, page: Page) -> Asked:
+    def page_read(self, cursor: ConsumeCursor, budget: Count, page: Page) -> PageRead:
         """Bundle a page with its request and this reader's ranges, to check invariants on it."""
-        return Asked(self.front, self.sources, cursor, budget, page)
+        return PageRead(self.front, self.sources, cursor, budget, page)
 
-    def shown(self, **others: Callable[[], str]) -> dict[str, InWords]:
+    def shown(self, **others: Callable[[], str]) -> dict[str, LazyText]:
         """Return descriptions of the ranges, counters and store fault, for a counterexample."""
-        told = {f"r{each.range_id.seq}": _told_source(each) for each in self.sources}
+        told = {f"r{each.range_id.seq}": _describe_source(each) for each in self.sources}
         told["counters"] = lambda: ", ".join(
             f"r{each.seq} {counter}" for each, counter in sorted(self.front.offsets.items())
         )
         trouble = self.store.trouble
         told["trouble"] = lambda: f"read {trouble[1]} {trouble[0]}" if trouble else "none"
-        return {name: InWords(words) for name, words in (told | others).items()}
+        return {name: LazyText(words) for name, words in (told | others).items()}
 
 
-def drawn_reader(
+def any_reader(
     draw: Draw, segments: int, troubles: Sequence[Trouble], *, is_child: bool
-) -> Reader:
+) -> AnyReader:
     """Return a symbolic frontend that reads one range, with one ancestor range if `is_child`."""
-    sources: tuple[Source, ...] = (drawn_source(draw, RANGE, segments, is_ancestor=is_child),)
+    sources: tuple[AnyRange, ...] = (any_source(draw, RANGE, segments, is_ancestor=is_child),)
     if is_child:
-        sources = (*sources, drawn_head(draw, CHILD))
+        sources = (*sources, any_open_range(draw, CHILD))
     return reader_of(draw, sources, troubles)
 
 
 def reader_of(
-    draw: Draw,
-    sources: tuple[Source, ...],
-    troubles: Sequence[Trouble],
-    only: int | None = None,
-) -> Reader:
+    draw: Draw, sources: tuple[AnyRange, ...], troubles: Sequence[Trouble], only: int | None = None
+) -> AnyReader:
     """Return a symbolic frontend that reads the last of `sources`; the others are its ancestors.
 
     The frontend has an offset counter for each of these ranges, or just for the one that `only`
     selects.
     """
     range_id = sources[-1].range_id
-    view = _listing(sources, SPLIT if len(sources) > 1 else first_view())
+    view = _view_listing(sources, SPLIT if len(sources) > 1 else initial_view())
     front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
     front = replace(front, options=replace(front.options, position_fun=position_of))
     counters: dict[RangeId, Offset] = {}
@@ -460,15 +453,15 @@ def reader_of(
     for place, source in enumerate(sources):
         if only not in {None, place}:
             continue
-        counter, is_at_end = _drawn_counter(draw, source)
+        counter, is_at_end = _any_counter(draw, source)
         is_level = is_level and is_at_end
         if counter is not None:
             counters[source.range_id] = counter
-    store = Store(draw, sources, draw.pick("trouble", troubles))
-    return Reader(range_id, sources, replace(front, offsets=Map(counters)), store, is_level)
+    store = SymbolicStore(draw, sources, draw.pick("trouble", troubles))
+    return AnyReader(range_id, sources, replace(front, offsets=Map(counters)), store, is_level)
 
 
-def _drawn_counter(draw: Draw, source: Source) -> tuple[Offset | None, bool]:
+def _any_counter(draw: Draw, source: AnyRange) -> tuple[Offset | None, bool]:
     """Return an arbitrary offset counter for a range, at or above the range's end.
 
     The counter may be None only if the range lists no segment. The second value is False if the
@@ -482,7 +475,7 @@ def _drawn_counter(draw: Draw, source: Source) -> tuple[Offset | None, bool]:
     return Offset(source.end + above), not (source.is_open and is_above)
 
 
-def drawn_cursor(draw: Draw, sources: int, *, may_start: bool = True) -> ConsumeCursor:
+def any_cursor(draw: Draw, sources: int, *, may_start: bool = True) -> ConsumeCursor:
     """Return an arbitrary cursor into one of the ranges being read, or possibly `START`.
 
     `sources` is the number of those ranges. `START` acts like offset 0, except in how skips are
@@ -505,21 +498,21 @@ def seen_by(front: Frontend, range_id: RangeId) -> Seen:
     return Seen(front.offsets.get(range_id), None, None, None, None, listing, (), is_recovered)
 
 
-def _listing(sources: Sequence[Source], view: View) -> View:
+def _view_listing(sources: Sequence[AnyRange], view: View) -> View:
     metadata = metadata_of(view, TOPIC)
     found = {each: segment for source in sources for each, segment in source.listed.items()}
     listed = replace(metadata, segments=metadata.segments.update(found))
     return replace(view, vnodes=view.vnodes.set(DEFAULT_VNODE, listed))
 
 
-def _told_source(source: Source) -> Callable[[], str]:
+def _describe_source(source: AnyRange) -> Callable[[], str]:
     def words() -> str:
-        return "; ".join(map(_told_segment, source.stored)) or "no segment"
+        return "; ".join(map(_describe_segment, source.stored)) or "no segment"
 
     return words
 
 
-def _told_segment(held: StoredSegment) -> str:
+def _describe_segment(held: StoredSegment) -> str:
     name = f"s{held.segment_id.seq}"
     if not held.is_listed:
         return f"{name} expired, held {held.start} to {held.start + held.count}"
@@ -531,17 +524,17 @@ def _told_segment(held: StoredSegment) -> str:
     return f"{name} {held.segment.state.value}, holds {' and '.join(parts)}{above}"
 
 
-def answered(answer: object) -> dict[str, InWords]:
+def shown_answer(answer: object) -> dict[str, LazyText]:
     """Wrap a reply under the name `answer`, so that a counterexample can display it."""
-    return {"answer": InWords(lambda: in_words(answer))}
+    return {"answer": LazyText(lambda: describe_answer(answer))}
 
 
-def in_words(answer: object) -> str:
+def describe_answer(answer: object) -> str:
     """Describe a page or an error for display."""
     if isinstance(answer, Refusal):
         return answer.name
     records = getattr(answer, "records", ())
-    pieces = [_piece(each) for each in records if not isinstance(each, Run) or each.count]
+    pieces = [_piece_text(each) for each in records if not isinstance(each, AnyRun) or each.count]
     skips = [
         f"skips {'so many' if skip.offsets is None else skip.offsets} from {skip.from_offset}"
         for skip in getattr(answer, "skips", ())
@@ -550,9 +543,9 @@ def in_words(answer: object) -> str:
     return "; ".join([", ".join(pieces) or "nothing", *skips, f"then {cursor}" * bool(cursor)])
 
 
-def _piece(piece: Record) -> str:
+def _piece_text(piece: Record) -> str:
     name = piece.value.decode()
-    if not isinstance(piece, Run):
+    if not isinstance(piece, AnyRun):
         return f"{name} {piece.offset}"
     if piece.offset is None:
         return f"{piece.count} {name}"

@@ -15,21 +15,21 @@ from functools import partial
 from importlib.resources import files
 from typing import NamedTuple
 
-from malachi_model.checker.model.calls.rules import REFERENCE, Rules, exchanged
+from malachi_model.checker.model.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import Sent
 from malachi_model.checker.model.scopes.building import model_of
-from malachi_model.checker.model.scopes.naming import world_named, worlds
+from malachi_model.checker.model.scopes.naming import settings_by_name, settings_named
 from malachi_model.checker.prove.exact_pages import PAGES
 from malachi_model.checker.prove.integers import NotSymbolicError
-from malachi_model.checker.prove.obligations import clause_of_law, obligations
+from malachi_model.checker.prove.obligations import invariant_clause, obligations
 from malachi_model.checker.prove.proving import (
-    bounds_for,
-    is_kept,
+    holds_in_state,
     number_claims,
+    proof_settings,
+    prove_obligation,
     state_claims,
-    work,
 )
 from malachi_model.checker.prove.symbolic_search import search_all_integers
 from malachi_model.checker.search.explore import Options, search
@@ -45,17 +45,17 @@ def rules_of(defect: str | None) -> Rules:
     """Return the rules with the named defect, or the reference's rules for None."""
     if defect is None:
         return REFERENCE
-    return exchanged(REFERENCE, FAULTS[defect].changes)
+    return with_changes(REFERENCE, FAULTS[defect].changes)
 
 
-def has_rules(defect: str) -> bool:
+def is_covered(defect: str) -> bool:
     """Return whether a defect changes one of the functions that the proof covers.
 
     A defect in which a caller omits an action does not count. It breaks no single step, and shows
     only in whole runs.
     """
     fault = FAULTS[defect]
-    world = world_named(fault.scope)
+    world = settings_named(fault.scope)
     if world is None or world.is_read:
         return world is not None and not fault.changes.keys().isdisjoint(PAGES)
     if world.orders or world.script is not None:
@@ -81,7 +81,7 @@ KNOWN: Mapping[str, Refutation] = ChainMap(REFUTED, REFUTED_OF_PAGES)
 """For each defect that the proof should catch, the step and the invariant that then fail."""
 
 
-def refuted(defect: str) -> Refutation | None:
+def confirm_refutation(defect: str) -> Refutation | None:
     """Check that a defect still makes its recorded proof step fail, and return the record.
 
     Return None if the step no longer fails, or if none is recorded.
@@ -90,7 +90,7 @@ def refuted(defect: str) -> Refutation | None:
     if known is None:
         return None
     stage = obligations(rules_of(defect), known.segments)[known.step]
-    judged = work(known.step, stage, {known.law}.__contains__).laws.get(known.law)
+    judged = prove_obligation(known.step, stage, {known.law}.__contains__).laws.get(known.law)
     return known if judged is not None and judged.refuted is not None else None
 
 
@@ -124,7 +124,7 @@ class Reach:
     """For each invariant whose run was found symbolically, the concrete integers of that run."""
 
 
-class _Reaching:
+class _ViolationSearch:
     """The state of an ongoing search for runs that break a set of invariants."""
 
     def __init__(self, rules: Rules, laws: Collection[str]) -> None:
@@ -134,35 +134,35 @@ class _Reaching:
         self.numbers: dict[str, Mapping[str, int]] = {}
         self.worlds: list[tuple[str, int]] = []
 
-    def look(self, name: str, bounds: World, most: int) -> None:
+    def search_concrete(self, name: str, bounds: World, most: int) -> None:
         """Search a model with small batches for a violation of each remaining invariant."""
         states = 0
         for group in (self.left - OF_JOURNALS, self.left & OF_JOURNALS):
             while group:
-                model = judged(name, bounds, self.rules, group)
+                model = checking_only(name, bounds, self.rules, group)
                 report = search(model, max_states=most, options=Options(engine="plain"))
                 states = max(states, report.states)
                 if report.trace is None:
                     break
-                group.remove(self._found(report.trace))
+                group.remove(self._record_trace(report.trace))
         if states:
             self.worlds.append((name, states))
 
-    def look_again(self, name: str, bounds: World, most: int) -> None:
+    def search_symbolic(self, name: str, bounds: World, most: int) -> None:
         """Search a model with batches of any size, if its rules work on symbolic integers."""
         states = 0
         with suppress(NotSymbolicError):
             while self.left - OF_JOURNALS:
-                model = judged(name, bounds, self.rules, self.left - OF_JOURNALS)
+                model = checking_only(name, bounds, self.rules, self.left - OF_JOURNALS)
                 found = search_all_integers(model, Limits(max_states=most))
                 states = max(states, found.report.states)
                 if found.report.trace is None:
                     break
-                self.numbers[self._found(found.report.trace)] = found.numbers
+                self.numbers[self._record_trace(found.report.trace)] = found.numbers
         if states:
             self.worlds.append((f"{name} with unknown integers", states))
 
-    def _found(self, trace: Trace) -> str:
+    def _record_trace(self, trace: Trace) -> str:
         self.traces[trace.law.name] = trace
         self.left.remove(trace.law.name)
         return trace.law.name
@@ -170,26 +170,26 @@ class _Reaching:
 
 def reach(rules: Rules, laws: Collection[str], segments: int, most: int = MOST_STATES) -> Reach:
     """Search for a run that breaks each of these invariants."""
-    reaching = _Reaching(rules, laws)
-    worlds = tuple(bounds_by_name(segments))
+    reaching = _ViolationSearch(rules, laws)
+    worlds = tuple(scopes_to_search(segments))
     for name, bounds in worlds:
-        reaching.look(name, bounds, most)
+        reaching.search_concrete(name, bounds, most)
     for name, bounds in worlds:
-        reaching.look_again(name, bounds, min(most, MOST_SYMBOLIC))
+        reaching.search_symbolic(name, bounds, min(most, MOST_SYMBOLIC))
     return Reach(reaching.traces, tuple(reaching.worlds), reaching.numbers)
 
 
-def bounds_by_name(segments: int) -> Iterator[tuple[str, World]]:
+def scopes_to_search(segments: int) -> Iterator[tuple[str, World]]:
     """Yield the name and settings of each scope in which to search for a counterexample.
 
     Some small scopes come first, and then the scope whose steps are proved.
     """
     names = ("faults", "roll", "race", "age")
-    yield from ((name, worlds()[name]) for name in names)
-    yield "prove", bounds_for(segments)
+    yield from ((name, settings_by_name()[name]) for name in names)
+    yield "prove", proof_settings(segments)
 
 
-def judged(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
+def checking_only(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
     """Return the model of a scope, reduced to checking only the invariants `laws`.
 
     Its frontends keep a journal of their commands only if one of these invariants needs it.
@@ -206,11 +206,11 @@ def judged(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Mod
         initial=parts,
         laws=(
             *(law for law in model.laws if law.name in laws),
-            *(_law(each, names) for each in every if each not in STEPS_ONLY),
+            *(_state_invariant(each, names) for each in every if each not in STEPS_ONLY),
         ),
         step_laws=(
             *(law for law in model.step_laws if law.name in laws),
-            *(_step_law(each) for each in every if each in STEPS_ONLY),
+            *(_step_invariant(each) for each in every if each in STEPS_ONLY),
         ),
         goals=(),
         limits=(),
@@ -221,26 +221,26 @@ def _without_journal(value: Hashable) -> Hashable:
     return replace(value, journal=None) if isinstance(value, Frontend) else value
 
 
-def _law(name: str, parts: tuple[str, ...]) -> Law:
+def _state_invariant(name: str, parts: tuple[str, ...]) -> Law:
     def holds(*values: Hashable) -> bool:
-        return is_kept(name, dict(zip(parts, values, strict=True)))
+        return holds_in_state(name, dict(zip(parts, values, strict=True)))
 
-    return Law(name, clause_of_law(name), in_words(name), parts, holds)
+    return Law(name, invariant_clause(name), in_words(name), parts, holds)
 
 
-def _step_law(name: str) -> StepLaw:
+def _step_invariant(name: str) -> StepLaw:
     rules = {"plan", "open", "record", "record unheard", "fail over"}
     holds = partial(_holds_of_step, name)
-    return StepLaw(name, clause_of_law(name), in_words(name), frozenset(rules), holds)
+    return StepLaw(name, invariant_clause(name), in_words(name), frozenset(rules), holds)
 
 
 def _holds_of_step(law: str, step: Step, before: Parts, after: Parts) -> bool:
-    claims = [*number_claims(step, before, after, _size(step, after))]
+    claims = [*number_claims(step, before, after, _batch_size(step, after))]
     if "control" in step.writes:
         claims += state_claims(step, before, after)
     return all(each.holds() for each in claims if each.law == law)
 
 
-def _size(step: Step, after: Parts) -> ByteSize:
+def _batch_size(step: Step, after: Parts) -> ByteSize:
     sent = [value for name in step.writes if isinstance(value := after[name], Sent)]
     return ByteSize(sum(encoded_size(each) for each in sent[0].dispatch.records) if sent else 0)

@@ -32,9 +32,9 @@ class Regions:
         self._narrowed: dict[tuple[int, Atom], int] = {}
         self._met: dict[tuple[int, int], int] = {}
         self._covered: dict[tuple[int, tuple[int, ...]], bool] = {}
-        witness = self._solver.fulfilled()
+        witness = self._solver.satisfying_values()
         assert witness is not None, "some integers lie in the domain"
-        self._known((), witness)
+        self._intern_region((), witness)
 
     @property
     def calls(self) -> int:
@@ -51,7 +51,7 @@ class Regions:
             found = self._narrowed[region, atom] = self._narrow(region, atom)
         return found
 
-    def met(self, one: int, other: int) -> int:
+    def intersect(self, one: int, other: int) -> int:
         """Return the intersection of two regions (sets of values for the unknowns)."""
         if one in {EVERYWHERE, other}:
             return other
@@ -73,19 +73,19 @@ class Regions:
             found = self._covered[region, others] = self._is_covered(region, others)
         return found
 
-    def fewest(self, region: int, within: Iterable[Atom] = ()) -> Values:
+    def smallest_values(self, region: int, within: Iterable[Atom] = ()) -> Values:
         """Return small concrete values of the unknowns that satisfy a region's constraints.
 
         Their sum is minimal or nearly minimal.
         """
-        best = self._solver.fulfilled(*self.atoms[region], *within)
+        best = self._solver.satisfying_values(*self.atoms[region], *within)
         assert best is not None, "a region that is somewhere has integers in it"
         names = sorted(best)
         low, high = -1, sum(best.values())
         while high - low > 1:
             middle = (low + high) // 2
             total = Atom(tuple((name, 1) for name in names), "<=", middle)
-            found = self._solver.fulfilled(*self.atoms[region], *within, total)
+            found = self._solver.satisfying_values(*self.atoms[region], *within, total)
             if found is None:
                 low = middle
             else:
@@ -93,14 +93,14 @@ class Regions:
         return best
 
     def _is_covered(self, region: int, others: tuple[int, ...]) -> bool:
-        if any(self.met(region, other) == region for other in others):
+        if any(self.intersect(region, other) == region for other in others):
             return True
         if len(others) == 1:
             return False
         self._solver.push(*(((),) if region == EVERYWHERE else (self.atoms[region],)))
         for other in others:
             self._solver.push(*((atom.negated,) for atom in self.atoms[other]))
-        left = self._solver.fulfilled()
+        left = self._solver.satisfying_values()
         for _ in range(len(others) + 1):
             self._solver.pop()
         return left is None
@@ -108,19 +108,19 @@ class Regions:
     def _narrow(self, region: int, atom: Atom) -> int:
         atoms, witness = self.atoms[region], self.witnesses[region]
         is_met = atom.is_true(witness)
-        inside = witness if is_met else self._solver.fulfilled(*atoms, atom)
+        inside = witness if is_met else self._solver.satisfying_values(*atoms, atom)
         if inside is None:
             return NOWHERE
-        if is_met and self._solver.fulfilled(*atoms, atom.negated) is None:
+        if is_met and self._solver.satisfying_values(*atoms, atom.negated) is None:
             return region
         kept = atoms
         for each in atoms:
             rest = tuple(other for other in kept if other != each)
-            if self._solver.fulfilled(*rest, atom, each.negated) is None:
+            if self._solver.satisfying_values(*rest, atom, each.negated) is None:
                 kept = rest
-        return self._known(tuple(sorted((*kept, atom))), inside)
+        return self._intern_region(tuple(sorted((*kept, atom))), inside)
 
-    def _known(self, atoms: Clause, witness: Values) -> int:
+    def _intern_region(self, atoms: Clause, witness: Values) -> int:
         found = self._ids.get(atoms)
         if found is None:
             found = self._ids[atoms] = len(self.atoms)
@@ -133,7 +133,7 @@ Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True)
-class Way(Generic[Result]):
+class RegionPath(Generic[Result]):
     """One execution path of a function: the values of the unknowns that take it, and its result."""
 
     region: int
@@ -154,7 +154,7 @@ Turns = tuple[bool, ...]
 """For each branch point of an execution path, whether the path took the true branch."""
 
 
-class Ways:
+class PathFinder:
     """Runs a function once for each of its feasible paths."""
 
     def __init__(self, regions: Regions) -> None:
@@ -167,30 +167,30 @@ class Ways:
         """
         self._place = 0
 
-    def through(
+    def paths_of(
         self, run: Callable[[], Result], region: int = EVERYWHERE
-    ) -> list[Way[Result | Raised]]:
+    ) -> list[RegionPath[Result | Raised]]:
         """Return the execution paths that `run` can take for the unknowns' values in `region`.
 
         Two paths that split at a constraint and return the same result are merged.
         """
-        found: list[tuple[Turns, Way[Result | Raised]]] = []
+        found: list[tuple[Turns, RegionPath[Result | Raised]]] = []
         self._turns, self._regions = [], [region]
         with deciding(self):
             while True:
                 self._place = 0
-                outcome, turns = self._tried(run), tuple(self._turns)
-                while turns and not turns[-1] and _is_beside(found[-1], turns, outcome):
+                outcome, turns = self._run_catching(run), tuple(self._turns)
+                while turns and not turns[-1] and _can_merge(found[-1], turns, outcome):
                     found.pop()
                     turns = turns[:-1]
-                found.append((turns, Way(self._regions[len(turns)], outcome)))
+                found.append((turns, RegionPath(self._regions[len(turns)], outcome)))
                 while self._turns and not self._turns[-1]:
                     self._turns.pop()
                 if not self._turns:
                     return [way for _, way in found]
                 self._turns[-1] = False
 
-    def _tried(self, run: Callable[[], Result]) -> Result | Raised:
+    def _run_catching(self, run: Callable[[], Result]) -> Result | Raised:
         try:
             return run()
         except NotSymbolicError:
@@ -221,8 +221,8 @@ class Ways:
         raise NotSymbolicError(f"{number} is divided")
 
 
-def _is_beside(
-    found: tuple[Turns, Way[Result | Raised]], turns: Turns, outcome: Result | Raised
+def _can_merge(
+    found: tuple[Turns, RegionPath[Result | Raised]], turns: Turns, outcome: Result | Raised
 ) -> bool:
     """Return whether two paths differ only in their last branch and have the same result."""
     return found[0] == (*turns[:-1], True) and found[1].outcome == outcome

@@ -19,11 +19,11 @@ from malachi_model.checker.model.mechanisms.variables import (
     segment_of,
     stored_in,
 )
-from malachi_model.checker.prove.durability.symbols import Stored, unknown_records, written
+from malachi_model.checker.prove.durability.symbols import RunList, record_run, symbolic_records
 from malachi_model.checker.prove.paths import Draw
-from malachi_model.checker.prove.proving import Obligation, Taken, claim
-from malachi_model.checker.prove.stand_ins import measured, run_of
-from malachi_model.checker.prove.start_states import listing
+from malachi_model.checker.prove.proving import Obligation, ProofStep, claim
+from malachi_model.checker.prove.stand_ins import run_of, symbolic_len
+from malachi_model.checker.prove.start_states import view_listing
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.producing import RECORD_OVERHEAD
 from malachi_model.reference.store import Latch, Log
@@ -38,7 +38,7 @@ PRIMARY, *FOLLOWERS = BROKERS
 SEGMENT = segment_of(0)
 
 
-def _copies(draw: Draw, start: Offset) -> Map[Broker, Log]:
+def _any_copies(draw: Draw, start: Offset) -> Map[Broker, Log]:
     """Return three symbolic copies of a segment, each fenced or not, none ahead of the primary."""
     logs, most = {}, draw.integer(f"{PRIMARY}.count", 0)
     for broker in BROKERS:
@@ -46,65 +46,68 @@ def _copies(draw: Draw, start: Offset) -> Map[Broker, Log]:
         draw.assume(lambda: count <= most)  # noqa: B023 - called at once
         latch = Latch(Offset(start + count), ByteSize(draw.integer(f"{broker}.bytes", 0)))
         is_fenced = draw.pick(f"{broker} is fenced", (False, True))
-        records: Any = Stored(written(start, count, start))
+        records: Any = RunList(record_run(start, count, start))
         logs[broker] = Log(start, records, latch if is_fenced else None)
     return Map(logs)
 
 
-def _as_two(copies: Map[Broker, Log]) -> Copies:
+def _as_two_logs(copies: Map[Broker, Log]) -> Copies:
     """Reduce three copies to the model's two logs: the primary's and the longer follower's.
 
     Each log's records become one value that carries their count.
     """
     longer = max((copies[each] for each in FOLLOWERS), key=lambda log: log.end)
     return Copies(
-        *(replace(log, records=_counted(log.records)) for log in (copies[PRIMARY], longer))
+        *(replace(log, records=_as_one_run(log.records)) for log in (copies[PRIMARY], longer))
     )
 
 
-def _counted(records: object) -> tuple[Any, ...]:
-    count = measured(records)
+def _as_one_run(records: object) -> tuple[Any, ...]:
+    count = symbolic_len(records)
     return (run_of(count, RECORD_OVERHEAD * count, RECORD_OVERHEAD),)
 
 
-def quorum(rules: Rules) -> Obligation:
+def quorum_obligation(rules: Rules) -> Obligation:
     """Return the obligation that a batch acknowledged by `append_with_quorum` is on a majority.
 
     It must be stored at the primary and at an unfenced follower.
     """
 
-    def stage(draw: Draw) -> Iterable[Taken]:
+    def stage(draw: Draw) -> Iterable[ProofStep]:
         start = Offset(draw.integer("start", 0))
-        before, count = _copies(draw, start), draw.integer("batch.count", 1)
-        batch: Any = Stored(written(0, count, None))
+        before, count = _any_copies(draw, start), draw.integer("batch.count", 1)
+        batch: Any = RunList(record_run(0, count, None))
         reached = frozenset(b for b in FOLLOWERS if draw.pick(f"it reaches {b}", (False, True)))
-        with unknown_records():
+        with symbolic_records():
             after, reply = rules.append_with_quorum(before, BROKERS, start, batch, reached)
         if isinstance(reply, Appended):
             # What a fenced copy takes does not count: a failover may have heard of its end.
             counting = after.update({b: log for b, log in before.items() if log.fenced})
             placed = Acknowledged(
-                SEGMENT, Offset(reply.last - count + 1), reply.last, _counted(batch)
+                SEGMENT, Offset(reply.last - count + 1), reply.last, _as_one_run(batch)
             )
             law, two = (
                 supporting.an_answered_batch_lies_in_every_copy_that_counts,
-                _as_two(counting),
+                _as_two_logs(counting),
             )
             parts = {"s0": two, "f1.1": placed}
             claims = (claim(law, placed, stored_in(two)),)
-            yield Taken("a batch is acknowledged", {"s0": _as_two(before)}, parts, claims)
+            yield ProofStep("a batch is acknowledged", {"s0": _as_two_logs(before)}, parts, claims)
 
     return stage
 
 
-def failover(rules: Rules) -> Obligation:
+def failover_obligation(rules: Rules) -> Obligation:
     """Return the obligation that a failover's seal covers all records that a majority holds."""
 
-    def stage(draw: Draw) -> Iterable[Taken]:
+    def stage(draw: Draw) -> Iterable[ProofStep]:
         start, now = Offset(draw.integer("start", 0)), Millis(draw.integer("now"))
-        copies, last = _copies(draw, start), Offset(start + draw.integer("acknowledged.place", 0))
+        copies, last = (
+            _any_copies(draw, start),
+            Offset(start + draw.integer("acknowledged.place", 0)),
+        )
         draw.assume(lambda: any(last < copies[each].end for each in FOLLOWERS))
-        view = before = listing([Segment(RANGE, BROKERS, start, opened_at=Millis(0))])
+        view = before = view_listing([Segment(RANGE, BROKERS, start, opened_at=Millis(0))])
         failed = draw.pick("the failed copy is at", BROKERS)
         asked = [b for b in BROKERS if b != failed and draw.pick(f"{b} answers", (True, False))]
         answers = [FenceAnswer(each, *rules.fence(copies[each])[1:]) for each in asked]
@@ -112,10 +115,10 @@ def failover(rules: Rules) -> Obligation:
         for command in rules.failover_plan(metadata, BROKERS, heard, now, ((SEGMENT, failed),)):
             view, _ = rules.command(view, command)
         batch = Acknowledged(SEGMENT, last, last, cast("Any", (run_of(1, RECORD_OVERHEAD, 0),)))
-        parts = {"control": before, "s0": _as_two(copies), "f1.1": batch}
+        parts = {"control": before, "s0": _as_two_logs(copies), "f1.1": batch}
         claims = (
             claim(producing.acknowledged_records_lie_below_the_edge, listing_of(view), batch),
         )
-        yield Taken("a failover seals s0", parts, parts | {"control": view}, claims)
+        yield ProofStep("a failover seals s0", parts, parts | {"control": view}, claims)
 
     return stage

@@ -16,7 +16,7 @@ import z3
 
 from malachi_model.checker.prove.integers import Atom
 
-_CACHE_IGNORES = ("Answers", "Scripts", "Solver")  # the key has this text and the version of Z3
+_CACHE_IGNORES = ("SolverCache", "QueryWriter", "Solver")  # the key has their text and Z3
 
 Values = dict[str, int]
 """An assignment of integers to unknowns; a missing unknown is 0."""
@@ -38,7 +38,7 @@ class UndecidedError(Exception):
     """Raised when the solver gives up without an answer."""
 
 
-class Answers:
+class SolverCache:
     """A cache of the solver's answers, so that no query is solved twice."""
 
     def __init__(self) -> None:
@@ -56,14 +56,14 @@ class Answers:
         """Convert a constraint to a Z3 formula."""
         if atom not in self.formulas:
             total = sum(
-                self._unknown(name) if times == 1 else times * self._unknown(name)
+                self._z3_integer(name) if times == 1 else times * self._z3_integer(name)
                 for name, times in atom.parts
             )
             found = total <= atom.bound if atom.kind == "<=" else total == atom.bound
             self.formulas[atom] = found if atom.holds else z3.Not(found)
         return self.formulas[atom]
 
-    def _unknown(self, name: str) -> z3.ArithRef:
+    def _z3_integer(self, name: str) -> z3.ArithRef:
         if name not in self.unknowns:
             self.unknowns[name] = z3.Int(name)
         return self.unknowns[name]
@@ -91,10 +91,10 @@ class Solver:
         self,
         timeout: float | None = None,
         hear: Hearer | None = None,
-        answers: Answers | None = None,
+        answers: SolverCache | None = None,
     ) -> None:
         self._hear = hear
-        self._answers = Answers() if answers is None else answers
+        self._answers = SolverCache() if answers is None else answers
         self._solver = z3.SimpleSolver()
         self._end = None if timeout is None else time.process_time() + timeout
         if timeout is not None:
@@ -122,19 +122,19 @@ class Solver:
         """Return whether no constraint on the stack mentions this unknown."""
         return not self._places[name]
 
-    def fulfilled(self, *further: Atom, beside: Values | None = None) -> Values | None:
+    def satisfying_values(self, *further: Atom, beside: Values | None = None) -> Values | None:
         """Return integers that satisfy the stack and the constraints `further`, or None.
 
         `beside` is a known solution for the stack. If it is given, the solver gets only the
         constraints that are connected to `further` through shared unknowns.
         """
         if beside is None:
-            return self._answered(self._frames, further)
-        frames, names = self._tied(further)
-        found = self._answered(frames, further)
+            return self._solve_cached(self._frames, further)
+        frames, names = self._connected_frames(further)
+        found = self._solve_cached(frames, further)
         return None if found is None else {**beside, **dict.fromkeys(names, 0), **found}
 
-    def _tied(self, further: tuple[Atom, ...]) -> tuple[list[_Frame], set[str]]:
+    def _connected_frames(self, further: tuple[Atom, ...]) -> tuple[list[_Frame], set[str]]:
         """Return the assertions and unknowns that are connected to the constraints `further`.
 
         Two assertions are connected if they share an unknown, directly or through others.
@@ -150,10 +150,10 @@ class Solver:
                     left += more
         return [self._frames[place] for place in sorted(places)], names
 
-    def _answered(self, frames: Sequence[_Frame], further: tuple[Atom, ...]) -> Values | None:
+    def _solve_cached(self, frames: Sequence[_Frame], further: tuple[Atom, ...]) -> Values | None:
         question = (frozenset(frame.number for frame in frames), further)
         if question not in self._answers.known:
-            self._answers.known[question] = self._asked(frames, further)
+            self._answers.known[question] = self._solve(frames, further)
         return self._answers.known[question]
 
     def check_time(self) -> None:
@@ -161,12 +161,12 @@ class Solver:
         if self._end is not None and time.process_time() > self._end:
             raise UndecidedError("the time is used up")
 
-    def _asked(self, frames: Sequence[_Frame], further: tuple[Atom, ...]) -> Values | None:
+    def _solve(self, frames: Sequence[_Frame], further: tuple[Atom, ...]) -> Values | None:
         self.check_time()
         self._solver.push()
         try:
             for frame in frames:
-                self._solver.assert_exprs(self._any(frame.alternatives))
+                self._solver.assert_exprs(self._disjunction(frame.alternatives))
             for atom in further:
                 self._solver.assert_exprs(self._answers.formula(atom))
             self.calls += 1
@@ -175,20 +175,20 @@ class Solver:
                 self._hear(str(self._solver.to_smt2()), str(answer))
             if answer == z3.unknown:
                 raise UndecidedError(f"the solver gave up: {self._solver.reason_unknown()}")
-            return _values(self._solver.model()) if answer == z3.sat else None
+            return _model_values(self._solver.model()) if answer == z3.sat else None
         finally:
             self._solver.pop()
 
-    def _any(self, alternatives: Sequence[Clause]) -> z3.BoolRef:
-        clauses = [self._all(clause) for clause in alternatives]
+    def _disjunction(self, alternatives: Sequence[Clause]) -> z3.BoolRef:
+        clauses = [self._conjunction(clause) for clause in alternatives]
         return clauses[0] if len(clauses) == 1 else z3.Or(clauses)
 
-    def _all(self, clause: Clause) -> z3.BoolRef:
+    def _conjunction(self, clause: Clause) -> z3.BoolRef:
         formulas = [self._answers.formula(atom) for atom in clause]
         return formulas[0] if len(formulas) == 1 else z3.And(formulas)
 
 
-def _values(model: z3.ModelRef) -> Values:
+def _model_values(model: z3.ModelRef) -> Values:
     """Return the values in a Z3 model. Parsing its text needs only one call to Z3 for all."""
     return {
         bare or quoted: -int(negative) if negative else int(positive)
@@ -201,7 +201,7 @@ LOGIC_WITH_FUNCTIONS = "(set-logic QF_UFLIA)"
 
 
 @dataclass(slots=True)
-class Scripts:
+class QueryWriter:
     """Writes the solver queries of one obligation, each to its own file: `003-unsat.smt2`."""
 
     root: Path
@@ -214,15 +214,15 @@ class Scripts:
         """The folder to which the queries are written."""
         return self.root / re.sub(r"[^A-Za-z0-9.]+", "-", self.obligation)
 
-    def hear(self, text: str, answer: str) -> None:
+    def write_query(self, text: str, answer: str) -> None:
         """Write a query and its answer to the next file."""
         self.count += 1
         self.folder.mkdir(parents=True, exist_ok=True)
         path = self.folder / f"{self.count:03}-{answer}.smt2"
-        path.write_text(script(self.obligation, text, answer), "utf-8")
+        path.write_text(smt_script(self.obligation, text, answer), "utf-8")
 
 
-def script(obligation: str, text: str, answer: str) -> str:
+def smt_script(obligation: str, text: str, answer: str) -> str:
     """Return a query as a standalone SMT-LIB script with its logic and its recorded answer."""
     lines = text.replace("(set-info :status unknown)", "").splitlines()
     kept = [line for line in lines if line.strip() and not line.startswith(";")]

@@ -1,9 +1,9 @@
 """Lazy and symbolic substitutes for the reference's values during symbolic execution.
 
 A field of a frontend gets its arbitrary value only when it is first read, so that no execution path
-forks on a field that nothing uses. A `Run` is one value that counts as any number of records. While
-paths are explored, the modules of the reference see a `len` that counts the records in a `Run`, and
-caching functions are evaluated again on each path.
+forks on a field that nothing uses. An `AnyRun` is one value that counts as any number of records.
+While paths are explored, the modules of the reference see a `len` that counts the records in an
+`AnyRun`, and caching functions are evaluated again on each path.
 """
 
 import builtins
@@ -17,14 +17,14 @@ from types import MethodType
 from typing import Any, ClassVar, Generic, Self, TypeVar, cast
 
 from malachi_model.checker.model.invariants.projection import (
-    Remembering,
+    IdentityCached,
     listing_in,
     seen_by,
     segments_in,
 )
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
-from malachi_model.checker.prove.integers import is_unknown, value_of
-from malachi_model.checker.prove.paths import Draw, current
+from malachi_model.checker.prove.integers import is_symbolic, value_of
+from malachi_model.checker.prove.paths import Draw, active_draw
 from malachi_model.checker.support.checkouts import SCOPED
 from malachi_model.reference import store
 from malachi_model.reference.controlplane import segments_of
@@ -50,7 +50,7 @@ class LazyMap(Generic[Key, Value]):
         self.make = make
 
     def _map(self) -> Map[Key, Value]:
-        value = current().once(self.name, self.make)
+        value = active_draw().once(self.name, self.make)
         return Map() if value is None else Map({self.key: value})
 
     def get(self, key: Key, default: Value | None = None) -> Value | None:
@@ -102,7 +102,7 @@ class LazyMap(Generic[Key, Value]):
         raise TypeError("a lazy symbolic value cannot be hashed")
 
 
-def late(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[Key, Value]:
+def lazy(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[Key, Value]:
     """Return a map with at most one entry, which `make` creates when the map is first read."""
     return cast("Map[Key, Value]", LazyMap(name, key, make))
 
@@ -115,7 +115,7 @@ class LazyTuple(Generic[Value]):
         self.options = options
 
     def _tuple(self) -> tuple[Value, ...]:
-        return current().once(self.name, lambda draw: draw.pick(self.name, self.options))
+        return active_draw().once(self.name, lambda draw: draw.pick(self.name, self.options))
 
     def __getitem__(self, place: int) -> Value:
         return self._tuple()[place]
@@ -133,7 +133,7 @@ class LazyTuple(Generic[Value]):
         return hash(self._tuple())
 
 
-def one_of(name: str, options: tuple[tuple[Value, ...], ...]) -> tuple[Value, ...]:
+def lazy_tuple(name: str, options: tuple[tuple[Value, ...], ...]) -> tuple[Value, ...]:
     """Return a tuple that is one of `options`; the choice is made when it is first read."""
     return cast("tuple[Value, ...]", LazyTuple(name, options))
 
@@ -152,7 +152,7 @@ class LazyRoll(Roll):
     @property
     def fence_sent_at(self) -> Millis | None:
         """The time at which the fence was last sent, or None."""
-        return current().once(self.name, self.make)
+        return active_draw().once(self.name, self.make)
 
     def __eq__(self, other: object) -> bool:
         if self is other:
@@ -165,7 +165,7 @@ class LazyRoll(Roll):
         raise TypeError("a lazy symbolic value cannot be hashed")
 
 
-def owed(roll: Roll, name: str, make: Callable[[Draw], Millis | None]) -> Roll:
+def lazy_roll(roll: Roll, name: str, make: Callable[[Draw], Millis | None]) -> Roll:
     """Return a copy of a roll whose `fence_sent_at` is created by `make` when it is first read."""
     held = object.__new__(LazyRoll)
     for each in fields(Roll):
@@ -185,7 +185,7 @@ class LazyRanges(frozenset):  # type: ignore[type-arg] # of range ids
     name: str
 
     def __contains__(self, _range_id: object) -> bool:
-        return current().once(self.name, lambda draw: draw.integer(self.name)) > 0
+        return active_draw().once(self.name, lambda draw: draw.integer(self.name)) > 0
 
     def __sub__(self, _other: object) -> frozenset[RangeId]:
         return frozenset()
@@ -206,10 +206,7 @@ _SHOWN: Mapping[str, tuple[Callable[[Frontend], object], Callable[[Frontend], ob
     "awaited": (lambda front: front.fencing, lambda front: front.fencing.get(RANGE)),
     "listing": (lambda front: front.view, _listing),
     "journal": (lambda front: front.journal, lambda front: front.journal or ()),
-    "is_recovered": (
-        lambda front: front.unrecovered,
-        lambda front: RANGE not in front.unrecovered,
-    ),
+    "is_recovered": (lambda front: front.unrecovered, lambda front: RANGE not in front.unrecovered),
     "is_guessed": (lambda front: front.guessed, lambda front: RANGE in front.guessed),
 }
 """How to compute each field of `Seen`, the summary of a frontend that invariants receive.
@@ -275,7 +272,7 @@ Their cached results depend on integers, so they may be wrong on another executi
 MEASURED = ("malachi_model.reference.", "malachi_model.spec.", *KEEPING)
 """The name prefixes of the modules in which symbolic execution replaces `len`.
 
-The new `len` counts a `Run` (one value for many records) as that many records.
+The new `len` counts an `AnyRun` (one value for many records) as that many records.
 """
 UNMEASURED = frozenset(
     {
@@ -327,7 +324,7 @@ def listed(view: View, _topic: object = TOPIC) -> Listing:
     return _LISTINGS[id(view)][1]
 
 
-def replaced(some: object, **changes: object) -> object:
+def lazy_replace(some: object, **changes: object) -> object:
     """Copy a dataclass with some fields replaced, without evaluating those of a `LazySeen`."""
     return some.but(**changes) if type(some) is LazySeen else replace(cast("Any", some), **changes)
 
@@ -341,13 +338,13 @@ INSTEAD: dict[object, object] = {seen_by: seen_lazily, segments_in: listed, list
 """The substitute for each caching function during symbolic execution."""
 
 
-class Counted:
+class SymbolicLength:
     """A sequence whose length may be a symbolic integer."""
 
     size: int
 
 
-class Blob(Counted, bytes):
+class Blob(SymbolicLength, bytes):
     """A placeholder for bytes of which only the length matters."""
 
     def __new__(cls, size: int) -> Self:
@@ -364,30 +361,30 @@ class Blob(Counted, bytes):
 
 
 @dataclass(frozen=True, slots=True)
-class Run(Record):
+class AnyRun(Record):
     """One value that represents any number of consecutive records; `offset` is the first one's."""
 
     count: Count = ONE
 
 
-def run_of(count: int, byte_size: int, overhead: int) -> Run:
-    """Return one value (a `Run`) that represents `count` records of `byte_size` bytes in all."""
-    return Run(key=None, value=Blob(byte_size - overhead), count=Count(count))
+def run_of(count: int, byte_size: int, overhead: int) -> AnyRun:
+    """Return an `AnyRun` that represents `count` records of `byte_size` bytes in all."""
+    return AnyRun(key=None, value=Blob(byte_size - overhead), count=Count(count))
 
 
-def measured(some: object) -> int:
-    """Return the length like `len`, but count a `Run` as the records that it represents."""
-    if isinstance(some, Counted):
+def symbolic_len(some: object) -> int:
+    """Return the length like `len`, but count an `AnyRun` as the records that it represents."""
+    if isinstance(some, SymbolicLength):
         return some.size
     if isinstance(some, tuple | list):
         for each in some:
-            if isinstance(each, Run):
-                return sum((each.count if isinstance(each, Run) else 1) for each in some)
+            if isinstance(each, AnyRun):
+                return sum((each.count if isinstance(each, AnyRun) else 1) for each in some)
     return builtins.len(cast("tuple[object, ...]", some))
 
 
 @lru_cache(1)
-def _concerned(modules: tuple[str, ...]) -> list[str]:
+def _modules_to_patch(modules: tuple[str, ...]) -> list[str]:
     """Return the names of the modules in which symbolic execution patches `len` and caches.
 
     The result is cached, because thousands of modules are loaded and the patching is done often.
@@ -396,24 +393,24 @@ def _concerned(modules: tuple[str, ...]) -> list[str]:
 
 
 @contextmanager
-def measuring() -> Iterator[None]:
+def symbolic_lengths() -> Iterator[None]:
     """Within the `with` block, patch the reference so that it can run on symbolic records.
 
-    `len` then counts a `Run` (one value for many records) as that many records, and caches are
+    `len` then counts an `AnyRun` (one value for many records) as that many records, and caches are
     bypassed. A nested block has no further effect.
     """
     if "len" in vars(store):
         yield
         return
     undone: list[tuple[dict[str, object], str, object]] = []
-    keepers = _lru_cache_wrapper, Remembering
-    for name in _concerned(tuple(sys.modules)):
+    keepers = _lru_cache_wrapper, IdentityCached
+    for name in _modules_to_patch(tuple(sys.modules)):
         module = sys.modules[name]
         if name.startswith(MEASURED) and name not in UNMEASURED and "len" not in vars(module):
-            vars(module)["len"] = measured
+            vars(module)["len"] = symbolic_len
             undone.append((vars(module), "len", None))
         if name.startswith(JUDGING) and vars(module).get("replace") is replace:
-            vars(module)["replace"] = replaced
+            vars(module)["replace"] = lazy_replace
             undone.append((vars(module), "replace", replace))
         if name.startswith(KEEPING) and name not in UNMEASURED:
             for word, value in list(vars(module).items()):
@@ -433,14 +430,14 @@ def measuring() -> Iterator[None]:
 
 def concrete(value: object, values: Mapping[str, int]) -> object:
     """Return a value with each unknown in it replaced by its concrete integer."""
-    if is_unknown(value):
+    if is_symbolic(value):
         return value_of(value, values)
     if isinstance(value, Blob):
         return Blob(value_of(value.size, values))
     if isinstance(value, Map):
         return Map((key, concrete(each, values)) for key, each in value.items())
     if isinstance(value, tuple | list):
-        return _row(value, values)
+        return _concretise_tuple(value, values)
     if is_dataclass(value) and not isinstance(value, type | Enum):
         found = {each.name: getattr(value, each.name) for each in fields(value)}
         changed = {
@@ -450,7 +447,9 @@ def concrete(value: object, values: Mapping[str, int]) -> object:
     return value
 
 
-def _row(value: tuple[object, ...] | list[object], values: Mapping[str, int]) -> object:
+def _concretise_tuple(
+    value: tuple[object, ...] | list[object], values: Mapping[str, int]
+) -> object:
     row = [concrete(each, values) for each in value]
     if all(one is other for one, other in zip(row, value, strict=True)):
         return value

@@ -14,7 +14,7 @@ from collections.abc import Sequence as ManyOf
 from dataclasses import dataclass, replace
 from typing import cast
 
-from malachi_model.checker.model.mechanisms.producing import Producing
+from malachi_model.checker.model.mechanisms.producing import BatchSteps
 from malachi_model.checker.model.mechanisms.stepping import owner_of, with_owner
 from malachi_model.checker.model.mechanisms.variables import (
     BROKERS,
@@ -30,9 +30,16 @@ from malachi_model.checker.model.mechanisms.variables import (
     segment_of,
     stored_in,
 )
-from malachi_model.checker.model.scopes.building import first_view
-from malachi_model.checker.prove.paths import Draw, current
-from malachi_model.checker.prove.stand_ins import LazyRanges, Run, late, one_of, owed, run_of
+from malachi_model.checker.model.scopes.building import initial_view
+from malachi_model.checker.prove.paths import Draw, active_draw
+from malachi_model.checker.prove.stand_ins import (
+    AnyRun,
+    LazyRanges,
+    lazy,
+    lazy_roll,
+    lazy_tuple,
+    run_of,
+)
 from malachi_model.checker.search.model import Step
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
@@ -62,7 +69,7 @@ from malachi_model.spec.vocabulary import (
     State,
 )
 
-FIRST_VIEW = first_view()
+FIRST_VIEW = initial_view()
 """The view before any segment is registered."""
 Entries = tuple[Segment, ...]
 """The segments that a view lists, in the order of their ids, starting at 0."""
@@ -86,19 +93,19 @@ Some step of the proof depends on each.
 """
 
 
-def placed(seq: int) -> tuple[Broker, ...]:
+def first_replicas(seq: int) -> tuple[Broker, ...]:
     """Return the replicas that a segment is opened with."""
     return cast("tuple[Broker, ...]", place_on(segment_of(seq), BROKERS, len(BROKERS)))
 
 
-def sealed_sets(seq: int) -> tuple[tuple[Broker, ...], ...]:
+def sealed_replica_sets(seq: int) -> tuple[tuple[Broker, ...], ...]:
     """Return the two possible replica lists of a sealed segment: after a roll, after a failover."""
-    holder = min(placed(seq)[1:])
-    return placed(seq), (holder, *(each for each in placed(seq) if each != holder))
+    holder = min(first_replicas(seq)[1:])
+    return first_replicas(seq), (holder, *(each for each in first_replicas(seq) if each != holder))
 
 
-def any_run(draw: Draw, name: str, at_least: int = 1) -> Run:
-    """Return a symbolic `Run`: one value for `at_least` or more records, of any byte size."""
+def any_run(draw: Draw, name: str, at_least: int = 1) -> AnyRun:
+    """Return an `AnyRun`: one value for `at_least` or more records, of any byte size."""
     count = draw.integer(f"{name}.count", at_least)
     # A record takes its overhead and what stands in it.
     size = RECORD_OVERHEAD * count + draw.integer(f"{name}.content", 0)
@@ -124,7 +131,7 @@ class StateDrawer:
 
     def offset(self, name: str, known: Offset, law: Judgement) -> Offset:
         """Return the offset `known` if the proof assumes the invariant `law`, else any offset."""
-        return known if self.keeps(law) else Offset(current().integer(name))
+        return known if self.keeps(law) else Offset(active_draw().integer(name))
 
     def control(self) -> View:
         """Return an arbitrary control plane, in which all segments but the last are sealed."""
@@ -134,29 +141,29 @@ class StateDrawer:
         entries: list[Segment] = []
         start = Offset(0)
         for seq in range(count):
-            entry = self._segment(seq, start, is_open=is_open and seq == count - 1)
+            entry = self._any_segment(seq, start, is_open=is_open and seq == count - 1)
             entries.append(entry)
             if entry.length is not None:
                 edge = Offset(start + entry.length)
                 law = ranges.the_segments_of_a_range_tile_its_offsets
                 start = self.offset(f"s{seq + 1}.start", edge, law)
-        return listing(entries)
+        return view_listing(entries)
 
-    def _segment(self, seq: int, start: Offset, *, is_open: bool) -> Segment:
-        name, opened = f"s{seq}", Segment(RANGE, placed(seq), start, opened_at=Millis(0))
+    def _any_segment(self, seq: int, start: Offset, *, is_open: bool) -> Segment:
+        name, opened = f"s{seq}", Segment(RANGE, first_replicas(seq), start, opened_at=Millis(0))
         if is_open:
             return opened
         least = 0 if self.keeps(supporting.no_segment_ends_before_it_begins) else None
         return replace(
             opened,
-            replica_set=one_of(f"{name} has failed over", sealed_sets(seq)),
+            replica_set=lazy_tuple(f"{name} has failed over", sealed_replica_sets(seq)),
             state=State.SEALED,
             length=Count(self.draw.integer(f"{name}.length", least)),
             byte_size=ByteSize(self.draw.integer(f"{name}.bytes")),
             sealed_at=Millis(0),
         )
 
-    def seen(self, name: str, entries: Entries) -> View:
+    def earlier_view(self, name: str, entries: Entries) -> View:
         """Return an arbitrary earlier view of the control plane: a prefix of its segments.
 
         The last of these may still be open.
@@ -173,11 +180,11 @@ class StateDrawer:
             if is_open and held[-1].state is State.SEALED:
                 last = held[-1]
                 held[-1] = Segment(
-                    RANGE, placed(count - 1), last.start_offset, opened_at=last.opened_at
+                    RANGE, first_replicas(count - 1), last.start_offset, opened_at=last.opened_at
                 )
-            return metadata_of(listing(held), TOPIC)
+            return metadata_of(view_listing(held), TOPIC)
 
-        return replace(view, vnodes=late(f"{name}.view", DEFAULT_VNODE, make))
+        return replace(view, vnodes=lazy(f"{name}.view", DEFAULT_VNODE, make))
 
     def _as_seen(self, name: str, seq: int, entry: Segment) -> Segment:
         """Return a segment of the control plane as a frontend's view lists it.
@@ -187,27 +194,27 @@ class StateDrawer:
         """
         if entry.length is None or self.keeps(supporting.a_view_lists_what_the_control_plane_does):
             return entry
-        return replace(entry, length=Count(current().integer(f"{name} lists s{seq}.length", 0)))
+        return replace(entry, length=Count(active_draw().integer(f"{name} lists s{seq}.length", 0)))
 
     def front(self, name: str, entries: Entries, *, floors: bool) -> Frontend:
         """Return a symbolic frontend that knows only segments that the control plane lists.
 
         It has the correct start offset for each.
         """
-        view = self.seen(name, entries)
+        view = self.earlier_view(name, entries)
         front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
         limit = ByteSize(self.draw.integer("segment_max_bytes", 1))
         waits, guesses = LazyRanges(), LazyRanges()
         waits.name, guesses.name = f"{name} waits", f"{name} guesses"
-        memory = _Remembered(self, name, entries, floors=floors)
+        memory = _FrontendFields(self, name, entries, floors=floors)
         return replace(
             front,
             options=replace(front.options, segment_max_bytes=limit),
-            offsets=late(f"{name}.offsets", RANGE, memory.counter),
-            sequences=late(f"{name}.sequences", RANGE, memory.sequence),
-            heads=late(f"{name}.heads", RANGE, memory.head),
-            rolling=late(f"{name}.rolling", RANGE, memory.owed),
-            fencing=late(f"{name}.fencing", RANGE, memory.awaited),
+            offsets=lazy(f"{name}.offsets", RANGE, memory.counter),
+            sequences=lazy(f"{name}.sequences", RANGE, memory.sequence),
+            heads=lazy(f"{name}.heads", RANGE, memory.head),
+            rolling=lazy(f"{name}.rolling", RANGE, memory.pending_roll),
+            fencing=lazy(f"{name}.fencing", RANGE, memory.awaited_fence),
             unrecovered=waits,
             guessed=guesses,
         )
@@ -223,11 +230,11 @@ class StateDrawer:
         law = supporting.a_copy_begins_where_its_segment_is_listed
         begin = self.offset(f"{name} begins", start, law)
         return Copies(
-            self._log(f"{name}.primary", begin, is_closed=primary),
-            self._log(f"{name}.majority", begin, is_closed=majority),
+            self._any_log(f"{name}.primary", begin, is_closed=primary),
+            self._any_log(f"{name}.majority", begin, is_closed=majority),
         )
 
-    def _log(self, name: str, start: Offset, *, is_closed: bool) -> Log:
+    def _any_log(self, name: str, start: Offset, *, is_closed: bool) -> Log:
         run = self.run(name, 0)
         log = Log(start, (run,))
         if not is_closed:
@@ -237,8 +244,8 @@ class StateDrawer:
         end = self.offset(f"{name}.closed", Offset(start + run.count), law)
         return replace(log, latch=Latch(end, size))
 
-    def run(self, name: str, at_least: int = 1) -> Run:
-        """Return a symbolic `Run`: one value for `at_least` or more records, of any byte size."""
+    def run(self, name: str, at_least: int = 1) -> AnyRun:
+        """Return an `AnyRun`: one value for `at_least` or more records, of any byte size."""
         return any_run(self.draw, name, at_least)
 
     def dispatch(self, name: str, segment_id: SegmentId, entries: Entries) -> Dispatch:
@@ -247,10 +254,10 @@ class StateDrawer:
         first = Offset(self.draw.integer(f"{name}.first", 0))
         return Dispatch(
             range_id=RANGE,
-            primary=placed(segment_id.seq)[0],
+            primary=first_replicas(segment_id.seq)[0],
             segment_id=segment_id,
-            replica_set=placed(segment_id.seq),
-            base_offset=self._named(f"{name}.base", segment_id, entries),
+            replica_set=first_replicas(segment_id.seq),
+            base_offset=self._start_in_message(f"{name}.base", segment_id, entries),
             records=(batch,),
             first=first,
             last=Offset(first + batch.count - 1),
@@ -285,22 +292,22 @@ class StateDrawer:
         self, name: str, segment_id: SegmentId, entries: Entries, closed: Closed | None
     ) -> Fence:
         """Return a symbolic fence of a listed segment, with the reply `closed` if it has one."""
-        start = self._named(f"{name}.fence.start", segment_id, entries)
-        return Fence(Roll(RANGE, segment_id, placed(segment_id.seq)[0], start), closed)
+        start = self._start_in_message(f"{name}.fence.start", segment_id, entries)
+        return Fence(Roll(RANGE, segment_id, first_replicas(segment_id.seq)[0], start), closed)
 
     def closed(self, name: str, latch: Latch) -> Closed:
         """Return the reply to a fence: the end and size at which the primary was fenced."""
         law = supporting.an_answered_fence_tells_the_latch_of_its_primary
         return Closed(self.offset(f"{name}.answered", latch.end, law), latch.byte_size)
 
-    def _named(self, name: str, segment_id: SegmentId, entries: Entries) -> Offset:
+    def _start_in_message(self, name: str, segment_id: SegmentId, entries: Entries) -> Offset:
         """Return the start offset that a message gives for its segment."""
         law = supporting.a_message_names_its_segment_where_it_begins
         return self.offset(name, entries[segment_id.seq].start_offset, law)
 
 
 @dataclass(frozen=True, slots=True)
-class _Remembered:
+class _FrontendFields:
     """Generates the symbolic value of each field of one frontend, when the field is first read."""
 
     cast: StateDrawer
@@ -341,25 +348,25 @@ class _Remembered:
         law = supporting.a_frontend_names_segments_where_they_begin
         return self.cast.offset(f"{self.name}.{what}.start", known, law)
 
-    def _one_of(self, draw: Draw, verb: str) -> SegmentId | None:
+    def _pick_segment(self, draw: Draw, verb: str) -> SegmentId | None:
         seq = draw.pick(f"{self.name} {verb}", (None, *range(len(self.entries))))
         return None if seq is None else segment_of(seq)
 
     def head(self, draw: Draw) -> Head | None:
         """Return the segment that the frontend caches as active: any listed one, or None."""
-        found = self._one_of(draw, "caches")
+        found = self._pick_segment(draw, "caches")
         if found is None:
             return None
         tally = ByteSize(draw.integer(f"{self.name}.head.bytes", 0))
-        return Head(found, self._start("head", found.seq), tally, placed(found.seq))
+        return Head(found, self._start("head", found.seq), tally, first_replicas(found.seq))
 
-    def owed(self, draw: Draw) -> Roll | None:
+    def pending_roll(self, draw: Draw) -> Roll | None:
         """Return the roll that the frontend still has to do, for any listed segment; or None."""
-        found = self._one_of(draw, "owes")
+        found = self._pick_segment(draw, "owes")
         if found is None:
             return None
-        roll = Roll(RANGE, found, placed(found.seq)[0], self._start("owed", found.seq))
-        return owed(roll, f"{self.name}.owed.sent_at", self.sent_at)
+        roll = Roll(RANGE, found, first_replicas(found.seq)[0], self._start("owed", found.seq))
+        return lazy_roll(roll, f"{self.name}.owed.sent_at", self.sent_at)
 
     def sent_at(self, draw: Draw) -> Millis | None:
         """Return an arbitrary time at which a pending roll's fence was sent; None if unsent."""
@@ -367,18 +374,18 @@ class _Remembered:
             return None
         return Millis(draw.integer(f"{self.name}.owed.sent_at"))
 
-    def awaited(self, draw: Draw) -> Fencing | None:
+    def awaited_fence(self, draw: Draw) -> Fencing | None:
         """Return the fence whose answer the frontend waits for, or None.
 
         It may be for any listed segment, and sent at any time.
         """
-        found = self._one_of(draw, "awaits")
+        found = self._pick_segment(draw, "awaits")
         if found is None:
             return None
         return Fencing(found, Millis(draw.integer(f"{self.name}.awaited.sent_at")))
 
 
-def listing(entries: ManyOf[Segment]) -> View:
+def view_listing(entries: ManyOf[Segment]) -> View:
     """Return a view that lists these segments of the range."""
     view = FIRST_VIEW
     metadata = metadata_of(view, TOPIC)
@@ -404,7 +411,7 @@ other replicas are.
 CLOSED_AT_THE_PRIMARY = ((True, False), (True, True))
 
 
-def place_of(step: Step) -> int | None:
+def segment_number_of(step: Step) -> int | None:
     """Return the sequence number of the segment that a step concerns, or None."""
     for part in (*step.reads, *step.writes):
         if part.startswith("s") and part[1:].isdigit():
@@ -414,7 +421,7 @@ def place_of(step: Step) -> int | None:
     return None
 
 
-class NotTakenError(Exception):
+class StepDisabledError(Exception):
     """Raised if the step is not enabled in the symbolic start state that was generated."""
 
 
@@ -444,17 +451,17 @@ class StepState:
     def place(self) -> int:
         """Return the sequence number of the segment that the step concerns.
 
-        Raises NotTakenError if the control plane does not list that segment.
+        Raises StepDisabledError if the control plane does not list that segment.
         """
-        place = place_of(self.step)
+        place = segment_number_of(self.step)
         if place is None or place >= len(self.entries):
-            raise NotTakenError
+            raise StepDisabledError
         return place
 
     def some_segment(self) -> SegmentId:
-        """Pick any listed segment. Raises NotTakenError if there is none."""
+        """Pick any listed segment. Raises StepDisabledError if there is none."""
         if not self.entries:
-            raise NotTakenError
+            raise StepDisabledError
         return segment_of(self.draw.pick("the batch is for", range(len(self.entries))))
 
     def fence(self, place: int, closed: Closed | None = None) -> None:
@@ -476,7 +483,7 @@ class StepState:
         self.parts[name] = copies
         return copies
 
-    def beside(self, place: int, copies: Copies | None) -> None:
+    def add_other_message(self, place: int, copies: Copies | None) -> None:
         """Add to the state another frontend's batch or fence for the same segment, or nothing.
 
         The proof then checks that the step leaves that message valid.
@@ -506,7 +513,7 @@ class StepState:
             )
 
 
-def _planning(state: StepState) -> None:
+def _before_plan(state: StepState) -> None:
     """Build the symbolic state before a new batch is planned.
 
     This also covers the retry of a batch that waited for a seal. The same function plans a retry,
@@ -516,38 +523,38 @@ def _planning(state: StepState) -> None:
     state.parts["f1.1"] = None
 
 
-def _hearing(state: StepState) -> None:
+def _before_batch_reply(state: StepState) -> None:
     state.parts["f1.1"] = state.cast.answered("f1.1", state.some_segment(), state.entries)
     state.front()
 
 
-def _losing(state: StepState) -> None:
+def _before_loss(state: StepState) -> None:
     state.parts["f1.1"] = state.cast.sent("f1.1", state.some_segment(), state.entries)
     state.front()
 
 
-def _appending(state: StepState) -> None:
+def _before_append(state: StepState) -> None:
     place = state.place()
     state.parts["f1.1"] = state.cast.sent("f1.1", segment_of(place), state.entries)
-    state.beside(place, state.copies(place))
+    state.add_other_message(place, state.copies(place))
 
 
-def _closing(state: StepState) -> None:
+def _before_fence(state: StepState) -> None:
     state.fence(state.place())
-    state.beside(state.place(), state.copies(state.place()))
+    state.add_other_message(state.place(), state.copies(state.place()))
 
 
-def _sending(state: StepState) -> None:
+def _before_fence_sent(state: StepState) -> None:
     state.front()
     state.parts[f"f1/s{state.place()}"] = None
 
 
-def _delaying(state: StepState) -> None:
+def _before_delay(state: StepState) -> None:
     state.front()
     state.fence(state.place())
 
 
-def _recording(state: StepState) -> None:
+def _before_seal(state: StepState) -> None:
     copies = state.copies(state.place(), CLOSED_AT_THE_PRIMARY)
     assert copies is not None, "who has answered a fence is there"
     assert copies.primary.latch is not None, "and is closed"
@@ -555,34 +562,34 @@ def _recording(state: StepState) -> None:
     state.front()
 
 
-def _sweeping(state: StepState) -> None:
+def _before_sweep(state: StepState) -> None:
     state.front()
 
 
-def _failing_over(state: StepState) -> None:
+def _before_failover(state: StepState) -> None:
     """Build the symbolic state before a failover, which seals a segment at its followers' end.
 
     The offsets that a batch was given must be below that end.
     """
-    state.beside(state.place(), state.copies(state.place()))
+    state.add_other_message(state.place(), state.copies(state.place()))
 
 
-def _reading(state: StepState) -> None:
+def _before_read(state: StepState) -> None:
     state.parts["f1.read"] = Reading(1)
 
 
-def _installing(state: StepState) -> None:
+def _before_install(state: StepState) -> None:
     state.front()
-    state.parts["f1.read"] = Reading(0, state.cast.seen("f1.read", state.entries))
+    state.parts["f1.read"] = Reading(0, state.cast.earlier_view("f1.read", state.entries))
 
 
-def _recovering(state: StepState) -> None:
+def _before_recovery(state: StepState) -> None:
     state.front()
     state.parts["f1.read"] = Reading(0, is_recovering=True)
     front = cast("Frontend", state.parts["f1"])
     last = len(entries_of(front.view)) - 1 if state.entries else -1
     if last < 0:
-        raise NotTakenError
+        raise StepDisabledError
     for part in state.step.reads:
         if part.startswith("s") and part[1:].isdigit():
             state.parts[part] = None
@@ -590,27 +597,27 @@ def _recovering(state: StepState) -> None:
 
 
 STATES_BEFORE: Mapping[str, Callable[[StepState], None]] = {
-    "plan": _planning,
-    "open": _planning,
-    "open unheard": _planning,
-    "hear": _hearing,
-    "lose": _losing,
-    "append": _appending,
-    "append short": _appending,
-    "fence": _sending,
-    "close": _closing,
-    "record": _recording,
-    "record unheard": _recording,
-    "settle": _recording,
-    "fail fence": _delaying,
-    "wait": _sending,
-    "delay": _delaying,
-    "sweep": _sweeping,
-    "fail over": _failing_over,
-    "read": _reading,
-    "install": _installing,
-    "recover": _recovering,
-    "recover mute": _recovering,
+    "plan": _before_plan,
+    "open": _before_plan,
+    "open unheard": _before_plan,
+    "hear": _before_batch_reply,
+    "lose": _before_loss,
+    "append": _before_append,
+    "append short": _before_append,
+    "fence": _before_fence_sent,
+    "close": _before_fence,
+    "record": _before_seal,
+    "record unheard": _before_seal,
+    "settle": _before_seal,
+    "fail fence": _before_delay,
+    "wait": _before_fence_sent,
+    "delay": _before_delay,
+    "sweep": _before_sweep,
+    "fail over": _before_failover,
+    "read": _before_read,
+    "install": _before_install,
+    "recover": _before_recovery,
+    "recover mute": _before_recovery,
 }
 """For each rule of the model, the function that builds the symbolic state before its step."""
 IDLE: Mapping[str, str] = {
@@ -623,6 +630,6 @@ IDLE: Mapping[str, str] = {
 def with_any_batch(step: Step, records: tuple[object, ...]) -> Step:
     """Return a copy of a step that plans a batch, with `records` as the batch's content."""
     batch = owner_of(step.rule)
-    assert isinstance(batch, Producing), "a step that plans is a method of what plans"
+    assert isinstance(batch, BatchSteps), "a step that plans is a method of what plans"
     other = replace(batch, records=cast("tuple[Record, ...]", records))
     return replace(step, rule=with_owner(step.rule, other))

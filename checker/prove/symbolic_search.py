@@ -16,9 +16,9 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from malachi_model.checker.prove.integers import Spelling, deciding
-from malachi_model.checker.prove.regions import EVERYWHERE, NOWHERE, Raised, Regions, Ways
-from malachi_model.checker.prove.unknown_batches import World, on_unknowns, world_of
+from malachi_model.checker.prove.integers import SyntacticEquality, deciding
+from malachi_model.checker.prove.regions import EVERYWHERE, NOWHERE, PathFinder, Raised, Regions
+from malachi_model.checker.prove.unknown_batches import AnySizes, symbolic_batches, symbolic_model
 from malachi_model.checker.search import breadth_first, evaluation, tables
 from malachi_model.checker.search.model import Law, Model, Outcome, StepLaw
 from malachi_model.checker.search.report import LawReport, Limits, Report, Trace, collector_paused
@@ -30,15 +30,15 @@ from malachi_model.checker.search.tables import (
     ids_of,
     key_getter,
     run_rule,
-    step_law_holds,
+    step_invariant_holds,
 )
-from malachi_model.checker.search.traces import replay, trace_by
+from malachi_model.checker.search.traces import replay, trace_of_moves
 from malachi_model.checker.support.errors import InternalError, ModelError
 
-SPELLING = Spelling()
+SPELLING = SyntacticEquality()
 
 
-class Change(NamedTuple):
+class RegionOutcome(NamedTuple):
     """One outcome of a step, and the region (the values of the unknowns) in which it occurs."""
 
     region: int
@@ -46,7 +46,7 @@ class Change(NamedTuple):
     """The ids of the values that the outcome writes, one for each state variable written."""
 
 
-class Breach(NamedTuple):
+class RegionViolation(NamedTuple):
     """An outcome that breaks a step invariant, and the values of the unknowns for which it does."""
 
     region: int
@@ -55,19 +55,19 @@ class Breach(NamedTuple):
     law: int
 
 
-class Entry(NamedTuple):
+class StepResults(NamedTuple):
     """All results of a step on given inputs: its outcomes, violations and exceptions."""
 
     step: int
-    changes: tuple[Change, ...]
-    breaches: tuple[Breach, ...]
+    changes: tuple[RegionOutcome, ...]
+    breaches: tuple[RegionViolation, ...]
     raised: tuple[tuple[int, Exception], ...]
 
 
-Entries = list[Entry | None]
+Entries = list[StepResults | None]
 
 
-class Tables(tables.Tables):
+class RegionTables(tables.Tables):
     """The caches of a symbolic search: an id for each value, and the results of each step.
 
     Each result comes with the region (the values of the unknowns) in which it holds. Two values
@@ -76,15 +76,15 @@ class Tables(tables.Tables):
 
     def __init__(self, model: Model, regions: Regions) -> None:
         self.regions = regions
-        self.ways = Ways(regions)
+        self.ways = PathFinder(regions)
         with deciding(SPELLING):
             super().__init__(model)
 
     def successors(self) -> Successors[Any]:
         """Return a new, empty cache of the steps' outcomes."""
-        return Successors(self.step_reads, self.step_writes, self.explored)
+        return Successors(self.step_reads, self.step_writes, self.explore_step)
 
-    def explored(self, index: int, ids: Row) -> Entry | None:
+    def explore_step(self, index: int, ids: Row) -> StepResults | None:
         """Run a step's rule on new input values along every path, and return all results."""
         step = self.model.steps[index]
         arguments = self.values_of(self.step_reads[index], ids)
@@ -92,57 +92,59 @@ class Tables(tables.Tables):
         if step.guard and not step.guard.holds(*(given[name] for name in step.guard.reads)):
             return None
         self.rule_calls += 1
-        changes: list[Change] = []
-        breaches: list[Breach] = []
+        changes: list[RegionOutcome] = []
+        breaches: list[RegionViolation] = []
         raised: list[tuple[int, Exception]] = []
-        for way in self.ways.through(lambda: self._written(index, run_rule(step, arguments))):
+        for way in self.ways.paths_of(lambda: self._written_ids(index, run_rule(step, arguments))):
             if isinstance(way.outcome, Raised):
                 raised.append((way.region, way.outcome.error))
                 continue
             for number, written in enumerate(way.outcome):
-                changes.append(Change(way.region, written))
-                breaches += self._breaches(index, given, way.region, number, written)
+                changes.append(RegionOutcome(way.region, written))
+                breaches += self._violations(index, given, way.region, number, written)
         if not changes and not raised:
             return None
-        return Entry(index, tuple(changes), tuple(breaches), tuple(raised))
+        return StepResults(index, tuple(changes), tuple(breaches), tuple(raised))
 
-    def said(self, run: Callable[[], bool], region: int = EVERYWHERE, *, answer: bool) -> list[int]:
+    def regions_where(
+        self, run: Callable[[], bool], region: int = EVERYWHERE, *, answer: bool
+    ) -> list[int]:
         """Return the subsets of `region` (values of the unknowns) where `run` returns `answer`."""
         found: list[int] = []
-        for way in self.ways.through(run, region):
+        for way in self.ways.paths_of(run, region):
             if isinstance(way.outcome, Raised):
                 raise way.outcome.error
             if way.outcome is answer:
                 found.append(way.region)
         return found
 
-    def _written(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Row, ...]:
+    def _written_ids(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Row, ...]:
         with deciding(SPELLING):
-            return tuple(change.ids for change in self._changes(index, outcomes))
+            return tuple(change.ids for change in self._intern_outcomes(index, outcomes))
 
-    def _breaches(
+    def _violations(
         self, index: int, before: Mapping[str, Hashable], region: int, number: int, written: Row
-    ) -> Iterator[Breach]:
+    ) -> Iterator[RegionViolation]:
         step = self.model.steps[index]
         values = self.values_of(self.step_writes[index], written)
         after = {**before, **dict(zip(step.writes, values, strict=True))}
         for place, law in self._step_laws[index]:
 
             def holds(law: StepLaw = law) -> bool:
-                return step_law_holds(law, step, before, after)
+                return step_invariant_holds(law, step, before, after)
 
-            for broken in self.said(holds, region, answer=False):
-                yield Breach(broken, index, number, place)
+            for broken in self.regions_where(holds, region, answer=False):
+                yield RegionViolation(broken, index, number, place)
 
 
-class Question:
+class Predicate:
     """A predicate that the symbolic search tests on states, with its cached results.
 
     It is an invariant, a coverage goal, or a test of whether a bound is hit.
     """
 
     def __init__(
-        self, asked: Tables, reads: Sequence[str], holds: Callable[..., bool], *, wanted: bool
+        self, asked: RegionTables, reads: Sequence[str], holds: Callable[..., bool], *, wanted: bool
     ) -> None:
         self.tables = asked
         self.positions = asked.positions_of(reads)
@@ -162,39 +164,39 @@ class Question:
             key = getter(row)
             answer = said.get(key)
             if answer is None:
-                answer = said[key] = self._ask(key)
+                answer = said[key] = self._evaluate(key)
             for region in answer:
-                met = self.tables.regions.met(regions[place], region)
+                met = self.tables.regions.intersect(regions[place], region)
                 if met != NOWHERE:
                     return place, met
         return None
 
-    def _ask(self, key: Key) -> list[int]:
+    def _evaluate(self, key: Key) -> list[int]:
         values = self.tables.values_of(self.positions, ids_of(key, len(self.positions)))
-        return self.tables.said(lambda: self.holds(*values), answer=self.wanted)
+        return self.tables.regions_where(lambda: self.holds(*values), answer=self.wanted)
 
 
-class Found(NamedTuple):
+class Witness(NamedTuple):
     """A violation of an invariant: its state, and the region (values of the unknowns) for it."""
 
     ordinal: int
     """The index of the violating state, or of the state before the violating step."""
     region: int
     law: int
-    breach: Breach | None
+    breach: RegionViolation | None
 
 
 Regioned = tuple[int, ...]
 ALL: Regioned = (EVERYWHERE,)
 
 
-class Judges(evaluation.Judges):
+class GoalTracker(evaluation.Evaluation):
     """Tracks which coverage goals a symbolic search has reached, and which bounds it has hit."""
 
     counts_states = False
 
 
-class Search(breadth_first.Search):
+class RegionSearch(breadth_first.Search):
     """A running breadth-first search over symbolic states.
 
     Each state is a shape (its values, in terms of unknown integers) and a region (the constraints
@@ -205,26 +207,26 @@ class Search(breadth_first.Search):
 
     def __init__(self, model: Model, regions: Regions, limits: Limits) -> None:
         self.regions = regions
-        learned = Tables(model, regions)
-        super().__init__(model, limits, Judges(learned))
+        learned = RegionTables(model, regions)
+        super().__init__(model, limits, GoalTracker(learned))
         self.inside = array("q", [EVERYWHERE])
         """For each state, the id of its region: the constraints on its unknown integers."""
         self.known: dict[Row, Regioned] = {learned.initial: ALL}
         """For each tuple of symbolic values, the sets of constraints it was visited with."""
         self.covered = 0
         """The number of symbolic states dropped because visited states covered all their values."""
-        self.found: Found | None = None
-        self._laws = [Question(learned, law.reads, law.holds, wanted=False) for law in model.laws]
+        self.found: Witness | None = None
+        self._laws = [Predicate(learned, law.reads, law.holds, wanted=False) for law in model.laws]
         self._goals = [
-            Question(learned, each.reads, each.reached, wanted=True) for each in model.goals
+            Predicate(learned, each.reads, each.reached, wanted=True) for each in model.goals
         ]
         self._goals += [
-            Question(learned, each.reads, each.is_hit, wanted=True) for each in model.limits
+            Predicate(learned, each.reads, each.is_hit, wanted=True) for each in model.limits
         ]
 
-    def run_out_of_memory(self) -> None:
+    def stop_out_of_memory(self) -> None:
         """Stop the search as unfinished, and free the data that only continuing would need."""
-        super().run_out_of_memory()
+        super().stop_out_of_memory()
         self.known.clear()
 
     def is_broken(self) -> bool:
@@ -232,7 +234,7 @@ class Search(breadth_first.Search):
         start = self.layers[-1]
         layer, inside = self.rows[start:], self.inside[start:]
         broken = [
-            Found(start + answer[0], answer[1], place, None)
+            Witness(start + answer[0], answer[1], place, None)
             for place, law in enumerate(self._laws)
             if (answer := law.first(layer, inside)) is not None
         ]
@@ -243,16 +245,16 @@ class Search(breadth_first.Search):
             self.found = first
         for question in self.judges.open_goals():
             if self._goals[question].first(layer, inside) is not None:
-                self.judges.reach(question)
+                self.judges.mark_reached(question)
         return self.found is not None
 
     def _expand(self, ordinal: int, inherited: Any, origin: int) -> None:  # noqa: ANN401 - entries of this search
         row, inside = self.rows[ordinal], self.inside[ordinal]
         entries: Entries = self.successors.entries(row, inherited, origin)
-        known, met, writes = self.known, self.regions.met, self.tables.step_writes
+        known, met, writes = self.known, self.regions.intersect, self.tables.step_writes
         for step, changes, breaches, raised in filter(None, entries):
             if breaches or raised:
-                self._look_closer(ordinal, inside, breaches, raised)
+                self._check_violations(ordinal, inside, breaches, raised)
             for region, ids in changes:
                 behind = met(inside, region) if region else inside
                 if behind == NOWHERE:
@@ -266,14 +268,14 @@ class Search(breadth_first.Search):
                 held = known.get(after)
                 if held is None:
                     known[after] = ALL if behind == EVERYWHERE else (behind,)
-                elif held is ALL or behind in held or not self._is_added(after, behind, held):
+                elif held is ALL or behind in held or not self._add_region(after, behind, held):
                     continue
                 self.rows.append(after)
                 self.inside.append(behind)
                 self.parents.append(ordinal)
                 self._origins.append((entries, step))
 
-    def _is_added(self, shape: Row, region: int, held: Regioned) -> bool:
+    def _add_region(self, shape: Row, region: int, held: Regioned) -> bool:
         """Record that a known symbolic state (`shape`) is reached under new constraints.
 
         Returns False, and records nothing, if the constraints `held` from earlier visits already
@@ -285,22 +287,22 @@ class Search(breadth_first.Search):
         self.known[shape] = ALL if region == EVERYWHERE else (*held, region)
         return True
 
-    def _look_closer(
+    def _check_violations(
         self,
         ordinal: int,
         inside: int,
-        breaches: tuple[Breach, ...],
+        breaches: tuple[RegionViolation, ...],
         raised: tuple[tuple[int, Exception], ...],
     ) -> None:
         for region, error in raised:
-            if self.regions.met(inside, region) != NOWHERE:
+            if self.regions.intersect(inside, region) != NOWHERE:
                 raise error
         for breach in breaches:
-            region = self.regions.met(inside, breach.region)
+            region = self.regions.intersect(inside, breach.region)
             if region != NOWHERE and self.found is None:
-                self.found = Found(ordinal, region, breach.law, breach)
+                self.found = Witness(ordinal, region, breach.law, breach)
 
-    def told(self, trace: Trace | None) -> Report:
+    def report_with(self, trace: Trace | None) -> Report:
         """Build the report of the search.
 
         It omits the number of inputs checked per invariant, since each symbolic state represents
@@ -310,11 +312,11 @@ class Search(breadth_first.Search):
             self.judges.violations = {self.found.law: self.found.ordinal}
         elif self.found is not None and self.found.breach is not None:
             step, number = self.found.breach.step, self.found.breach.number
-            self.tables.breaches.append(tables.Breach(step, (), number, self.found.law))
+            self.tables.breaches.append(tables.StepViolation(step, (), number, self.found.law))
         report = evaluation.report_of(
             self.tables,
             self.judges,
-            evaluation.Tally(len(self.rows), self.transitions, self.depth),
+            evaluation.SearchSize(len(self.rows), self.transitions, self.depth),
             engine=self.engine,
             seconds=self.limits.seconds(),
             stopped_by=self.stopped_by,
@@ -327,43 +329,45 @@ MOST_BYTES = 1 << 20
 """A counterexample is replayed with real records only if they take at most this many bytes."""
 
 
-def retold(search: Search, world: World, found: Found) -> tuple[Trace, Mapping[str, int]]:
+def real_trace(
+    search: RegionSearch, world: AnySizes, found: Witness
+) -> tuple[Trace, Mapping[str, int]]:
     """Return a violation as a concrete trace, with the integers chosen for its unknowns."""
     searched = search.tables.model
     broken: Law | StepLaw = (
         searched.laws[found.law] if found.breach is None else searched.step_laws[found.law]
     )
-    values = search.regions.fewest(found.region)
+    values = search.regions.smallest_values(found.region)
     is_large = sum(values[f"{slot}.bytes"] for slot in world.unknowns.slots) > MOST_BYTES
-    model = world.known(values, is_counted=is_large)
-    counting: AbstractContextManager[None] = on_unknowns() if is_large else nullcontext()
+    model = world.with_values(values, is_counted=is_large)
+    counting: AbstractContextManager[None] = symbolic_batches() if is_large else nullcontext()
     law = LawReport(broken.name, broken.clause, broken.sentence, "broken")
     with counting:
-        trace = trace_by(model, moves_of(search, found), law)
+        trace = trace_of_moves(model, moves_of(search, found), law)
         replay(model, trace, broken)
     return trace, dict(sorted(values.items()))
 
 
-def moves_of(search: Search, found: Found) -> Iterator[Choice]:
+def moves_of(search: RegionSearch, found: Witness) -> Iterator[Choice]:
     """Yield each step on the path to a violation, with the index of the outcome taken."""
     for before, after in pairwise(search.ordinals_to(found.ordinal)):
-        yield _move(search, before, after)
+        yield _move_between(search, before, after)
     if found.breach is not None:
         yield found.breach.step, found.breach.number
 
 
-def _move(search: Search, before: int, after: int) -> Choice:
+def _move_between(search: RegionSearch, before: int, after: int) -> Choice:
     row, inside = search.rows[before], search.inside[before]
     entries: Entries = search.successors.entries(row, *search.successors.nothing)
     for entry in filter(None, entries):
         numbers: dict[int, int] = {}
         for region, ids in entry.changes:
             number = numbers[region] = numbers.get(region, -1) + 1
-            met = search.regions.met(inside, region)
+            met = search.regions.intersect(inside, region)
             if met == NOWHERE or met != search.inside[after]:
                 continue
-            change = tables.Change(search.tables.step_writes[entry.step], ids)
-            if tables.changed(row, change) == search.rows[after]:
+            change = tables.Update(search.tables.step_writes[entry.step], ids)
+            if tables.apply_change(row, change) == search.rows[after]:
                 return entry.step, number
     raise InternalError(
         f"{search.tables.model.name}: no step leads to state {after} from its parent"
@@ -371,7 +375,7 @@ def _move(search: Search, before: int, after: int) -> Choice:
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class SymbolicResult:
     """The report of a symbolic search, with statistics specific to it."""
 
     report: Report
@@ -389,7 +393,7 @@ class Result:
 
 def search_all_integers(
     model: Model, limits: Limits | None = None, memory: int | None = None
-) -> Result:
+) -> SymbolicResult:
     """Search every reachable state of a model, for all numbers of records and bytes.
 
     The search is breadth first, so that a counterexample is a shortest one. `memory` is a limit in
@@ -399,16 +403,16 @@ def search_all_integers(
         raise ModelError(
             f"{model.name} has progress goals or dead ends, which a symbolic search cannot check"
         )
-    world = world_of(model)
+    world = symbolic_model(model)
     regions = Regions(world.unknowns.domain())
     limits = limits or Limits()
     limits.memory = memory
-    with on_unknowns(), collector_paused():
-        search = Search(world.unknown(), regions, limits)
+    with symbolic_batches(), collector_paused():
+        search = RegionSearch(world.with_unknowns(), regions, limits)
         search.run()
-    trace, numbers = (None, {}) if search.found is None else retold(search, world, search.found)
-    return Result(
-        search.told(trace),
+    trace, numbers = (None, {}) if search.found is None else real_trace(search, world, search.found)
+    return SymbolicResult(
+        search.report_with(trace),
         len(search.known),
         search.covered,
         len(regions.atoms),

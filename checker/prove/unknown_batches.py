@@ -1,7 +1,7 @@
 """Converts a model so that its batches have any number of records and bytes.
 
-A batch becomes one value (a `Run`) that represents an unknown number of records. Each record has a
-name of `NAME_BYTES` bytes, and the batch may have any number of bytes beyond that. Once the
+A batch becomes one value (an `AnyRun`) that represents an unknown number of records. Each record
+has a name of `NAME_BYTES` bytes, and the batch may have any number of bytes beyond that. Once the
 unknowns have concrete values, a batch is turned into that many real records.
 """
 
@@ -12,12 +12,12 @@ from functools import partial
 from typing import Any, SupportsIndex, TypeVar, cast
 
 from malachi_model.checker.model.invariants import projection
-from malachi_model.checker.model.invariants.projection import Remembering
+from malachi_model.checker.model.invariants.projection import IdentityCached
 from malachi_model.checker.model.mechanisms.stepping import owner_of, with_owner
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.prove.integers import Atom, NotSymbolicError, atom_of, unknown
 from malachi_model.checker.prove.solving import Clause
-from malachi_model.checker.prove.stand_ins import Blob, Run, measured, measuring
+from malachi_model.checker.prove.stand_ins import AnyRun, Blob, symbolic_len, symbolic_lengths
 from malachi_model.checker.search.model import Limit, Model, Parts, Step
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
@@ -32,13 +32,13 @@ LEAST_BYTES = RECORD_OVERHEAD + NAME_BYTES
 THRESHOLD = "segment_max_bytes"
 
 
-class Content(Blob):
+class BatchBytes(Blob):
     """The placeholder for the bytes of a batch's records, labelled with the batch's name."""
 
     name: str
 
     def __eq__(self, other: object) -> bool:
-        if isinstance(other, Content) and self.name != other.name:
+        if isinstance(other, BatchBytes) and self.name != other.name:
             return False
         return Blob.__eq__(self, other)
 
@@ -46,7 +46,7 @@ class Content(Blob):
         return hash(self.name)
 
 
-class Row(tuple[Record, ...]):
+class SliceableRecords(tuple[Record, ...]):
     """A tuple of records that can be sliced at symbolic indexes."""
 
     __slots__ = ()
@@ -58,23 +58,23 @@ class Row(tuple[Record, ...]):
         found: list[Record] = []
         begins = 0
         for record in self:
-            ends = begins + measured((record,))
+            ends = begins + symbolic_len((record,))
             if behind is None or begins < behind:
                 if first <= begins and (behind is None or ends <= behind):
                     found.append(record)
                 elif first < ends:
-                    found.append(_part_of(record, min(ends, behind or ends) - max(begins, first)))
+                    found.append(_part_run(record, min(ends, behind or ends) - max(begins, first)))
             begins = ends
-        return Row(found)
+        return SliceableRecords(found)
 
-    def __radd__(self, earlier: tuple[Record, ...]) -> "Row":
-        return Row((*earlier, *self))
+    def __radd__(self, earlier: tuple[Record, ...]) -> "SliceableRecords":
+        return SliceableRecords((*earlier, *self))
 
 
-def _part_of(record: Record, count: int) -> Record:
-    part = Content(count)
-    part.name = f"a part of {cast('Content', record.value).name}"
-    return Run(None, part, count=Count(count))
+def _part_run(record: Record, count: int) -> Record:
+    part = BatchBytes(count)
+    part.name = f"a part of {cast('BatchBytes', record.value).name}"
+    return AnyRun(None, part, count=Count(count))
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +107,7 @@ class Unknowns:
         return tuple(each for each in found if isinstance(each, Atom))
 
     def records(self) -> Mapping[str, tuple[Record, ...]]:
-        """The records of each batch as one value (a `Run`) of unknown size, by batch name."""
+        """The records of each batch as one value (an `AnyRun`) of unknown size, by batch name."""
         return {slot: counted_records(slot, count_of(slot), size_of(slot)) for slot in self.slots}
 
 
@@ -122,10 +122,10 @@ def size_of(slot: str) -> int:
 
 
 def counted_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
-    """Return a batch of `count` records and `size` bytes as a single `Run`."""
-    content = Content(size - RECORD_OVERHEAD)
+    """Return a batch of `count` records and `size` bytes as a single `AnyRun`."""
+    content = BatchBytes(size - RECORD_OVERHEAD)
     content.name = slot
-    return (Run(None, content, count=Count(count)),)
+    return (AnyRun(None, content, count=Count(count)),)
 
 
 def real_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
@@ -136,29 +136,29 @@ def real_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
     return tuple(Record(None, value) for value in (first + spare, *others))
 
 
-def named(value: object) -> object:
+def collapse_batches(value: object) -> object:
     """Return a value for display, in which the records of each batch are shown as one item."""
     if isinstance(value, tuple) and value and all(isinstance(each, Record) for each in value):
-        return tuple(_told(cast("tuple[Record, ...]", value)))
+        return tuple(_batch_summaries(cast("tuple[Record, ...]", value)))
     if is_dataclass(value) and not isinstance(value, type):
         found = {each.name: getattr(value, each.name) for each in fields(value)}
-        changed = {name: named(held) for name, held in found.items()}
+        changed = {name: collapse_batches(held) for name, held in found.items()}
         if any(changed[name] is not held for name, held in found.items()):
             return replace(value, **changed)
     return value
 
 
-def _told(records: Iterable[Record]) -> Iterator[Record]:
+def _batch_summaries(records: Iterable[Record]) -> Iterator[Record]:
     groups: dict[str, int] = {}
     for record in records:
-        name = _batch_of(record)
-        groups[name] = groups.get(name, 0) + (record.count if isinstance(record, Run) else 1)
+        name = _batch_name(record)
+        groups[name] = groups.get(name, 0) + (record.count if isinstance(record, AnyRun) else 1)
     for name, count in groups.items():
         yield Record(None, f"{name} ({count:,} record{'' if count == 1 else 's'})".encode())
 
 
-def _batch_of(record: Record) -> str:
-    if isinstance(record.value, Content):
+def _batch_name(record: Record) -> str:
+    if isinstance(record.value, BatchBytes):
         return record.value.name
     return record.value.decode().rstrip().rpartition(".")[0]
 
@@ -169,21 +169,22 @@ Function = TypeVar("Function", bound=Callable[..., object])
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class AnySizes:
     """A model together with the unknowns that replace its batch and segment sizes."""
 
     plain: Model
     unknowns: Unknowns
 
-    def unknown(self) -> Model:
+    def with_unknowns(self) -> Model:
         """Return the model with symbolic batch sizes and a symbolic segment size limit."""
         model = with_batches(self.plain, self.unknowns.records(), self.unknowns.threshold)
         return replace(model, bounds=bounds_of(self))
 
-    def known(self, values: Mapping[str, int], *, is_counted: bool = False) -> Model:
+    def with_values(self, values: Mapping[str, int], *, is_counted: bool = False) -> Model:
         """Return the model with the concrete batch and segment sizes in `values`.
 
-        With `is_counted`, each batch stays one value (a `Run`) instead of becoming real records.
+        With `is_counted`, each batch stays one value (an `AnyRun`) instead of becoming real
+        records.
         """
         make = counted_records if is_counted else real_records
         batches = {
@@ -194,25 +195,25 @@ class World:
         return replace(model, bounds=bounds_of(self))
 
 
-def world_of(model: Model) -> World:
+def symbolic_model(model: Model) -> AnySizes:
     """Find a model's batches, and return the model with the unknowns for their sizes."""
     owners: list[Any] = [owner_of(step.rule) for step in model.steps]
     slots = [owner.slot for owner in owners if _is_batch(owner)]
     is_rolled = model.bounds["size roll"] != "none"
-    return World(model, Unknowns(tuple(dict.fromkeys(slots)), is_rolled))
+    return AnySizes(model, Unknowns(tuple(dict.fromkeys(slots)), is_rolled))
 
 
 def with_batches(model: Model, batches: Batches, threshold: ByteSize) -> Model:
     """Return a copy of a model with these batches and this segment size threshold."""
     return replace(
         model,
-        initial={name: _opened(value, threshold) for name, value in model.initial.items()},
-        steps=tuple(_step(step, batches) for step in model.steps),
-        limits=tuple(_limit(limit, batches) for limit in model.limits),
+        initial={name: _with_threshold(value, threshold) for name, value in model.initial.items()},
+        steps=tuple(_step_with_batches(step, batches) for step in model.steps),
+        limits=tuple(_limit_with_batches(limit, batches) for limit in model.limits),
     )
 
 
-def bounds_of(world: World) -> Mapping[str, str]:
+def bounds_of(world: AnySizes) -> Mapping[str, str]:
     """Return a description of each bound that remains in the symbolic model."""
     each = ", ".join(world.unknowns.slots)
     said = "at any number of bytes from 1 on"
@@ -226,14 +227,14 @@ def bounds_of(world: World) -> Mapping[str, str]:
     }
 
 
-def _opened(value: Hashable, threshold: ByteSize) -> Hashable:
+def _with_threshold(value: Hashable, threshold: ByteSize) -> Hashable:
     if not isinstance(value, Frontend):
         return value
     return replace(value, options=replace(value.options, segment_max_bytes=threshold))
 
 
-def _step(step: Step, batches: Batches) -> Step:
-    return replace(step, rule=_in_whole_batches(_with(step.rule, batches)))
+def _step_with_batches(step: Step, batches: Batches) -> Step:
+    return replace(step, rule=_in_whole_batches(_rebind(step.rule, batches)))
 
 
 def _in_whole_batches(rule: Function) -> Function:
@@ -249,7 +250,7 @@ def _in_whole_batches(rule: Function) -> Function:
 def cut_between_batches(cut: Cut, log: Log, edge: Offset) -> Log:
     """Truncate a log at offset `edge`; raise NotSymbolicError if that would split a batch."""
     for record in log.records:
-        if isinstance(record, Run) and record.offset is not None:
+        if isinstance(record, AnyRun) and record.offset is not None:
             behind = record.offset + record.count
             if record.offset < edge < behind:
                 raise NotSymbolicError(
@@ -258,11 +259,11 @@ def cut_between_batches(cut: Cut, log: Log, edge: Offset) -> Log:
     return cut(log, edge)
 
 
-def _limit(limit: Limit, batches: Batches) -> Limit:
-    return replace(limit, is_hit=_with(limit.is_hit, batches))
+def _limit_with_batches(limit: Limit, batches: Batches) -> Limit:
+    return replace(limit, is_hit=_rebind(limit.is_hit, batches))
 
 
-def _with(function: Function, batches: Batches) -> Function:
+def _rebind(function: Function, batches: Batches) -> Function:
     """Return a method of a batch's producer, rebound to use that batch's records in `batches`.
 
     Any other function is returned unchanged.
@@ -279,53 +280,53 @@ def _is_batch(owner: object) -> bool:
 
 
 @contextmanager
-def on_unknowns() -> Iterator[None]:
+def symbolic_batches() -> Iterator[None]:
     """Within the block, patch the reference to run on batches of unknown size.
 
-    `len` counts a `Run` as many records, caches are bypassed, and a log's records can be sliced at
-    symbolic indexes.
+    `len` counts an `AnyRun` as many records, caches are bypassed, and a log's records can be sliced
+    at symbolic indexes.
     """
-    called, longer = Remembering.__call__, store.append_past_latch
-    with measuring():
+    called, longer = IdentityCached.__call__, store.append_past_latch
+    with symbolic_lengths():
         shown = projection.copy_of
-        vars(projection)["copy_of"] = _in_rows(shown)
-        vars(store)["append_past_latch"] = _in_a_row(longer)
-        Remembering.__call__ = _asked_again  # type: ignore[method-assign,assignment] # for now
+        vars(projection)["copy_of"] = _sliceable_copy(shown)
+        vars(store)["append_past_latch"] = _sliceable_append(longer)
+        IdentityCached.__call__ = _uncached  # type: ignore[method-assign,assignment] # for now
         try:
             yield
         finally:
-            Remembering.__call__ = called  # type: ignore[method-assign] # as it was
+            IdentityCached.__call__ = called  # type: ignore[method-assign] # as it was
             vars(store)["append_past_latch"] = longer
             vars(projection)["copy_of"] = shown
 
 
-def _in_a_row(
+def _sliceable_append(
     longer: Callable[[Log, tuple[Record, ...]], Log],
 ) -> Callable[[Log, tuple[Record, ...]], Log]:
     def append_past_latch(log: Log, records: tuple[Record, ...]) -> Log:
         stored = longer(log, records)
-        return replace(stored, records=Row(stored.records))
+        return replace(stored, records=SliceableRecords(stored.records))
 
     return append_past_latch
 
 
-def _in_rows(shown: Callable[[Log], Copy]) -> Callable[[Log], Copy]:
+def _sliceable_copy(shown: Callable[[Log], Copy]) -> Callable[[Log], Copy]:
     def copy_of(log: Log) -> Copy:
         copy = shown(log)
-        return replace(copy, records=Row(copy.records))
+        return replace(copy, records=SliceableRecords(copy.records))
 
     return copy_of
 
 
-def _asked_again(remembering: Remembering[..., object], *values: object) -> object:
+def _uncached(remembering: IdentityCached[..., object], *values: object) -> object:
     """Call a cached function without its cache: a result on one path may be wrong on another."""
     return remembering.__wrapped__(*values)
 
 
-def shown(scope: Scope) -> Scope:
+def symbolic_scope(scope: Scope) -> Scope:
     """Adapt a scope to a symbolic search: drop its expected size, and display logs by batch."""
 
     def show(parts: Parts) -> Parts:
-        return scope.show({name: named(value) for name, value in parts.items()})
+        return scope.show({name: collapse_batches(value) for name, value in parts.items()})
 
     return replace(scope, size=None, findings=(), show=show)

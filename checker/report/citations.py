@@ -31,7 +31,7 @@ OVERLAY = "An overlay: "
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class SourcePlace:
     """The source location of a function, a class or a module."""
 
     file: str
@@ -45,7 +45,7 @@ class Place:
         return f"{self.file}:{self.line}: {self.function}"
 
 
-Cited = Mapping[str, tuple[Place, ...]]
+Cited = Mapping[str, tuple[SourcePlace, ...]]
 """Maps each clause id to the source locations that cite it, ordered by module."""
 
 
@@ -65,64 +65,68 @@ def needs_checkout(what: str, root: Path = ROOT) -> None:
 
 
 @cache
-def keeping(clause: str) -> tuple[Place, ...]:
+def implementers(clause: str) -> tuple[SourcePlace, ...]:
     """Return the functions that implement a clause.
 
     These are the functions of the reference or, if there are none, those in `SCOPED`.
     """
-    cited = gathered(ROOT, _mentioning(clause, "reference", *SCOPED)).get(clause, ())
-    places = [place for place in cited if place.line > 1 and is_keeper(place)]
+    cited = gather_citations(ROOT, _modules_with(clause, "reference", *SCOPED)).get(clause, ())
+    places = [place for place in cited if place.line > 1 and is_implementer(place)]
     own = tuple(place for place in places if place.file.startswith("reference/"))
     return own or tuple(places)
 
 
 def laws_written() -> tuple[str, ...]:
     """Return the names of all invariants in `spec.laws`."""
-    return tuple(_laws())
+    return tuple(_invariant_places())
 
 
 @cache
-def place_of_law(name: str) -> Place | None:
+def place_of_invariant(name: str) -> SourcePlace | None:
     """Return the source location of an invariant, or None if it is not in `spec.laws`."""
-    cited = gathered(ROOT, _mentioning(f"def {name}(", "spec/laws")).values()
+    cited = gather_citations(ROOT, _modules_with(f"def {name}(", "spec/laws")).values()
     return next((place for places in cited for place in places if place.function == name), None)
 
 
-def _mentioning(words: str, *folders: str) -> list[Path]:
+def _modules_with(words: str, *folders: str) -> list[Path]:
     """Return the modules whose source contains `words`, so that only these need parsing."""
-    return [page for folder in folders for page, text in _texts(folder) if words in text]
+    return [page for folder in folders for page, text in _read_modules(folder) if words in text]
 
 
 @cache
-def _texts(folder: str) -> list[tuple[Path, str]]:
-    return [(page, page.read_text("utf-8")) for page in pages_of(ROOT, folder)]
+def _read_modules(folder: str) -> list[tuple[Path, str]]:
+    """Return each Python file under a folder with its text."""
+    return [(page, page.read_text("utf-8")) for page in python_files(ROOT, folder)]
 
 
 @cache
-def _laws() -> Mapping[str, Place]:
-    places = {place for found in by_laws().values() for place in found if place.line > 1}
+def _invariant_places() -> Mapping[str, SourcePlace]:
+    """Map the name of each invariant in `spec.laws` to its source location."""
+    places = {place for found in by_invariants().values() for place in found if place.line > 1}
     return {each.function: each for each in sorted(places, key=lambda one: (one.file, one.line))}
 
 
 @cache
 def by_code(root: Path = ROOT) -> Cited:
     """Map each clause to the functions that implement it, the reference's first."""
-    pages = (page for folder in ("reference", *SCOPED) for page in pages_of(root, folder))
-    return only(is_keeper, gathered(root, pages))
+    pages = (page for folder in ("reference", *SCOPED) for page in python_files(root, folder))
+    return filter_citations(is_implementer, gather_citations(root, pages))
 
 
-def by_laws(root: Path = ROOT) -> Cited:
+def by_invariants(root: Path = ROOT) -> Cited:
     """Map each clause to the invariants that check it."""
-    return gathered(root, pages_of(root, "spec/laws"))
+    return gather_citations(root, python_files(root, "spec/laws"))
 
 
 def by_tests(root: Path = ROOT) -> Cited:
     """Map each clause to the tests that cite it."""
-    pages = pages_of(root, "tests")
-    return only(lambda place: place.function.startswith("test_"), gathered(root, pages))
+    pages = python_files(root, "tests")
+    return filter_citations(
+        lambda place: place.function.startswith("test_"), gather_citations(root, pages)
+    )
 
 
-def is_keeper(place: Place) -> bool:
+def is_implementer(place: SourcePlace) -> bool:
     """Return whether a function counts as implementing the clauses that it cites.
 
     Code that only checks, or that differs from the protocol on purpose, does not count.
@@ -132,57 +136,64 @@ def is_keeper(place: Place) -> bool:
     return is_right and page not in APART
 
 
-def only(wanted: Callable[[Place], bool], cited: Cited) -> Cited:
+def filter_citations(wanted: Callable[[SourcePlace], bool], cited: Cited) -> Cited:
     """Filter the citations by a predicate, and drop the clause ids that have none left."""
     kept = {each: tuple(filter(wanted, places)) for each, places in cited.items()}
     return {each: places for each, places in kept.items() if places}
 
 
-def pages_of(root: Path, folder: str) -> tuple[Path, ...]:
+def python_files(root: Path, folder: str) -> tuple[Path, ...]:
     """Return the Python files under a folder, sorted by path."""
     return tuple(sorted((root / folder).rglob("*.py")))
 
 
-def shown(page: Path, root: Path) -> str:
+def relative_path(page: Path, root: Path) -> str:
     """Return the path of a module relative to `root`, for display."""
     return page.relative_to(root).as_posix()
 
 
-def gathered(root: Path, pages: Iterable[Path]) -> Cited:
+def gather_citations(root: Path, pages: Iterable[Path]) -> Cited:
     """Map each clause id to the source locations in the given modules that cite it."""
-    found: defaultdict[str, list[Place]] = defaultdict(list)
+    found: defaultdict[str, list[SourcePlace]] = defaultdict(list)
     for page in pages:
-        for place, ids in citations(page, shown(page, root)):
+        for place, ids in citations(page, relative_path(page, root)):
             for each in ids:
                 found[each].append(place)
     return {each: tuple(places) for each, places in found.items()}
 
 
 @cache
-def citations(page: Path, file: str) -> tuple[tuple[Place, tuple[str, ...]], ...]:
+def citations(page: Path, file: str) -> tuple[tuple[SourcePlace, tuple[str, ...]], ...]:
     """Return each function, class and module of a file that cites clauses, with the ids."""
-    return tuple((place, ids) for place, ids in _citing(page.read_text("utf-8"), file) if ids)
+    return tuple(
+        (place, ids) for place, ids in _definitions_with_ids(page.read_text("utf-8"), file) if ids
+    )
 
 
-def _citing(source: str, file: str) -> Iterator[tuple[Place, tuple[str, ...]]]:
+def _definitions_with_ids(source: str, file: str) -> Iterator[tuple[SourcePlace, tuple[str, ...]]]:
+    """Yield the module, its classes and its functions, each with the clauses it cites."""
     if not ID.search(source):
         return
     lines, tree = source.splitlines(), ast.parse(source)
     doc = ast.get_docstring(tree) or ""
-    yield Place(file, 1, Path(file).stem, first_words(doc)), _ids(doc)
+    yield SourcePlace(file, 1, Path(file).stem, first_paragraph(doc)), _clause_ids(doc)
     for node in ast.walk(tree):
         if isinstance(node, ast.FunctionDef | ast.ClassDef):
             doc = ast.get_docstring(node) or ""
             body = "\n".join(lines[node.lineno - 1 : node.end_lineno])
             kept = "" if isinstance(node, ast.ClassDef) else " ".join(KEEPS.findall(body))
-            yield Place(file, node.lineno, node.name, first_words(doc)), _ids(f"{doc} {kept}")
+            yield (
+                SourcePlace(file, node.lineno, node.name, first_paragraph(doc)),
+                _clause_ids(f"{doc} {kept}"),
+            )
 
 
-def _ids(text: str) -> tuple[str, ...]:
+def _clause_ids(text: str) -> tuple[str, ...]:
+    """Return the clause ids in a string, without duplicates."""
     return tuple(dict.fromkeys(ID.findall(text)))
 
 
-def first_words(doc: str) -> str:
+def first_paragraph(doc: str) -> str:
     """Return the first paragraph of a docstring, without the clause ids that it cites."""
     said = " ".join(doc.split("\n\n", maxsplit=1)[0].split())
     return CITED.sub("", said, count=1).strip()
@@ -195,5 +206,5 @@ def cited_anywhere(root: Path = ROOT) -> Mapping[str, str]:
         for page in sorted((root / folder).rglob("*")):
             if page.suffix in {".py", ".json", ".md", ".toml", ".html"}:
                 for each in ID.findall(page.read_text("utf-8")):
-                    found.setdefault(each, shown(page, root))
+                    found.setdefault(each, relative_path(page, root))
     return found

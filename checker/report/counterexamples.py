@@ -14,21 +14,22 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.support.differences import changes
+from malachi_model.checker.support.differences import diff_lines
 from malachi_model.checker.support.output import complain, write_file
 from malachi_model.spec.clauses import clauses
 
 if TYPE_CHECKING:
-    from malachi_model.checker.model.cases.case_types import World
-    from malachi_model.checker.model.cases.exporting import Exported
+    from malachi_model.checker.model.cases.case_types import Setup
+    from malachi_model.checker.model.cases.exporting import ExportedRun
 
 
 def story(trace: Trace, command: str | None = None) -> str:
     """Format a trace as text that ends with the invariant, its clause and a rerun command."""
-    return "\n".join(_lines(trace, command))
+    return "\n".join(_trace_lines(trace, command))
 
 
-def _lines(trace: Trace, command: str | None) -> Iterator[str]:
+def _trace_lines(trace: Trace, command: str | None) -> Iterator[str]:
+    """Yield the steps of a trace with their changes, and then the invariant that breaks."""
     states = [trace.initial, *(move.parts for move in trace.moves)]
     width = len(str(len(trace.moves)))
     for number, (move, (before, after)) in enumerate(
@@ -37,7 +38,7 @@ def _lines(trace: Trace, command: str | None) -> Iterator[str]:
         if trace.loop == number - 1:
             yield "And for ever:"
         yield f"{number:>{width}}. {move.label}"
-        for line in changes(before, after) or ("nothing changes",):
+        for line in diff_lines(before, after) or ("nothing changes",):
             yield f"{'':>{width}}    {line}"
     if trace.remark:
         yield trace.remark
@@ -47,17 +48,17 @@ def _lines(trace: Trace, command: str | None) -> Iterator[str]:
         yield f"See it again: {command}"
 
 
-def shown_by(scope: Scope, trace: Trace) -> Trace:
+def displayed_trace(scope: Scope, trace: Trace) -> Trace:
     """Return a trace with each state converted to the scope's display form."""
     moves = tuple(replace(move, parts=scope.show(move.parts)) for move in trace.moves)
     return replace(trace, initial=scope.show(trace.initial), moves=moves)
 
 
-def told(scope: Scope, trace: Trace, command: str) -> str:
+def trace_report(scope: Scope, trace: Trace, command: str) -> str:
     """Format a counterexample as text, with the clause of its invariant and a rerun command."""
     clause = next((each for each in clauses() if each.id == trace.law.clause), None)
     said = "" if clause is None else f"\n{clause.id}: {clause.sentence}"
-    return f"{story(shown_by(scope, trace))}{said}\nSee it again: {command}"
+    return f"{story(displayed_trace(scope, trace))}{said}\nSee it again: {command}"
 
 
 def trace_json(trace: Trace) -> dict[str, object]:
@@ -65,7 +66,7 @@ def trace_json(trace: Trace) -> dict[str, object]:
     before = trace.initial
     steps: list[dict[str, object]] = []
     for move in trace.moves:
-        changed = list(changes(before, move.parts))
+        changed = list(diff_lines(before, move.parts))
         steps.append({"step": move.step, "label": move.label, "changes": changed})
         before = move.parts
     law = trace.law
@@ -82,19 +83,19 @@ UNSAFE = re.compile(r"[^A-Za-z0-9.+-]+")
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class SavedTrace:
     """A counterexample to be saved, with the model and the scope in which it was found."""
 
     name: str
     """The counterexample's name. Its first word is used to name the files."""
     about: str
-    world: "World"
+    world: "Setup"
     model: Model
     scope: Scope
     trace: Trace
 
 
-def keep(folder: Path, kept: Kept) -> None:
+def save_trace(folder: Path, kept: SavedTrace) -> None:
     """Write a counterexample to a folder in each file format that applies to it."""
     from malachi_model.checker.model.cases.case_files import written  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
@@ -104,10 +105,10 @@ def keep(folder: Path, kept: Kept) -> None:
     case = case_of(kept.trace, kept.world, kept.scope.show, kept.name, kept.about)
     write_file(folder / f"{stem}.toml", written(case), parents=True)
     exported = export_trace(kept.model, kept.trace, kept.name, kept.about)
-    keep_exported(folder, stem, exported, has_defect=kept.world.defect is not None)
+    save_exported(folder, stem, exported, has_defect=kept.world.defect is not None)
 
 
-def keep_exported(folder: Path, stem: str, exported: "Exported", *, has_defect: bool) -> None:
+def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defect: bool) -> None:
     """Write two files for a counterexample: its states, and the frontend calls that it makes.
 
     Warn if replaying the calls leads to other states than the trace has. The calls are made without

@@ -20,8 +20,8 @@ import pydot
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.mechanisms.variables import Copies
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.report.citations import ROOT, pages_of
-from malachi_model.checker.search.graph import as_dot, reachable
+from malachi_model.checker.report.citations import ROOT, python_files
+from malachi_model.checker.search.graph import as_dot, reachable_graph
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.reference import controlplane
@@ -68,14 +68,14 @@ Projection = Callable[[Parts], str]
 
 
 @dataclass(frozen=True, slots=True)
-class Life:
+class LifeCycle:
     """A life-cycle graph: its nodes are short labels of states, and its edges are calls."""
 
     start: str
     arrows: Mapping[tuple[str, str], tuple[str, ...]]
 
 
-def life(models: Iterator[Model], projection: Projection, most: int = MOST) -> Life:
+def life_cycle(models: Iterator[Model], projection: Projection, most: int = MOST) -> LifeCycle:
     """Return a life-cycle graph of the first `most` states of each model, found breadth first.
 
     `projection` reduces each state to a label, and states with the same label share a node.
@@ -84,29 +84,29 @@ def life(models: Iterator[Model], projection: Projection, most: int = MOST) -> L
     start = ""
     for model in models:
         start = projection(dict(model.initial))
-        for rule, before, after in walked(model, most):
+        for rule, before, after in transitions(model, most):
             ends = projection(before), projection(after)
             if ends[0] != ends[1]:
                 last = f"{start}\nagain" if ends[1] == start else ends[1]
                 arrows.setdefault((ends[0], last), set()).add(CALLS[rule])
-    return Life(start, {ends: tuple(sorted(said)) for ends, said in arrows.items()})
+    return LifeCycle(start, {ends: tuple(sorted(said)) for ends, said in arrows.items()})
 
 
-def walked(model: Model, most: int) -> Iterator[tuple[str, Parts, Parts]]:
+def transitions(model: Model, most: int) -> Iterator[tuple[str, Parts, Parts]]:
     """Yield the transitions of a model's first states, as (rule name, before, after)."""
     initial = dict(model.initial)
-    seen: set[Hashable] = {key(initial)}
+    seen: set[Hashable] = {state_key(initial)}
     waiting = deque([initial])
     while waiting:
         parts = waiting.popleft()
-        for rule, after in outcomes(model, parts):
+        for rule, after in successors(model, parts):
             yield rule, parts, after
-            if len(seen) < most and key(after) not in seen:
-                seen.add(key(after))
+            if len(seen) < most and state_key(after) not in seen:
+                seen.add(state_key(after))
                 waiting.append(after)
 
 
-def outcomes(model: Model, parts: Parts) -> list[tuple[str, dict[str, Hashable]]]:
+def successors(model: Model, parts: Parts) -> list[tuple[str, dict[str, Hashable]]]:
     """Return every successor of a state, each with the name of the rule that leads to it."""
     found = []
     for step in model.steps:
@@ -116,12 +116,12 @@ def outcomes(model: Model, parts: Parts) -> list[tuple[str, dict[str, Hashable]]
     return found
 
 
-def key(parts: Parts) -> Hashable:
+def state_key(parts: Parts) -> Hashable:
     """Return a hashable key that identifies a state."""
     return tuple(parts[name] for name in sorted(parts))
 
 
-def listed(view: View) -> str:
+def view_label(view: View) -> str:
     """Return a label that says how a view lists the topic's first segment."""
     for segment_id, segment in segments_of(metadata_of(view, FIRST.range_id.topic), FIRST.range_id):
         if segment_id == FIRST:
@@ -129,9 +129,9 @@ def listed(view: View) -> str:
     return UNLISTED
 
 
-def plane_of(parts: Parts) -> str:
+def plane_label(parts: Parts) -> str:
     """Return a label that says how the control plane lists the topic's first segment."""
-    return next(listed(value) for value in parts.values() if isinstance(value, View))
+    return next(view_label(value) for value in parts.values() if isinstance(value, View))
 
 
 def logs_of(parts: Parts) -> list[Log]:
@@ -144,9 +144,9 @@ def logs_of(parts: Parts) -> list[Log]:
     return [each for each in logs if isinstance(each, Log)]
 
 
-def of_segment(parts: Parts) -> str:
+def segment_label(parts: Parts) -> str:
     """Label a state by how the first segment is listed, and by whether its log is fenced."""
-    state, logs = plane_of(parts), logs_of(parts)
+    state, logs = plane_label(parts), logs_of(parts)
     if not logs:
         return f"{state}\nno log"
     if state == UNLISTED:
@@ -161,7 +161,7 @@ def front_of(parts: Parts) -> Frontend:
     return next(v for name in names if isinstance(v := parts.get(name), Frontend))
 
 
-def of_roll(parts: Parts) -> str:
+def roll_label(parts: Parts) -> str:
     """Label a state by the progress of the first segment's roll.
 
     The label says whether the roll is pending, whether its fence is awaited, and how the control
@@ -171,15 +171,15 @@ def of_roll(parts: Parts) -> str:
     roll, fencing = front.rolling.get(FIRST.range_id), front.fencing.get(FIRST.range_id)
     owes = "owed" if roll is not None and roll.segment_id == FIRST else "not owed"
     awaits = "awaited" if fencing is not None and fencing.segment_id == FIRST else "not awaited"
-    return f"roll {owes}\nfence {awaits}\nsegment {plane_of(parts)}"
+    return f"roll {owes}\nfence {awaits}\nsegment {plane_label(parts)}"
 
 
-def of_view(parts: Parts) -> str:
+def refresh_label(parts: Parts) -> str:
     """Label a state by how a frontend's view and the control plane list the first segment."""
     front = front_of(parts)
     head = front.heads.get(FIRST.range_id)
     cached = "cached as head" if head is not None and head.id == FIRST else "not cached"
-    return f"view: {listed(front.view)}\n{cached}\ncontrol plane: {plane_of(parts)}"
+    return f"view: {view_label(front.view)}\n{cached}\ncontrol plane: {plane_label(parts)}"
 
 
 FONT = "Courier"
@@ -190,15 +190,15 @@ STATES = 9
 BITS = 32
 """The size in bits of the keyspace in the picture of splits and merges."""
 LIVES: tuple[tuple[str, str, Projection, tuple[str, ...]], ...] = (
-    ("segment", "The life of a segment", of_segment, ("roll", "retention")),
-    ("roll", "The life of a roll and its fence", of_roll, ("roll", "faults")),
-    ("view", "A frontend's view and the control plane", of_view, ("roll",)),
+    ("segment", "The life of a segment", segment_label, ("roll", "retention")),
+    ("roll", "The life of a roll and its fence", roll_label, ("roll", "faults")),
+    ("view", "A frontend's view and the control plane", refresh_label, ("roll",)),
 )
 """The life-cycle pictures, each as (name, title, function that labels a state, scope names)."""
 
 
 @dataclass(frozen=True, slots=True)
-class Drawing:
+class GraphDrawing:
     """A graph in DOT, with its name, title and description."""
 
     name: str
@@ -214,24 +214,24 @@ class Drawing:
         return sha256(text.encode()).hexdigest()[:16]
 
 
-def drawings() -> Iterator[Drawing]:
+def drawings() -> Iterator[GraphDrawing]:
     """Yield every generated graph."""
-    yield packages()
-    yield lineage()
-    yield states()
+    yield draw_imports()
+    yield draw_lineage()
+    yield draw_states()
     for name, title, projection, scopes in LIVES:
-        found = life((world(each) for each in scopes), projection)
-        yield of_life(f"life-of-{name}", title, found)
+        found = life_cycle((scope_model(each) for each in scopes), projection)
+        yield draw_life_cycle(f"life-of-{name}", title, found)
 
 
-def world(name: str) -> Model:
+def scope_model(name: str) -> Model:
     """Build the model of the named scope."""
     scope = scope_named(name)
     assert scope is not None, f"pictures are taken in the world called {name}"
     return scope.build()
 
 
-def graph(name: str) -> pydot.Dot:
+def empty_graph(name: str) -> pydot.Dot:
     """Return an empty graph with the style that all drawings share."""
     made = pydot.Dot(name, graph_type="digraph", rankdir="TB", bgcolor="transparent")
     made.set_node_defaults(shape="box", fontname=FONT)
@@ -244,41 +244,43 @@ def quoted(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'
 
 
-def drawn(name: str, title: str, arrows: dict[tuple[str, str], str], start: str = "") -> Drawing:
+def draw_arrows(
+    name: str, title: str, arrows: dict[tuple[str, str], str], start: str = ""
+) -> GraphDrawing:
     """Return a drawing of labelled arrows, with a description that lists each arrow."""
-    made = graph(quoted(name))
+    made = empty_graph(quoted(name))
     for node in dict.fromkeys(end for ends in sorted(arrows) for end in ends):
         made.add_node(pydot.Node(quoted(node), peripheries="2" if node == start else "1"))
     for (source, target), label in sorted(arrows.items()):
         made.add_edge(pydot.Edge(quoted(source), quoted(target), label=quoted(label)))
     said = [f"{a} to {b}" + (f" by {t}" if t else "") for (a, b), t in sorted(arrows.items())]
     text = "; ".join(said).replace("\n", ", ") + "."
-    return Drawing(name, title, text, made.to_string())
+    return GraphDrawing(name, title, text, made.to_string())
 
 
-def of_life(name: str, title: str, life: Life) -> Drawing:
+def draw_life_cycle(name: str, title: str, life: LifeCycle) -> GraphDrawing:
     """Return the drawing of a life-cycle graph."""
     arrows = {ends: "\n".join(rules) for ends, rules in life.arrows.items()}
-    return drawn(name, title, arrows, life.start)
+    return draw_arrows(name, title, arrows, life.start)
 
 
-def packages(root: Path = ROOT) -> Drawing:
+def draw_imports(root: Path = ROOT) -> GraphDrawing:
     """Return the drawing of imports between packages, without transitive imports.
 
     The arrows point down. The modules directly in `checker/` do not count as a package.
     """
     found: nx.DiGraph[str] = nx.DiGraph()
     for floor in LAYERS:
-        for page in pages_of(root, floor):
-            here = package(root, page.relative_to(root).with_suffix("").parts[:-1])
-            for there in imported(root, page):
+        for page in python_files(root, floor):
+            here = package_name(root, page.relative_to(root).with_suffix("").parts[:-1])
+            for there in imported_packages(root, page):
                 if there != here and "checker" not in {here, there}:
                     found.add_edge(here, there)
-    arrows = dict.fromkeys(sorted(reduced(found)), "")
-    return drawn("packages", "Which package imports which", arrows)
+    arrows = dict.fromkeys(sorted(transitive_reduction(found)), "")
+    return draw_arrows("packages", "Which package imports which", arrows)
 
 
-def reduced(found: "nx.DiGraph[str]") -> Iterator[tuple[str, str]]:
+def transitive_reduction(found: "nx.DiGraph[str]") -> Iterator[tuple[str, str]]:
     """Yield the edges of a graph's transitive reduction, and all edges within cycles."""
     circles = nx.condensation(found)
     of, kept = circles.graph["mapping"], nx.transitive_reduction(circles)
@@ -287,22 +289,22 @@ def reduced(found: "nx.DiGraph[str]") -> Iterator[tuple[str, str]]:
             yield source, target
 
 
-def imported(root: Path, page: Path) -> Iterator[str]:
+def imported_packages(root: Path, page: Path) -> Iterator[str]:
     """Yield each package of the project that a module imports."""
     for node in ast.walk(ast.parse(page.read_text("utf-8"))):
         if isinstance(node, ast.ImportFrom) and node.module:
             words = tuple(node.module.removeprefix("malachi_model.").split("."))
             if words[0] in LAYERS:
-                yield package(root, words)
+                yield package_name(root, words)
 
 
-def package(root: Path, words: tuple[str, ...]) -> str:
+def package_name(root: Path, words: tuple[str, ...]) -> str:
     """Return the dotted name of a module's package, cut to at most two components."""
     first = words[:2]
     return ".".join(first if root.joinpath(*first).is_dir() else first[:1])
 
 
-def lineage() -> Drawing:
+def draw_lineage() -> GraphDrawing:
     """Return the drawing of a topic's ranges as the control plane splits and merges them."""
     topic = TopicName("t")
     metadata, arrows = Metadata(), {}
@@ -312,34 +314,36 @@ def lineage() -> Drawing:
         metadata, _ = controlplane.apply(metadata, command)
     known = dict(ranges_of(metadata, topic))
     for range_id, each in known.items():
-        for parent in direct(each, known):
+        for parent in direct_parents(each, known):
             rule = "split_range" if parent == first else "merge_ranges"
-            arrows[described(parent, known), described(range_id, known)] = rule
-    return drawn("lineage", "Ranges over a split and a merge", arrows, described(first, known))
+            arrows[range_label(parent, known), range_label(range_id, known)] = rule
+    return draw_arrows(
+        "lineage", "Ranges over a split and a merge", arrows, range_label(first, known)
+    )
 
 
-def direct(each: Range, known: dict[RangeId, Range]) -> list[RangeId]:
+def direct_parents(each: Range, known: dict[RangeId, Range]) -> list[RangeId]:
     """Return the direct parents of a range: those that are not ancestors of another parent."""
     older = {one for parent in each.parents for one in known[parent].parents}
     return [parent for parent in each.parents if parent not in older]
 
 
-def described(range_id: RangeId, known: dict[RangeId, Range]) -> str:
+def range_label(range_id: RangeId, known: dict[RangeId, Range]) -> str:
     """Return the node label of a range: its name, its key interval and its state."""
     each = known[range_id]
     keys = f"keys {each.key_start:#x} to {each.key_end:#x}"
     return f"{range_id.topic}.{range_id.seq}\n{keys}\n{each.state.name.lower()}"
 
 
-def states() -> Drawing:
+def draw_states() -> GraphDrawing:
     """Return the drawing of the first states of the smallest FenceCore model."""
-    found = reachable(fencecore(1, 1, 1), max_states=STATES)
+    found = reachable_graph(fencecore(1, 1, 1), max_states=STATES)
     few = replace(found, name="states of fencecore-1-1-1")
     text = f"{len(few.nodes)} states and {len(few.edges)} steps, from the initial one on."
     style = f'node [shape=box, fontname="{FONT}"]; edge [fontname="{FONT}", fontsize=11];'
     style += " rankdir=LR; bgcolor=transparent;"
     dot = as_dot(few).replace("node [shape=box];", style)
-    return Drawing("states", "The first states of FenceCore", text, dot)
+    return GraphDrawing("states", "The first states of FenceCore", text, dot)
 
 
 WHEEL = "graphviz-pure"
@@ -361,7 +365,7 @@ class NoRendererError(CommandError):
     """Raised when no graph layout program is available; the message says what is missing."""
 
 
-def rendered(drawing: Drawing, programs: tuple[str, ...] = PROGRAMS) -> str:
+def render_svg(drawing: GraphDrawing, programs: tuple[str, ...] = PROGRAMS) -> str:
     """Render a drawing as SVG that includes its title and description."""
     for program in programs:
         try:
@@ -371,14 +375,14 @@ def rendered(drawing: Drawing, programs: tuple[str, ...] = PROGRAMS) -> str:
         except FileNotFoundError:
             continue
         assert found.returncode == 0, f"{drawing.name} is DOT: {found.stderr}"
-        return dressed(found.stdout, drawing)
+        return style_svg(found.stdout, drawing)
     raise NoRendererError(
         "pictures cannot be laid out: neither graphviz-pure nor dot is found; install the wheel "
         "graphviz-pure, or Graphviz"
     )
 
 
-def dressed(svg: str, drawing: Drawing) -> str:
+def style_svg(svg: str, drawing: GraphDrawing) -> str:
     """Make an SVG use the page's colours and width, and add its alternative text.
 
     The SVG also gets the hash of the drawing, because layout programs produce different output for

@@ -12,7 +12,8 @@ from malachi_model.checker.model.findings.findings import FINDINGS, Finding
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.report.counterexamples import Kept, keep, shown_by, told, trace_json
+from malachi_model.checker.report import counterexamples
+from malachi_model.checker.report.counterexamples import SavedTrace
 from malachi_model.checker.report.explanations import facts_of, grounds_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, Trace
@@ -39,7 +40,7 @@ FEW_STEPS = 5
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class ExpectedSearch:
     """A defect, finding or assumption to search, with the result that is recorded for it."""
 
     kind: str
@@ -67,33 +68,35 @@ class Record:
         return Job(self.build, f"in {self.scope}", 0 < (self.steps or 0) <= FEW_STEPS)
 
 
-def record_of(each: Defect | Finding | Assumption) -> Record:
-    """Return the `Record` of a defect, a finding or an assumption."""
+def record_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
+    """Return what to search for a defect, a finding or an assumption."""
     match each:
         case Defect():
             words, kind, law = f"The change: {each.change}", "defect", each.caught_by
-            return Record(
+            return ExpectedSearch(
                 kind, each.name, each.title, words, law, each.steps, each.scope, each.build
             )
         case Finding():
             words, more = f"What happens: {each.meaning}", (*facts_of(each), *grounds_of(each))
             lines = tuple(f"  {what}: {said}" for what, said in more)
             record = (each.law, each.steps, each.scope, each.build, lines)
-            return Record("finding", each.name, each.title, words, *record)
+            return ExpectedSearch("finding", each.name, each.title, words, *record)
         case Assumption():
             words = (
                 f"Assumed: {each.sentence} ({each.clause})\nWithout it: {each.without}\n"
                 f"A user sees: {each.clients_see}"
             )
             pinned = (each.law, each.steps, each.scope, each.build)
-            return Record("assumption", each.name, each.title, words, *pinned, states=each.states)
+            return ExpectedSearch(
+                "assumption", each.name, each.title, words, *pinned, states=each.states
+            )
 
 
 @dataclass(frozen=True, slots=True)
-class Caught:
+class RecordResult:
     """The result of searching one defect, finding or assumption."""
 
-    record: Record
+    record: ExpectedSearch
     trace: Trace | None
     states: int
 
@@ -140,15 +143,19 @@ class Caught:
             "scope": record.scope,
             "steps": self.steps,
             "problem": self.problem,
-            "trace": None if trace is None else trace_json(shown_by(scope_of(record), trace)),
+            "trace": None
+            if trace is None
+            else counterexamples.trace_json(
+                counterexamples.displayed_trace(scope_of(record), trace)
+            ),
         }
 
 
 @dataclass(frozen=True, slots=True)
-class Searched:
+class RecordResults:
     """The results of several searches, and the names of those that an interrupt prevented."""
 
-    caught: tuple[Caught, ...]
+    caught: tuple[RecordResult, ...]
     unsearched: tuple[str, ...]
 
     @property
@@ -172,30 +179,29 @@ class Searched:
         ]
 
 
-def search_recorded(records: Sequence[Record]) -> Searched:
-    """Search the given defects, findings or assumptions on all cores.
-
-    If interrupted, return the results so far.
-    """
+def search_recorded(records: Sequence[ExpectedSearch]) -> RecordResults:
+    """Search defects, findings or assumptions on all cores; if interrupted, return what is done."""
     jobs = [record.job for record in records]
     is_quick = len(jobs) == 1 and jobs[0].is_small  # quicker than a look at the cache
     with REQUEST, Searches(is_cached=not is_quick) as searches:
         ends = dict(watched(searches.all(jobs, cores()), [each.kind for each in records]))
-    return _searched(dict(enumerate(records)), ends)
+    return _combine(dict(enumerate(records)), ends)
 
 
-def _searched(records: Mapping[int, Record], ends: Mapping[int, Report]) -> Searched:
-    """Combine defects, findings or assumptions with their search reports into a `Searched`."""
+def _combine(records: Mapping[int, ExpectedSearch], ends: Mapping[int, Report]) -> RecordResults:
+    """Combine defects, findings or assumptions with their search reports."""
     caught = (
-        Caught(each, ends[at].trace, ends[at].states) for at, each in records.items() if at in ends
+        RecordResult(each, ends[at].trace, ends[at].states)
+        for at, each in records.items()
+        if at in ends
     )
     left = tuple(each.name for at, each in records.items() if at not in ends)
     if left:
         complain(f"interrupted: {', '.join(left)} not searched")
-    return Searched(tuple(caught), left)
+    return RecordResults(tuple(caught), left)
 
 
-def scope_of(record: Record | Assumption) -> Scope:
+def scope_of(record: ExpectedSearch | Assumption) -> Scope:
     """Return the scope in which a defect, finding or assumption is searched."""
     scope = scope_named(record.scope)
     if scope is None:
@@ -203,13 +209,10 @@ def scope_of(record: Record | Assumption) -> Scope:
     return scope
 
 
-def named(
+def select_named(
     kind: str, names: Sequence[str], known: Sequence[Named], find: Callable[[str], Named | None]
 ) -> tuple[Named, ...]:
-    """Return the items that `names` select by name or title, without duplicates.
-
-    If `names` is empty, return all known items.
-    """
+    """Return the items that `names` select by name or title, each once; all if `names` is empty."""
     chosen: dict[str, Named] = {}
     for name in names:
         found = find(name)
@@ -220,7 +223,7 @@ def named(
     return tuple(chosen.values()) if names else tuple(known)
 
 
-def write_text(caught: Sequence[Caught], *, is_told: bool) -> None:
+def write_text(caught: Sequence[RecordResult], *, is_told: bool) -> None:
     """Print a row for each result; with `is_told`, also its description and counterexample."""
     width = max((len(each.record.title) for each in caught), default=0)
     for each in caught:
@@ -230,7 +233,7 @@ def write_text(caught: Sequence[Caught], *, is_told: bool) -> None:
             say(record.words)
         if is_told and each.trace is not None:
             say(
-                told(
+                counterexamples.trace_report(
                     scope_of(record),
                     each.trace,
                     f"malachi-model {record.kind}s {record.name}{record.options}",
@@ -242,27 +245,27 @@ def write_text(caught: Sequence[Caught], *, is_told: bool) -> None:
             say(f"  {each.problem}")
 
 
-def keep_all(caught: Sequence[Caught], folder: Path | None) -> None:
+def save_all(caught: Sequence[RecordResult], folder: Path | None) -> None:
     """Write the counterexamples that were found to a folder, if one is given."""
-    from malachi_model.checker.model.cases.case_types import World  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.cases.case_types import Setup  # noqa: PLC0415 - slow to import
 
     for each in caught:
         if folder is not None and each.trace is not None:
             record = each.record
-            world = World(record.scope, **{record.kind: record.name})
+            world = Setup(record.scope, **{record.kind: record.name})
             name = f"{record.name} {record.title}"
-            keep(
+            counterexamples.save_trace(
                 folder,
-                Kept(name, record.words, world, record.build(), scope_of(record), each.trace),
+                SavedTrace(name, record.words, world, record.build(), scope_of(record), each.trace),
             )
 
 
 @dataclass(frozen=True, slots=True)
-class Expected:
+class DefectsAndFindings:
     """The search results of all defects and findings, which a full `check` includes."""
 
-    defects: Searched
-    findings: Searched
+    defects: RecordResults
+    findings: RecordResults
 
     @property
     def exits(self) -> tuple[Exit, Exit]:
@@ -277,15 +280,17 @@ class Expected:
         }
 
 
-def expected_records() -> list[Record]:
+def expected_records() -> list[ExpectedSearch]:
     """Return the records of all findings and defects; the slower findings come first."""
     return [*map(record_of, FINDINGS), *map(record_of, DEFECTS)]
 
 
-def expected_of(records: Sequence[Record], ends: Mapping[int, Report]) -> Expected:
+def split_results(
+    records: Sequence[ExpectedSearch], ends: Mapping[int, Report]
+) -> DefectsAndFindings:
     """Split the search reports, keyed by record index, into those of defects and findings."""
     defects, findings = (
-        _searched({at: each for at, each in enumerate(records) if each.kind == kind}, ends)
+        _combine({at: each for at, each in enumerate(records) if each.kind == kind}, ends)
         for kind in ("defect", "finding")
     )
-    return Expected(defects, findings)
+    return DefectsAndFindings(defects, findings)

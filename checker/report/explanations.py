@@ -6,31 +6,34 @@ from functools import cache, partial
 from inspect import getsourcefile, getsourcelines, unwrap
 from pathlib import Path
 
-from malachi_model.checker.model.defects.seeding import Defect, judging
+from malachi_model.checker.model.defects.seeding import Defect, all_checks
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, Remedy
-from malachi_model.checker.model.findings.holes import ASSUMED, cause_of, repair_in_words
+from malachi_model.checker.model.findings.holes import ASSUMED, hole_of, repair_in_words
 from malachi_model.checker.model.findings.today import STATUSES
 from malachi_model.checker.model.scopes.scopes import SCOPES
-from malachi_model.checker.report.citations import Place, first_words, keeping, place_of_law
+from malachi_model.checker.report import citations
+from malachi_model.checker.report.citations import SourcePlace, first_paragraph
 from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.search.model import Law, ProgressGoal, StepLaw
 from malachi_model.spec.clauses import Clause, clauses, sentence_of
 
 
 @dataclass(frozen=True, slots=True)
-class KnownLaw:
+class KnownInvariant:
     """The name, clause and description of an invariant that can be explained."""
 
     name: str
     clause: str
     sentence: str
-    at: Place | None = None
+    at: SourcePlace | None = None
     """The source location, if the invariant is defined with its scopes and not in `spec.laws`."""
 
     @property
     def scopes(self) -> tuple[str, ...]:
         """The names of the scopes in which this invariant is checked."""
-        return tuple(scope for scope, judges in _judges().items() if self.name in judges)
+        return tuple(
+            scope for scope, judges in _invariants_by_scope().items() if self.name in judges
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,12 +46,12 @@ class Explanation:
     title: str
     words: str
     """A one-sentence description."""
-    law: KnownLaw
+    law: KnownInvariant
     facts: tuple[tuple[str, str], ...] = ()
     """Further facts, as pairs of a short label and a text."""
     grounds: tuple[tuple[str, str], ...] = ()
     """For a finding, each step of its run with the clauses and assumptions that permit it."""
-    changed: tuple[Place, ...] = ()
+    changed: tuple[SourcePlace, ...] = ()
     """The source locations of the functions that a defect puts in place of the correct ones."""
     shown_by: Defect | Finding | None = None
     """The defect or finding whose counterexample is shown; None if none breaks the invariant."""
@@ -60,46 +63,43 @@ class Explanation:
 
     @property
     def properties(self) -> tuple[tuple[str, str], ...]:
-        """The high-level properties that the clause supports, as (id, sentence) pairs.
-
-        They are defined in `spec/properties.md`.
-        """
+        """The properties in `spec/properties.md` that the clause supports, as (id, sentence)."""
         known, clause = properties(), self.clause
         named = () if clause is None else clause.properties
         return tuple((each, known[each]) for each in named if each in known)
 
     @property
-    def code(self) -> tuple[Place, ...]:
+    def code(self) -> tuple[SourcePlace, ...]:
         """The functions that implement the clause: in the reference, or else in its callers."""
-        return keeping(self.law.clause)
+        return citations.implementers(self.law.clause)
 
     @property
-    def law_at(self) -> Place | None:
+    def law_at(self) -> SourcePlace | None:
         """The source location of the invariant."""
-        return place_of_law(self.law.name) or self.law.at
+        return citations.place_of_invariant(self.law.name) or self.law.at
 
 
-def of_defect(defect: Defect) -> Explanation:
+def explain_defect(defect: Defect) -> Explanation:
     """Return the explanation of a defect."""
     return Explanation(
         kind="defect",
         name=defect.name,
         title=defect.title,
         words=defect.change,
-        law=_law_of(defect, defect.caught_by),
-        changed=tuple(changes_of(defect)),
+        law=_invariant_of(defect, defect.caught_by),
+        changed=tuple(replaced_functions(defect)),
         shown_by=defect,
     )
 
 
-def of_finding(finding: Finding) -> Explanation:
+def explain_finding(finding: Finding) -> Explanation:
     """Return the explanation of a finding."""
     return Explanation(
         kind="finding",
         name=finding.name,
         title=finding.title,
         words=finding.meaning,
-        law=_law_of(finding, finding.law),
+        law=_invariant_of(finding, finding.law),
         facts=tuple(facts_of(finding)),
         grounds=tuple(grounds_of(finding)),
         shown_by=finding,
@@ -114,7 +114,7 @@ def facts_of(finding: Finding) -> Iterator[tuple[str, str]]:
             f". To search it as Malachi's code makes the calls: malachi-model check {status.scope}"
         )
         yield "today", status.in_words + (again if status.scope else "")
-    if (cause := cause_of(finding.name)) is not None:
+    if (cause := hole_of(finding.name)) is not None:
         yield "cause", f"{cause.title} (the hole {cause.name}: {', '.join(cause.variants)})"
     if (name := ASSUMED.get(finding.name)) is not None:
         yield "cause", f"a broken assumption, not the protocol: malachi-model assumptions {name}"
@@ -124,7 +124,7 @@ def facts_of(finding: Finding) -> Iterator[tuple[str, str]]:
     if cause is not None:
         yield from (("repair", repair_in_words(each)) for each in cause.repairs)
     elif finding.remedy is not None:
-        yield from closing_facts(finding.remedy)
+        yield from remedy_facts(finding.remedy)
 
 
 def grounds_of(finding: Finding) -> Iterator[tuple[str, str]]:
@@ -135,7 +135,7 @@ def grounds_of(finding: Finding) -> Iterator[tuple[str, str]]:
         yield f"step {number}", " ".join(said)
 
 
-def closing_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
+def remedy_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
     """Yield (label, text) pairs on a remedy: its rule, what it changes and what stays broken."""
     yield "closed by", remedy.rule
     for clause in remedy.amends:
@@ -146,43 +146,47 @@ def closing_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
         yield "which leaves", f"{each.law} broken: {each.reason}"
 
 
-def titled(name: str, title: str) -> str:
+def heading_of(name: str, title: str) -> str:
     """Return a heading such as `D09 SEAL-KEEPS-MAX`. A defect without an id gets only its title."""
     return title if name.islower() else f"{name} {title}"
 
 
 @cache
-def laws() -> Mapping[str, KnownLaw]:
+def searched_invariants() -> Mapping[str, KnownInvariant]:
     """Return by name every invariant that a search checks.
 
     This includes plausible but false invariants, which are checked only for a finding.
     """
-    judges = {name: law for each in _judges().values() for name, law in each.items()}
-    found = {name: _known(law) for name, law in judges.items()}
-    return found | {each.law: _law_of(each, each.law) for each in FINDINGS if each.law not in found}
+    judges = {name: law for each in _invariants_by_scope().values() for name, law in each.items()}
+    found = {name: _describe(law) for name, law in judges.items()}
+    return found | {
+        each.law: _invariant_of(each, each.law) for each in FINDINGS if each.law not in found
+    }
 
 
 @cache
-def _judges() -> Mapping[str, Mapping[str, Law | StepLaw | ProgressGoal]]:
+def _invariants_by_scope() -> Mapping[str, Mapping[str, Law | StepLaw | ProgressGoal]]:
     """Map the name of each scope to its invariants and progress goals, by name."""
-    return {scope.name: {law.name: law for law in judging(scope.build())} for scope in SCOPES}
+    return {scope.name: {law.name: law for law in all_checks(scope.build())} for scope in SCOPES}
 
 
-def _law_of(breaker: Defect | Finding, name: str) -> KnownLaw:
-    return next(_known(law) for law in judging(breaker.build()) if law.name == name)
+def _invariant_of(breaker: Defect | Finding, name: str) -> KnownInvariant:
+    """Return the named invariant from the model of a defect or a finding."""
+    return next(_describe(law) for law in all_checks(breaker.build()) if law.name == name)
 
 
-def _known(law: Law | StepLaw | ProgressGoal) -> KnownLaw:
-    at = None if place_of_law(law.name) else place_of(judge_of(law))
-    return KnownLaw(law.name, law.clause, law.sentence, at)
+def _describe(law: Law | StepLaw | ProgressGoal) -> KnownInvariant:
+    """Return the description of an invariant or a progress goal."""
+    at = None if citations.place_of_invariant(law.name) else place_of(predicate_of(law))
+    return KnownInvariant(law.name, law.clause, law.sentence, at)
 
 
-def judge_of(law: Law | StepLaw | ProgressGoal) -> Callable[..., object]:
+def predicate_of(law: Law | StepLaw | ProgressGoal) -> Callable[..., object]:
     """Return the predicate of an invariant or of a progress goal."""
     return law.reached if isinstance(law, ProgressGoal) else law.holds
 
 
-def changes_of(defect: Defect) -> Iterator[Place]:
+def replaced_functions(defect: Defect) -> Iterator[SourcePlace]:
     """Yield the source location of each function that a defect puts in place of a correct one."""
     for function in dict.fromkeys(defect.changes.values()):
         place = place_of(function) if callable(function) else None
@@ -190,7 +194,7 @@ def changes_of(defect: Defect) -> Iterator[Place]:
             yield place
 
 
-def place_of(function: Callable[..., object]) -> Place | None:
+def place_of(function: Callable[..., object]) -> SourcePlace | None:
     """Return the source location of a function, or None if it has no source file."""
     plain = unwrap(function.func if isinstance(function, partial) else function)
     file = getsourcefile(plain) if callable(plain) and hasattr(plain, "__code__") else None
@@ -200,4 +204,4 @@ def place_of(function: Callable[..., object]) -> Place | None:
     shown = "/".join([*module[:-1], Path(file).name])
     lines, first = getsourcelines(plain)
     begins = next((at for at, line in enumerate(lines) if line.lstrip().startswith("def ")), 0)
-    return Place(shown, first + begins, plain.__name__, first_words(plain.__doc__ or ""))
+    return SourcePlace(shown, first + begins, plain.__name__, first_paragraph(plain.__doc__ or ""))

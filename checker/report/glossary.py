@@ -14,18 +14,20 @@ Definitions = Mapping[str, tuple[tuple[str, str], ...]]
 """For each word, the (label, text) pairs that describe it."""
 
 
-def plain(markdown: str) -> str:
+def strip_markdown(markdown: str) -> str:
     """Return a line of Markdown without links and emphasis."""
     return re.sub(r"\[([^]]+)]\([^)]+\)", r"\1", markdown).replace("*", "")
 
 
-def rows(file: str, first: str) -> Iterator[dict[str, str]]:
+def table_rows(file: str, first: str) -> Iterator[dict[str, str]]:
     """Yield the rows of each table whose first column is `first`, as cells by column title."""
     for block in (ROOT / file).read_text("utf-8-sig").split("\n\n"):
         if block.startswith(f"| {first} |"):
             titles, _, *body = (line.strip("|").split("|") for line in block.splitlines())
             for cells in body:
-                yield {a.strip(): plain(b.strip()) for a, b in zip(titles, cells, strict=True)}
+                yield {
+                    a.strip(): strip_markdown(b.strip()) for a, b in zip(titles, cells, strict=True)
+                }
 
 
 def bullets(heading: str) -> list[str]:
@@ -38,7 +40,7 @@ def bullets(heading: str) -> list[str]:
 def words() -> Definitions:
     """Return the words of Concepts, and the other terms of the protocol's overview."""
     found = {
-        word: (("it means", plain(item)), ("defined in", OVERVIEW))
+        word: (("it means", strip_markdown(item)), ("defined in", OVERVIEW))
         for item in bullets("The terms")
         for word in re.findall(r"\*([^*]+)\*", item)
     }
@@ -48,7 +50,7 @@ def words() -> Definitions:
             ("example", row.get("example", "")),
             ("defined in", CONCEPTS),
         )
-        for row in rows(CONCEPTS, "word")
+        for row in table_rows(CONCEPTS, "word")
     }
 
 
@@ -57,7 +59,11 @@ def modes() -> Definitions:
     """Return the modes: the ways in which a frontend updates its view after a command."""
     about = "A mode says how a frontend updates its view of the control plane after a command."
     return {
-        item.split("`")[1]: (("about", about), ("it means", plain(item)), ("defined in", OVERVIEW))
+        item.split("`")[1]: (
+            ("about", about),
+            ("it means", strip_markdown(item)),
+            ("defined in", OVERVIEW),
+        )
         for item in bullets("Three modes")
     }
 
@@ -68,5 +74,5 @@ def generations() -> Definitions:
     about = "A version of the protocol between clients and Malachi. `conform live` detects it."
     return {
         row["generation"].partition(",")[0]: (("about", about), *row.items(), ("defined in", LIVE))
-        for row in rows(LIVE, "generation")
+        for row in table_rows(LIVE, "generation")
     }

@@ -10,7 +10,7 @@ from typing import Literal
 from malachi_model.checker.model.cluster.state import Task
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.support.differences import content_of
+from malachi_model.checker.support.differences import as_compound
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
@@ -30,7 +30,7 @@ Kind = Literal["says", "answers", "loses", "does"]
 
 
 @dataclass(frozen=True, slots=True)
-class Event:
+class DiagramEvent:
     """One event of a sequence diagram: a message between participants, or a local action."""
 
     kind: Kind
@@ -41,16 +41,16 @@ class Event:
 
 
 @dataclass(frozen=True, slots=True)
-class Scene:
+class SequenceDiagram:
     """A trace converted to the participants and events of a sequence diagram."""
 
     participants: tuple[str, ...]
     """The participants that have at least one event, in column order."""
-    events: tuple[tuple[Event, ...], ...]
+    events: tuple[tuple[DiagramEvent, ...], ...]
     """The events of each step."""
 
 
-def scene_of(model: Model, trace: Trace, roles: Mapping[str, str] | None = None) -> Scene:
+def scene_of(model: Model, trace: Trace, roles: Mapping[str, str] | None = None) -> SequenceDiagram:
     """Convert a trace to the participants and events of a sequence diagram.
 
     `roles` gives the role, such as `frontend` or `store`, of each state component whose values do
@@ -64,7 +64,7 @@ def scene_of(model: Model, trace: Trace, roles: Mapping[str, str] | None = None)
     ]
     busy = {who for some in events for each in some for who in (each.sender, each.receiver)}
     columns = [CLIENT, *actors.columns(), SOME_STORE, actors.model.name]
-    return Scene(tuple(each for each in columns if each in busy), tuple(events))
+    return SequenceDiagram(tuple(each for each in columns if each in busy), tuple(events))
 
 
 class Participants:
@@ -92,43 +92,48 @@ class Participants:
         """Return the names of all possible participants, in column order."""
         order = ("frontend", "plane", COORDINATOR, "store")
         parts = [name for role in order for name, own in self.roles.items() if own == role]
-        return [shown(name) for name in parts]
+        return [display_name(name) for name in parts]
 
-    def events(self, number: int, before: Parts, after: Parts) -> Iterator[Event]:
+    def events(self, number: int, before: Parts, after: Parts) -> Iterator[DiagramEvent]:
         """Yield the diagram events of the step with this number."""
         move = self.trace.moves[number - 1]
         step, text = self.steps[move.step], f"{number}. {move.label}"
         moved = [name for name in step.writes if before[name] != after[name]]
         task = next(
-            (each for name in moved[:1] for each in inside(before[name]) if isinstance(each, Task)),
+            (
+                each
+                for name in moved[:1]
+                for each in flatten(before[name])
+                if isinstance(each, Task)
+            ),
             None,
         )
         if task is not None:
-            yield self.scripted(task, text, moved)
+            yield self.script_event(task, text, moved)
             return
         message = next((name for name in moved if name in self.owners), None)
         if message is not None:
-            yield from self.asked_for(message, before, after)
-        yield from self.main(step, text, moved, message, before, after)
+            yield from self.request_event(message, before, after)
+        yield from self.step_events(step, text, moved, message, before, after)
         if message is not None:
-            yield from self.told(message, after)
+            yield from self.reply_event(message, after)
 
-    def scripted(self, task: Task, text: str, moved: list[str]) -> Event:
+    def script_event(self, task: Task, text: str, moved: list[str]) -> DiagramEvent:
         """Return the diagram event for a step of a script.
 
         The acting participant is taken from the script's action `task`, because such a step reads
         every component of the state.
         """
         if task.words and task.front not in task.words:
-            planes = [shown(name) for name in moved if self.roles[name] == "plane"]
+            planes = [display_name(name) for name in moved if self.roles[name] == "plane"]
             place = next(iter(planes), self.model.name)
-            return Event("does", place, place, text)
+            return DiagramEvent("does", place, place, text)
         for name in reversed(moved):
             if self.roles[name] in {"store", "plane"}:
-                return Event("says", task.front, shown(name), text)
-        return Event("does", task.front, task.front, text)
+                return DiagramEvent("says", task.front, display_name(name), text)
+        return DiagramEvent("does", task.front, task.front, text)
 
-    def main(
+    def step_events(
         self,
         step: Step,
         text: str,
@@ -136,32 +141,34 @@ class Participants:
         message: str | None,
         before: Parts,
         after: Parts,
-    ) -> Iterator[Event]:
+    ) -> Iterator[DiagramEvent]:
         """Yield the diagram events of a step, except the client's request and the reply to it."""
         actor, target = self.actor(step, message, moved), self.target(step, moved)
         is_lost = self.is_lost(step, text, moved, before, after)
         if actor is None:
-            yield from self.at_rest(step, moved, text)
+            yield from self.unowned_event(step, moved, text)
             return
         if message is not None and target is not None and self.roles[target] == "store":
             self.at[message] = target
-            yield Event("says", actor, shown(target), text)
+            yield DiagramEvent("says", actor, display_name(target), text)
             return
         if message in self.at and target is not None:
-            yield Event("answers", shown(self.at.pop(message)), actor, f"{message} is answered")
+            yield DiagramEvent(
+                "answers", display_name(self.at.pop(message)), actor, f"{message} is answered"
+            )
         if target is not None and is_lost:
-            yield from self.unheard(actor, target, text, is_applied=target in moved)
+            yield from self.lost_command_events(actor, target, text, is_applied=target in moved)
         elif target is not None:
-            if message is not None and not self.is_of_a_frontend(step):
+            if message is not None and not self.reads_frontend(step):
                 self.at[message] = target
-            yield Event("says", actor, shown(target), text)
+            yield DiagramEvent("says", actor, display_name(target), text)
         elif message is not None and message in self.at:
             kind: Kind = "loses" if is_lost else "answers"
-            yield Event(kind, shown(self.at.pop(message)), actor, text)
-        elif message is not None and is_lost and (to := self.bound_for(message, before)):
-            yield Event("loses", actor, to, text)
+            yield DiagramEvent(kind, display_name(self.at.pop(message)), actor, text)
+        elif message is not None and is_lost and (to := self.destination(message, before)):
+            yield DiagramEvent("loses", actor, to, text)
         else:
-            yield Event("does", actor, actor, text)
+            yield DiagramEvent("does", actor, actor, text)
 
     def actor(self, step: Step, message: str | None, moved: list[str]) -> str | None:
         """Return the participant that takes a step, or None.
@@ -186,50 +193,54 @@ class Participants:
         stores = [name for name in step.reads if self.roles[name] == "store"]
         if planes:
             return planes[0]
-        return stores[0] if len(stores) == 1 and not self.is_of_a_frontend(step) else None
+        return stores[0] if len(stores) == 1 and not self.reads_frontend(step) else None
 
-    def is_of_a_frontend(self, step: Step) -> bool:
+    def reads_frontend(self, step: Step) -> bool:
         """Return whether a step reads a frontend's own state, and not only its message."""
         return any(self.roles[name] == "frontend" for name in step.reads)
 
-    def at_rest(self, step: Step, moved: list[str], text: str) -> Iterator[Event]:
+    def unowned_event(self, step: Step, moved: list[str], text: str) -> Iterator[DiagramEvent]:
         """Yield the diagram event for a step that no participant takes.
 
         It is drawn at the state component that the step changes, or else at the model as a whole.
         """
         there = [name for name in (*moved, *step.reads) if self.roles[name] in {"plane", "store"}]
         there = there or [store for name in moved for store in self.stores_at(name)]
-        ends = (shown(there[0]), shown(there[-1])) if there else (self.model.name,) * 2
-        yield Event("does", *ends, text)
+        ends = (
+            (display_name(there[0]), display_name(there[-1])) if there else (self.model.name,) * 2
+        )
+        yield DiagramEvent("does", *ends, text)
 
     def stores_at(self, broker: str) -> list[str]:
         """Return the names of the state components that hold a broker's stored segments."""
         stores = [name for name, role in self.roles.items() if role == "store"]
         return [name for name in stores if name.startswith(f"{broker}.")]
 
-    def unheard(self, actor: str, target: str, text: str, *, is_applied: bool) -> Iterator[Event]:
+    def lost_command_events(
+        self, actor: str, target: str, text: str, *, is_applied: bool
+    ) -> Iterator[DiagramEvent]:
         """Yield the diagram events of a command that is lost, or whose reply is lost."""
         if not is_applied:
-            yield Event("loses", actor, shown(target), text)
+            yield DiagramEvent("loses", actor, display_name(target), text)
             return
-        yield Event("says", actor, shown(target), text)
-        yield Event("loses", shown(target), actor, "the answer is lost")
+        yield DiagramEvent("says", actor, display_name(target), text)
+        yield DiagramEvent("loses", display_name(target), actor, "the answer is lost")
 
-    def asked_for(self, message: str, before: Parts, after: Parts) -> Iterator[Event]:
+    def request_event(self, message: str, before: Parts, after: Parts) -> Iterator[DiagramEvent]:
         """Yield the client's produce request if this step sends a batch for the first time."""
         if before[message] is None and any(
-            isinstance(each, Dispatch) for each in inside(after[message])
+            isinstance(each, Dispatch) for each in flatten(after[message])
         ):
-            yield Event("says", CLIENT, self.owners[message], f"produce {message}")
+            yield DiagramEvent("says", CLIENT, self.owners[message], f"produce {message}")
 
-    def told(self, message: str, after: Parts) -> Iterator[Event]:
+    def reply_event(self, message: str, after: Parts) -> Iterator[DiagramEvent]:
         """Yield the reply to the client if its batch is now acknowledged or has failed."""
         word = {"Acknowledged": "acknowledged", "Failed": "failed"}.get(
             type(after[message]).__name__
         )
         if word is not None:
             self.at.pop(message, None)
-            yield Event("answers", self.owners[message], CLIENT, f"{message} {word}")
+            yield DiagramEvent("answers", self.owners[message], CLIENT, f"{message} {word}")
 
     def is_lost(self, step: Step, text: str, moved: list[str], before: Parts, after: Parts) -> bool:
         """Return whether a step is a fault in which a message is lost."""
@@ -238,9 +249,9 @@ class Participants:
         )
         return is_spent and LOSS.search(f"{step.rule_name}: {text}") is not None
 
-    def bound_for(self, message: str, before: Parts) -> str | None:
+    def destination(self, message: str, before: Parts) -> str | None:
         """Return the store that a message is addressed to, or None."""
-        for each in inside(before[message]):
+        for each in flatten(before[message]):
             if isinstance(each, SegmentId):
                 named = (name for name, role in self.roles.items() if role == "store")
                 return next((name for name in named if name.endswith(f"s{each.seq}")), SOME_STORE)
@@ -258,23 +269,23 @@ def role_of(name: str, values: list[object]) -> str:
         return "plane"
     if name == COORDINATOR:
         return COORDINATOR
-    if name == "logs" or any(isinstance(one, Log) for each in values for one in inside(each)):
+    if name == "logs" or any(isinstance(one, Log) for each in values for one in flatten(each)):
         return "store"
     is_number = all(isinstance(each, int) and not isinstance(each, bool) for each in values)
     return "budget" if is_number else ""
 
 
-def inside(value: object) -> Iterator[object]:
+def flatten(value: object) -> Iterator[object]:
     """Yield a value and then, recursively, the values that it contains."""
     yield value
     if isinstance(value, Frontend | View | SegmentId):
         return
-    content = content_of(value)
+    content = as_compound(value)
     for each in () if content is None else content.members.values():
-        yield from inside(each)
+        yield from flatten(each)
 
 
-def shown(name: str) -> str:
+def display_name(name: str) -> str:
     """Return the name under which a state component appears in a sequence diagram."""
     return SHOWN.get(name, name)
 
@@ -283,33 +294,35 @@ ARROWS = {"says": "->>", "answers": "-->>", "loses": "--x"}
 END = re.compile(r"\bend\b", re.IGNORECASE)
 
 
-def sequence_diagram(scene: Scene, notes: Sequence[str]) -> str:
+def sequence_diagram(scene: SequenceDiagram, notes: Sequence[str]) -> str:
     """Return a Mermaid sequence diagram of a scene, with the notes across its bottom."""
-    return "\n".join(_lines(scene, notes)) + "\n"
+    return "\n".join(_mermaid_lines(scene, notes)) + "\n"
 
 
-def _lines(scene: Scene, notes: Sequence[str]) -> Iterator[str]:
+def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str]:
+    """Yield the lines of a Mermaid sequence diagram."""
     ids = {name: f"p{number}" for number, name in enumerate(scene.participants, 1)}
     yield "sequenceDiagram"
     for name, short in ids.items():
-        yield f"    participant {short} as {safe(name)}"
+        yield f"    participant {short} as {escape_mermaid(name)}"
     for events in scene.events:
         for event in events:
-            yield f"    {_line(event, ids)}"
+            yield f"    {_mermaid_line(event, ids)}"
     over = ",".join(dict.fromkeys([*ids.values()][:1] + [*ids.values()][-1:]))
     for note in notes if over else ():
-        yield f"    Note over {over}: {safe(note)}"
+        yield f"    Note over {over}: {escape_mermaid(note)}"
 
 
-def _line(event: Event, ids: dict[str, str]) -> str:
+def _mermaid_line(event: DiagramEvent, ids: dict[str, str]) -> str:
+    """Return the Mermaid line for one event."""
     sender, receiver = ids[event.sender], ids[event.receiver]
     if event.kind == "does":
         over = sender if sender == receiver else f"{sender},{receiver}"
-        return f"Note over {over}: {safe(event.text)}"
-    return f"{sender}{ARROWS[event.kind]}{receiver}: {safe(event.text)}"
+        return f"Note over {over}: {escape_mermaid(event.text)}"
+    return f"{sender}{ARROWS[event.kind]}{receiver}: {escape_mermaid(event.text)}"
 
 
-def safe(text: str) -> str:
+def escape_mermaid(text: str) -> str:
     """Escape the characters and keywords in a string that Mermaid would interpret."""
     plain = text.replace("#", "#35;").replace(";", "#59;").replace("#35#59;", "#35;")
     return END.sub(lambda word: f'"{word[0]}"', " ".join(plain.split()))
@@ -337,17 +350,17 @@ line, rect, path { stroke: currentColor; fill: none; }
 """
 
 
-def sequence_svg(scene: Scene, title: str, notes: Sequence[str]) -> str:
+def sequence_svg(scene: SequenceDiagram, title: str, notes: Sequence[str]) -> str:
     """Return an SVG sequence diagram of a scene, with a text description of each step."""
     places = {name: MARGIN + COLUMN * at for at, name in enumerate(scene.participants)}
     body: list[str] = []
     y = TOP + 24
     for event in (each for events in scene.events for each in events):
-        drawn, y = row(event, places, y)
+        drawn, y = event_svg(event, places, y)
         body += drawn
-    end, y = ending(notes, places, y)
+    end, y = notes_svg(notes, places, y)
     width = max(2 * MARGIN + COLUMN * max(0, len(places) - 1), 400)
-    told = " ".join(said(event) for events in scene.events for event in events)
+    told = " ".join(event_sentence(event) for events in scene.events for event in events)
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {y}"',
         f'width="100%" style="max-width:{width}px;min-width:{min(width, LEAST)}px"',
@@ -358,7 +371,7 @@ def sequence_svg(scene: Scene, title: str, notes: Sequence[str]) -> str:
         '<defs><marker id="a" viewBox="0 0 8 8" refX="8" refY="4" markerWidth="8"',
         ' markerHeight="8" orient="auto-start-reverse">',
         '<path d="M0 0 L8 4 L0 8"/></marker></defs>',
-        *(heading(name, x, y) for name, x in places.items()),
+        *(heading_svg(name, x, y) for name, x in places.items()),
         *body,
         *end,
         "</svg>",
@@ -366,14 +379,14 @@ def sequence_svg(scene: Scene, title: str, notes: Sequence[str]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def said(event: Event) -> str:
+def event_sentence(event: DiagramEvent) -> str:
     """Describe a diagram event in one sentence."""
     to = "" if event.sender == event.receiver else f" to {event.receiver}"
     lost = " (lost)" if event.kind == "loses" else ""
     return f"{event.sender}{to}: {event.text}{lost}."
 
 
-def heading(name: str, x: int, bottom: int) -> str:
+def heading_svg(name: str, x: int, bottom: int) -> str:
     """Return the SVG for a participant's heading and lifeline."""
     return (
         f'<text x="{x}" y="{TOP - 18}" text-anchor="middle" font-weight="bold">{escape(name)}'
@@ -381,7 +394,7 @@ def heading(name: str, x: int, bottom: int) -> str:
     )
 
 
-def row(event: Event, places: dict[str, int], y: int) -> tuple[list[str], int]:
+def event_svg(event: DiagramEvent, places: dict[str, int], y: int) -> tuple[list[str], int]:
     """Return the SVG elements for an event, and the y coordinate of the next event."""
     start, end = places[event.sender], places[event.receiver]
     is_here = start == end
@@ -410,7 +423,7 @@ def text_lines(lines: Sequence[str], x: int, y: int) -> Iterator[str]:
         yield f'<text x="{x}" y="{y + at * LINE}" text-anchor="middle">{escape(line)}</text>'
 
 
-def ending(notes: Sequence[str], places: dict[str, int], y: int) -> tuple[list[str], int]:
+def notes_svg(notes: Sequence[str], places: dict[str, int], y: int) -> tuple[list[str], int]:
     """Return the SVG box of notes that spans all columns, and the y coordinate below it."""
     width = max(COLUMN * max(0, len(places) - 1) + MARGIN, 2 * MARGIN)
     left = MARGIN // 2

@@ -8,7 +8,7 @@ from types import MappingProxyType
 from malachi_model.spec.clauses import clause_of
 
 
-class Harm(IntEnum):
+class Severity(IntEnum):
     """A kind of harm; a lower number is worse."""
 
     LOSS = 0
@@ -23,22 +23,22 @@ class Harm(IntEnum):
         return SENTENCES[self]
 
 
-SENTENCES: Mapping[Harm, str] = MappingProxyType(
+SENTENCES: Mapping[Severity, str] = MappingProxyType(
     {
-        Harm.LOSS: "Acknowledged records can be lost.",
-        Harm.DISORDER: "Records can share an offset, come twice or come out of order.",
-        Harm.MISREADING: "Readers can be given a wrong answer.",
-        Harm.STANDSTILL: "Produces or reads can come to a halt.",
-        Harm.NONE: "The protocol is not kept; what it costs users depends on what follows.",
+        Severity.LOSS: "Acknowledged records can be lost.",
+        Severity.DISORDER: "Records can share an offset, come twice or come out of order.",
+        Severity.MISREADING: "Readers can be given a wrong answer.",
+        Severity.STANDSTILL: "Produces or reads can come to a halt.",
+        Severity.NONE: "The protocol is not kept; what it costs users depends on what follows.",
     }
 )
 
-PROPERTIES: Mapping[Harm, tuple[str, ...]] = MappingProxyType(
+PROPERTIES: Mapping[Severity, tuple[str, ...]] = MappingProxyType(
     {
-        Harm.LOSS: ("S3", "S4", "S5", "S13", "S14", "S30", "S37", "S38"),
-        Harm.DISORDER: ("S1", "S2", "S6", "S7", "S8", "S15", "S16", "S27", "S36"),
-        Harm.MISREADING: ("S17", "S18", "S19", "S20", "S31", "S33", "S34"),
-        Harm.STANDSTILL: ("P1", "P2", "P3", "P4", "P5", "P6", "P7", "P8", "P9", "P10", "S28"),
+        Severity.LOSS: ("S3", "S4", "S5", "S13", "S14", "S30", "S37", "S38"),
+        Severity.DISORDER: ("S1", "S2", "S6", "S7", "S8", "S15", "S16", "S27", "S36"),
+        Severity.MISREADING: ("S17", "S18", "S19", "S20", "S31", "S33", "S34"),
+        Severity.STANDSTILL: ("P1", "P2", "P3", "P4", "P5", "P6", "P7", "P8", "P9", "P10", "S28"),
     }
 )
 """Maps each kind of harm to the properties (`spec/properties.md`) whose violation causes it.
@@ -48,7 +48,7 @@ The violation of a property that is not listed here does no harm by itself.
 
 
 @cache
-def harm_of(clause_id: str) -> Harm:
+def severity_of(clause_id: str) -> Severity:
     """Return the worst harm that violating a clause can do.
 
     It is the worst among the properties of `spec/properties.md` that depend on the clause.
@@ -56,6 +56,6 @@ def harm_of(clause_id: str) -> Harm:
     try:
         named = clause_of(clause_id).properties
     except KeyError:
-        return Harm.NONE
+        return Severity.NONE
     found = [harm for harm, listed in PROPERTIES.items() if set(listed) & set(named)]
-    return min(found, default=Harm.NONE)
+    return min(found, default=Severity.NONE)

@@ -33,13 +33,13 @@ WEIGHTS = (4, 2, 1)
 
 
 @cache
-def english() -> Any:  # noqa: ANN401 - it has no types
+def english_stemmer() -> Any:  # noqa: ANN401 - it has no types
     """Return the English stemmer, which is imported on first use because that is slow."""
     return import_module("snowballstemmer").stemmer("english")
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class LookupResult:
     """The result of looking up a name in the specification."""
 
     name: str
@@ -55,32 +55,36 @@ class UnknownNameError(CommandError):
     """Raised for a name that is not in the specification; the message suggests similar names."""
 
 
-def find(name: str) -> Found:
+def find(name: str) -> LookupResult:
     """Look up a name in the specification. An unknown name raises `UnknownNameError`."""
     wanted = name.removesuffix(".md").strip(":`")
     if wanted.lower() in PAGES:
-        return _page(wanted.lower())
+        return _find_chapter(wanted.lower())
     for clause in clauses():
         if clause.id == wanted.upper():
-            return Found(clause.id, "clause", "", (clause,))
+            return LookupResult(clause.id, "clause", "", (clause,))
     if wanted.upper() in properties():
         number = wanted.upper()
-        return Found(number, "property", properties()[number], _speaking("properties", number))
+        return LookupResult(
+            number, "property", properties()[number], _clauses_listing("properties", number)
+        )
     for kind, listed in (("function", "functions"), ("command", "commands"), ("reply", "replies")):
         for spelled in spellings(wanted):
-            speaking = _speaking(listed, spelled)
+            speaking = _clauses_listing(listed, spelled)
             if speaking:
-                return Found(spelled, kind, nouns().get(spelled, ""), speaking)
+                return LookupResult(spelled, kind, nouns().get(spelled, ""), speaking)
     plain = wanted.lower()
     if plain in nouns():
-        return Found(plain, "noun", nouns()[plain], words().get(plain) or saying(plain))
-    speaking = words().get(plain) or saying(plain)
+        return LookupResult(
+            plain, "noun", nouns()[plain], marked_names().get(plain) or clauses_with(plain)
+        )
+    speaking = marked_names().get(plain) or clauses_with(plain)
     if speaking:
-        return Found(plain, "word", "", speaking)
+        return LookupResult(plain, "word", "", speaking)
     raise UnknownNameError(unknown("name", name, names(), "malachi-model spec"))
 
 
-def find_all(wanted: Sequence[str]) -> tuple[Found, ...]:
+def find_all(wanted: Sequence[str]) -> tuple[LookupResult, ...]:
     """Look up several names in the specification.
 
     If one of them is only an ordinary word, all plain words are combined into one search. An
@@ -88,29 +92,30 @@ def find_all(wanted: Sequence[str]) -> tuple[Found, ...]:
     """
     parts = [part for each in wanted for part in each.split()]
     plain = [part.lower() for part in parts if _PLAIN.fullmatch(part.lower())]
-    if len(plain) < SEVERAL or not any(_is_mere(each) for each in plain):
+    if len(plain) < SEVERAL or not any(_is_ordinary_word(each) for each in plain):
         return tuple(find(each) for each in wanted)
     named = (each for each in parts if each.lower() not in plain and not _SHORT.fullmatch(each))
-    return (*map(find, named), together(tuple(dict.fromkeys(plain))))
+    return (*map(find, named), search_words(tuple(dict.fromkeys(plain))))
 
 
-def together(plain: Sequence[str]) -> Found:
+def search_words(plain: Sequence[str]) -> LookupResult:
     """Return the clauses that contain the given words; those with the most words come first."""
-    found = {word: dict(weighed(word, with_reasons=True)) for word in plain}
+    found = {word: dict(relevance_scores(word, with_reasons=True)) for word in plain}
     for word, where in found.items():
         if not where:
             raise UnknownNameError(unknown("name", word, names(), "malachi-model spec"))
     counts = {c.id: sum(c.id in where for where in found.values()) for c in clauses()}
     most = max(counts.values())
 
-    def far(clause: Clause) -> int:
+    def sort_key(clause: Clause) -> int:
+        """Return a key that sorts the most relevant clause first."""
         return -sum(where.get(clause.id, 0) for where in found.values())
 
-    best = sorted((each for each in clauses() if counts[each.id] == most), key=far)
-    return Found(" ".join(plain), "words", "", tuple(best))
+    best = sorted((each for each in clauses() if counts[each.id] == most), key=sort_key)
+    return LookupResult(" ".join(plain), "words", "", tuple(best))
 
 
-def _is_mere(word: str) -> bool:
+def _is_ordinary_word(word: str) -> bool:
     """Return whether a word is an ordinary word, and not the name of a function or the like."""
     try:
         return find(word).kind in {"noun", "word"}
@@ -123,7 +128,7 @@ def names() -> tuple[str, ...]:
     found = [*PAGES, *properties()]
     for clause in clauses():
         found += [clause.id, *clause.functions, *clause.commands, *clause.replies]
-    return tuple(dict.fromkeys([*found, *nouns(), *words()]))
+    return tuple(dict.fromkeys([*found, *nouns(), *marked_names()]))
 
 
 def nouns() -> dict[str, str]:
@@ -132,7 +137,7 @@ def nouns() -> dict[str, str]:
     return {noun: line for line in told for noun in _NOUN.findall(line)}
 
 
-def words() -> dict[str, tuple[Clause, ...]]:
+def marked_names() -> dict[str, tuple[Clause, ...]]:
     """Map each name that clauses mark up, such as an option, to the clauses that mention it.
 
     The names are in order of appearance.
@@ -144,14 +149,14 @@ def words() -> dict[str, tuple[Clause, ...]]:
     return {word: tuple(speaking.values()) for word, speaking in found.items()}
 
 
-def saying(word: str) -> tuple[Clause, ...]:
+def clauses_with(word: str) -> tuple[Clause, ...]:
     """Return the clauses whose title or sentence contains any form of a word, titles first."""
-    weights = dict(weighed(word))
+    weights = dict(relevance_scores(word))
     said = (each for each in clauses() if each.id in weights)
     return tuple(sorted(said, key=lambda each: -weights[each.id]))
 
 
-def weighed(word: str, *, with_reasons: bool = False) -> Iterator[tuple[str, int]]:
+def relevance_scores(word: str, *, with_reasons: bool = False) -> Iterator[tuple[str, int]]:
     """Yield the id of each clause that contains any form of a word, with a relevance score."""
     stem = stem_of(word)
     for clause in clauses() if _PLAIN.fullmatch(word) else ():
@@ -174,7 +179,7 @@ def stems_in(clause: Clause) -> tuple[frozenset[str], ...]:
 @cache
 def stem_of(word: str) -> str:
     """Return the stem of an English word: `seal` for seals, sealed and sealing."""
-    stem: str = english().stemWord(word)
+    stem: str = english_stemmer().stemWord(word)
     return stem
 
 
@@ -191,9 +196,11 @@ def spellings(name: str) -> Iterator[str]:
         yield f"is_{plain}"
 
 
-def _page(name: str) -> Found:
-    return Found(name, "page", page(name), tuple(c for c in clauses() if c.chapter == name))
+def _find_chapter(name: str) -> LookupResult:
+    """Return a chapter of the specification with its clauses."""
+    return LookupResult(name, "page", page(name), tuple(c for c in clauses() if c.chapter == name))
 
 
-def _speaking(listed: str, name: str) -> tuple[Clause, ...]:
+def _clauses_listing(listed: str, name: str) -> tuple[Clause, ...]:
+    """Return the clauses that have `name` in their field `listed`."""
     return tuple(clause for clause in clauses() if name in getattr(clause, listed))

@@ -9,16 +9,21 @@ from typing import TYPE_CHECKING, NamedTuple
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.scopes.naming import is_scripted
-from malachi_model.checker.report.counterexamples import shown_by, trace_json
-from malachi_model.checker.report.expectations import Record, record_of, scope_of
-from malachi_model.checker.report.explanations import Explanation, of_defect, of_finding, titled
+from malachi_model.checker.report.counterexamples import displayed_trace, trace_json
+from malachi_model.checker.report.expectations import ExpectedSearch, record_of, scope_of
+from malachi_model.checker.report.explanations import (
+    Explanation,
+    explain_defect,
+    explain_finding,
+    heading_of,
+)
 from malachi_model.checker.report.modes import mode_in_words
 from malachi_model.checker.report.sequence_diagrams import scene_of, sequence_diagram, sequence_svg
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import differences, shown
-from malachi_model.checker.support.processes import side_by_side
+from malachi_model.checker.support.processes import map_in_workers
 
 UNBROKEN = "No named defect or finding breaks it: the tests of the invariants do (tests/spec)."
 
@@ -42,7 +47,7 @@ WIDTH = 110
 """The line width for the facts of an explanation, in characters."""
 
 
-class Row(NamedTuple):
+class FieldChange(NamedTuple):
     """A field of the state that a step changed, with its old and new value."""
 
     place: str
@@ -51,12 +56,12 @@ class Row(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class DisplayedRun:
     """A counterexample prepared for display, as a list of steps and as a diagram."""
 
     words: str = ""
     """A caption that names the defect or finding and its scope."""
-    steps: tuple[tuple[str, tuple[Row, ...]], ...] = ()
+    steps: tuple[tuple[str, tuple[FieldChange, ...]], ...] = ()
     loop: int | None = None
     """If the counterexample ends in an endless loop, the number of steps before that loop."""
     remark: str = ""
@@ -73,24 +78,24 @@ def heading(found: Explanation) -> str:
     return f"{found.name} {found.title}".strip()
 
 
-def lead(found: Explanation) -> Iterator[tuple[str, str]]:
+def facts_before_run(found: Explanation) -> Iterator[tuple[str, str]]:
     """Yield the (label, text) pairs that precede the run: what is required, or what goes wrong."""
     if found.kind == "law":
-        yield "the invariant", found.words + _where(found)
-        yield from _clause(found)
+        yield "the invariant", found.words + _location_suffix(found)
+        yield from _clause_fact(found)
     else:
         yield "the defect" if found.kind == "defect" else "what goes wrong", found.words
         yield from (("what users see", said) for what, said in found.facts if what == "seen as")
 
 
-def background(found: Explanation) -> Iterator[tuple[str, str]]:
+def facts_after_run(found: Explanation) -> Iterator[tuple[str, str]]:
     """Yield the (label, text) pairs that follow the run: the cause, the rule and the code."""
     if found.kind != "law":
         for what, said in found.facts:
             if what != "seen as":
                 yield what, mode_in_words(said) if what == "mode" else said
-        yield "it breaks", f"{found.law.name} [{found.law.clause}]{_where(found)}"
-        yield from _clause(found)
+        yield "it breaks", f"{found.law.name} [{found.law.clause}]{_location_suffix(found)}"
+        yield from _clause_fact(found)
     for name, sentence in found.properties:
         yield "the property", f"{name}: {sentence}"
     for place in found.code:
@@ -104,25 +109,27 @@ def background(found: Explanation) -> Iterator[tuple[str, str]]:
         yield "changed code", place.text() if is_told else f"{place.text()}: {place.said}"
 
 
-def _where(found: Explanation) -> str:
+def _location_suffix(found: Explanation) -> str:
+    """Return the invariant's ` (file:line)`, or an empty string if it is unknown."""
     return "" if found.law_at is None else f" ({found.law_at.file}:{found.law_at.line})"
 
 
-def _clause(found: Explanation) -> Iterator[tuple[str, str]]:
+def _clause_fact(found: Explanation) -> Iterator[tuple[str, str]]:
+    """Yield the (label, text) pair for the invariant's clause, if it has one."""
     if (clause := found.clause) is not None:
         yield "the clause", f"{clause.id} {clause.title}: {clause.sentence}"
 
 
 def sections(found: Explanation) -> Iterator[tuple[str, Sequence[tuple[str, str]]]]:
     """Yield the tables that follow the run, each as a title and its (label, text) pairs."""
-    yield "Background", list(background(found))
+    yield "Background", list(facts_after_run(found))
     if found.grounds:
         yield "Why the protocol allows each step", found.grounds
 
 
-def plain(found: Explanation, told: Told) -> Iterator[str]:
+def plain_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     """Yield an explanation as lines of plain text, with columns aligned by spaces."""
-    yield from plain_facts(heading(found), list(lead(found)))
+    yield from plain_facts(heading(found), list(facts_before_run(found)))
     yield ""
     yield from _plain_run(found, told)
     for title, said in sections(found):
@@ -131,17 +138,18 @@ def plain(found: Explanation, told: Told) -> Iterator[str]:
         yield from ("", DIAGRAM, told.diagram.rstrip("\n"))
 
 
-def _plain_run(found: Explanation, told: Told) -> Iterator[str]:
+def _plain_run(found: Explanation, told: DisplayedRun) -> Iterator[str]:
+    """Yield a counterexample as lines of plain text."""
     if not told.steps:
         yield UNBROKEN
         return
     yield f"{told.words}:"
-    yield from (line for each in told.legend for line in wrapped(each, WIDTH))
+    yield from (line for each in told.legend for line in wrap_text(each, WIDTH))
     for number, (phrase, rows) in enumerate(told.steps, 1):
         if told.loop == number - 1:
             yield FOREVER
         yield f"{number}. {phrase}"
-        yield from columns(rows)
+        yield from change_lines(rows)
     if told.remark:
         yield told.remark
     yield f"This breaks {found.law.name} [{found.law.clause}]: {found.law.sentence}"
@@ -153,17 +161,17 @@ def plain_facts(title: str, said: Sequence[tuple[str, str]]) -> Iterator[str]:
     yield title
     width = max(len(what) for what, _ in said)
     for what, text in said:
-        first, *more = wrapped(text, WIDTH - width)
+        first, *more = wrap_text(text, WIDTH - width)
         yield f"  {what:<{width}}  {first}"
         yield from (f"  {'':<{width}}  {line}" for line in more)
 
 
-def wrapped(text: str, width: int) -> list[str]:
+def wrap_text(text: str, width: int) -> list[str]:
     """Wrap a string to `width` columns, breaking only at whitespace."""
     return wrap(text, width, break_long_words=False, break_on_hyphens=False) or [""]
 
 
-def columns(rows: tuple[Row, ...]) -> Iterator[str]:
+def change_lines(rows: tuple[FieldChange, ...]) -> Iterator[str]:
     """Yield the aligned lines of a table of the fields that a step changed."""
     if not rows:
         yield "     nothing changes"
@@ -173,26 +181,28 @@ def columns(rows: tuple[Row, ...]) -> Iterator[str]:
         yield f"     {row.place:<{place}}  {row.before:<{before}}  ->  {row.after}"
 
 
-def markdown(found: Explanation, told: Told) -> str:
+def markdown(found: Explanation, told: DisplayedRun) -> str:
     """Return an explanation and its counterexample as a Markdown page."""
-    return "\n".join(_page(found, told)) + "\n"
+    return "\n".join(_markdown_lines(found, told)) + "\n"
 
 
 def markdown_facts(title: str, said: Iterable[tuple[str, str]], level: int = 1) -> Iterator[str]:
     """Yield a Markdown heading, and below it a table of labelled facts."""
-    yield from (f"{'#' * level} {cell(title)}", "", "| | |", "| --- | --- |")
-    yield from (f"| {what} | {cell(text)} |" for what, text in said)
+    yield from (f"{'#' * level} {escape_cell(title)}", "", "| | |", "| --- | --- |")
+    yield from (f"| {what} | {escape_cell(text)} |" for what, text in said)
 
 
-def _page(found: Explanation, told: Told) -> Iterator[str]:
-    yield from markdown_facts(heading(found), lead(found))
+def _markdown_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
+    """Yield the lines of an explanation's Markdown page."""
+    yield from markdown_facts(heading(found), facts_before_run(found))
     yield ""
     yield from _markdown_run(found, told)
     for title, said in sections(found):
         yield from ("", *markdown_facts(title, said, level=2))
 
 
-def _markdown_run(found: Explanation, told: Told) -> Iterator[str]:
+def _markdown_run(found: Explanation, told: DisplayedRun) -> Iterator[str]:
+    """Yield a counterexample as lines of Markdown."""
     if not told.steps:
         yield UNBROKEN
         return
@@ -203,18 +213,18 @@ def _markdown_run(found: Explanation, told: Told) -> Iterator[str]:
         if told.loop == number - 1:
             yield FOREVER
             yield ""
-        yield f"{number}. {cell(phrase)}"
+        yield f"{number}. {escape_cell(phrase)}"
         if rows:
             yield ""
             yield "    | place | before | after |"
             yield "    | --- | --- | --- |"
         for row in rows:
-            yield f"    | {' | '.join(map(cell, row))} |"
+            yield f"    | {' | '.join(map(escape_cell, row))} |"
     yield ""
     if told.remark:
         yield told.remark
         yield ""
-    yield f"This breaks `{found.law.name}` [{found.law.clause}]: {cell(found.law.sentence)}"
+    yield f"This breaks `{found.law.name}` [{found.law.clause}]: {escape_cell(found.law.sentence)}"
     yield ""
     yield "```mermaid"
     yield told.diagram.rstrip("\n")
@@ -223,19 +233,19 @@ def _markdown_run(found: Explanation, told: Told) -> Iterator[str]:
     yield f"See it again: `{told.again}`"
 
 
-def cell(text: str) -> str:
+def escape_cell(text: str) -> str:
     """Escape a string for a Markdown table cell."""
     plain_text = text.replace("\\", "\\\\").replace("|", "\\|").replace("<", "&lt;")
     return plain_text.replace("*", "\\*").replace("_", "\\_")
 
 
-def told_of(found: Explanation, record: Record, trace: Trace) -> Told:
+def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> DisplayedRun:
     """Prepare a counterexample for display: its steps and its sequence diagram."""
     scope, law = scope_of(record), trace.law
     scene = scene_of(record.build(), trace, scope.roles)
     notes = [f"breaks {law.name} [{law.clause}]"]
     notes += [] if trace.loop is None else [f"from step {trace.loop + 1} on it goes round for ever"]
-    example = f"An example that breaks it: {titled(record.name, record.title)}"
+    example = f"An example that breaks it: {heading_of(record.name, record.title)}"
     caption = example if found.kind == "law" else "The shortest run"
     # `defects` shows a fault in its own scope, where it may break another invariant.
     is_listed = record.kind != "defect" or found.shown_by in DEFECTS
@@ -243,19 +253,19 @@ def told_of(found: Explanation, record: Record, trace: Trace) -> Told:
     legend = [NAMES] if is_scripted(record.scope) else []
     legend += [POSITIONS] if any("is asked" in move.label for move in trace.moves) else []
     legend += [SETTLING] if any("things settle" in move.label for move in trace.moves) else []
-    return Told(
+    return DisplayedRun(
         words=f"{caption}, in the scope {record.scope}",
-        steps=tuple(rows(shown_by(scope, trace))),
+        steps=tuple(step_changes(displayed_trace(scope, trace))),
         loop=trace.loop,
         remark=trace.remark,
         diagram=sequence_diagram(scene, notes),
         again=f"malachi-model {again}",
-        trace=trace_json(shown_by(scope, trace)),
+        trace=trace_json(displayed_trace(scope, trace)),
         legend=tuple(legend),
     )
 
 
-def as_json(found: Explanation, told: Told) -> dict[str, object]:
+def as_json(found: Explanation, told: DisplayedRun) -> dict[str, object]:
     """Return an explanation and its counterexample as one JSON object."""
     clause, law_at = found.clause, found.law_at
     return {
@@ -283,14 +293,16 @@ def as_json(found: Explanation, told: Told) -> dict[str, object]:
     }
 
 
-def rows(trace: Trace) -> Iterator[tuple[str, tuple[Row, ...]]]:
+def step_changes(trace: Trace) -> Iterator[tuple[str, tuple[FieldChange, ...]]]:
     """Yield the label of each step of a trace, with a row for each field that it changed."""
     states = [trace.initial, *(move.parts for move in trace.moves)]
     for move, (before, after) in zip(trace.moves, pairwise(states), strict=True):
         changed = (each for name in before for each in differences(before[name], after[name], name))
         yield (
             move.label,
-            tuple(Row(each.path, shown(each.before), shown(each.after)) for each in changed),
+            tuple(
+                FieldChange(each.path, shown(each.before), shown(each.after)) for each in changed
+            ),
         )
 
 
@@ -298,7 +310,7 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
 
-def drawn_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["RenderableType"]:
+def rich_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["RenderableType"]:
     """Yield a title and a table of labelled facts as Rich renderables, for a terminal."""
     from rich.table import Table  # noqa: PLC0415 - not needed in a pipe, and slow to import
     from rich.text import Text  # noqa: PLC0415
@@ -310,20 +322,21 @@ def drawn_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["Render
     yield table
 
 
-def drawn(found: Explanation, told: Told) -> Iterator["RenderableType"]:
+def rich_explanation(found: Explanation, told: DisplayedRun) -> Iterator["RenderableType"]:
     """Yield an explanation as Rich renderables, with tables, for a terminal."""
     from rich.text import Text  # noqa: PLC0415 - not needed in a pipe, and slow to import
 
-    yield from drawn_facts(heading(found), lead(found))
+    yield from rich_facts(heading(found), facts_before_run(found))
     yield ""
-    yield from _drawn_run(found, told)
+    yield from _rich_run(found, told)
     for title, said in sections(found):
-        yield from ("", *drawn_facts(title, said))
+        yield from ("", *rich_facts(title, said))
     if told.steps:
         yield from ("", Text(DIAGRAM), Text(told.diagram.rstrip("\n")))
 
 
-def _drawn_run(found: Explanation, told: Told) -> Iterator["RenderableType"]:
+def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableType"]:
+    """Yield a counterexample as Rich renderables."""
     # Only here: a pipe needs none of it, and it is slow to import.
     from rich.padding import Padding  # noqa: PLC0415
     from rich.table import Table  # noqa: PLC0415
@@ -350,7 +363,7 @@ def _drawn_run(found: Explanation, told: Told) -> Iterator["RenderableType"]:
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class FieldRow:
     """One row of a state table: a field and its value."""
 
     place: str
@@ -363,40 +376,44 @@ class Line:
 class StateTables:
     """All states of a trace, as tables of fields and values."""
 
-    states: tuple[tuple[Line, ...], ...]
+    states: tuple[tuple[FieldRow, ...], ...]
     """One table per state, the initial one first.
 
     All have the same rows: the fields that some step changes.
     """
-    still: tuple[Line, ...]
+    still: tuple[FieldRow, ...]
     """The fields of the state that keep their value during the whole trace."""
 
 
 def state_tables(trace: Trace) -> StateTables:
     """Return the states of a trace as tables of fields and values.
 
-    The trace's states must already be in display form, as `shown_by` returns them.
+    The trace's states must already be in display form, as `displayed_trace` returns them.
     """
-    states = [texts(parts) for parts in (trace.initial, *(move.parts for move in trace.moves))]
+    states = [
+        field_texts(parts) for parts in (trace.initial, *(move.parts for move in trace.moves))
+    ]
     # In some worlds a place is there only for a while.
     places = list(dict.fromkeys(place for state in states for place in state))
     moving = [each for each in places if len({state.get(each, "") for state in states}) > 1]
-    first = tuple(Line(place, states[0].get(place, "")) for place in moving)
-    later = (tuple(lines(moving, *ends)) for ends in pairwise(states))
-    still = (Line(place, states[0][place]) for place in places if place not in moving)
+    first = tuple(FieldRow(place, states[0].get(place, "")) for place in moving)
+    later = (tuple(field_rows(moving, *ends)) for ends in pairwise(states))
+    still = (FieldRow(place, states[0][place]) for place in places if place not in moving)
     return StateTables((first, *later), tuple(still))
 
 
-def texts(parts: Parts) -> dict[str, str]:
+def field_texts(parts: Parts) -> dict[str, str]:
     """Return each field of a state as a string."""
     return {name: shown(value) for name, value in parts.items()}
 
 
-def lines(places: list[str], before: dict[str, str], after: dict[str, str]) -> Iterator[Line]:
+def field_rows(
+    places: list[str], before: dict[str, str], after: dict[str, str]
+) -> Iterator[FieldRow]:
     """Yield a table row for each field, with its new value and its old one if it changed."""
     for place in places:
         old, new = before.get(place, ""), after.get(place, "")
-        yield Line(place, new, None if old == new else old)
+        yield FieldRow(place, new, None if old == new else old)
 
 
 @dataclass(frozen=True, slots=True)
@@ -404,29 +421,30 @@ class Story:
     """An explanation with its counterexample, ready for a page of the site."""
 
     found: Explanation
-    told: Told
+    told: DisplayedRun
     svg: str
     tables: StateTables
     trace: Trace
 
     @property
-    def record(self) -> Record:
-        """The defect or finding that was searched for the counterexample, as a `Record`."""
+    def record(self) -> ExpectedSearch:
+        """The defect or finding that was searched for the counterexample, as a `ExpectedSearch`."""
         return record_behind(self.found)
 
 
-def everything() -> tuple[Explanation, ...]:
+def all_explanations() -> tuple[Explanation, ...]:
     """Return the explanations of all defects and all findings."""
-    return (*map(of_defect, DEFECTS), *map(of_finding, FINDINGS))
+    return (*map(explain_defect, DEFECTS), *map(explain_finding, FINDINGS))
 
 
 def stories(chosen: Sequence[Explanation], workers: int = 2) -> Iterator[Story]:
     """Search in parallel for the counterexample of each explanation, and yield each when ready."""
-    for index, made in side_by_side(_searched, chosen, workers):
+    for index, made in map_in_workers(_search_story, chosen, workers):
         yield Story(chosen[index], *made)
 
 
-def _searched(found: Explanation) -> tuple[Told, str, StateTables, Trace]:
+def _search_story(found: Explanation) -> tuple[DisplayedRun, str, StateTables, Trace]:
+    """Search for an explanation's counterexample, and return the fields of its `Story`."""
     trace = search(record_behind(found).build()).trace
     assert trace is not None, f"{found.name} is pinned to a trace"
     story = story_of(found, trace)
@@ -442,11 +460,11 @@ def story_of(found: Explanation, trace: Trace) -> Story:
     svg = sequence_svg(
         scene_of(record.build(), trace, scope.roles), f"{record.name} {record.title}", notes
     )
-    tables = state_tables(shown_by(scope, trace))
-    return Story(found, told_of(found, record, trace), svg, tables, trace)
+    tables = state_tables(displayed_trace(scope, trace))
+    return Story(found, displayed_run(found, record, trace), svg, tables, trace)
 
 
-def record_behind(found: Explanation) -> Record:
+def record_behind(found: Explanation) -> ExpectedSearch:
     """Return the defect or finding whose search gives an explanation's counterexample."""
     assert found.shown_by is not None, f"{found.name} shows itself"
     return record_of(found.shown_by)

@@ -15,14 +15,14 @@ from functools import partial
 from types import BuiltinFunctionType, CodeType, FunctionType, MethodType, ModuleType
 from typing import Literal, NamedTuple, cast
 
-from malachi_model.checker.search.contract import call, faults_of, fresh, kinds, labels, why_mutable
+from malachi_model.checker.search.contract import call, clone, flaws_of, labels, types, why_mutable
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.tables import (
-    judges_step,
+    applies_to_step,
     run_rule,
-    shut_out,
-    step_law_holds,
+    step_invariant_holds,
     truth,
+    wrong_guard_text,
 )
 from malachi_model.checker.support.errors import ModelError
 
@@ -39,7 +39,7 @@ Kind = Literal[
 ]
 
 
-class Complaint(NamedTuple):
+class AuditError(NamedTuple):
     """One error that the audit found in a model, such as a rule that reads undeclared state."""
 
     kind: Kind
@@ -48,17 +48,17 @@ class Complaint(NamedTuple):
     text: str
 
 
-class Complaints:
+class AuditErrors:
     """The errors that the audit found in a model: one of each kind per step or invariant."""
 
     def __init__(self) -> None:
-        self._found: dict[tuple[Kind, str], Complaint] = {}
+        self._found: dict[tuple[Kind, str], AuditError] = {}
 
     def add(self, kind: Kind, who: str, text: str) -> None:
         """Record an error in the step or invariant `who`; a second one of this kind is ignored."""
-        self._found.setdefault((kind, who), Complaint(kind, who, text))
+        self._found.setdefault((kind, who), AuditError(kind, who, text))
 
-    def all(self) -> tuple[Complaint, ...]:
+    def all(self) -> tuple[AuditError, ...]:
         """Return the errors in the order in which the audit found them."""
         return tuple(self._found.values())
 
@@ -67,7 +67,7 @@ class UndeclaredReadError(Exception):
     """An invariant of a step accessed a state variable that the step neither reads nor writes."""
 
 
-class Declared(Mapping[str, Hashable]):
+class DeclaredVariables(Mapping[str, Hashable]):
     """The state variables that a step declares. Accessing others raises UndeclaredReadError."""
 
     def __init__(self, parts: Parts) -> None:
@@ -93,7 +93,7 @@ Ask = Callable[..., Answer]
 FAILED = False, ()
 
 
-class Asked(NamedTuple):
+class AuditedCall(NamedTuple):
     """One recorded call of a model function, with its result."""
 
     who: str
@@ -102,17 +102,17 @@ class Asked(NamedTuple):
     answer: Answer
 
 
-class Questions:
+class CallAuditor:
     """Calls a model's rules and predicates, and checks that they are deterministic.
 
     Each call is made twice and cached, and all calls can be repeated later in another order.
     """
 
-    def __init__(self, complaints: Complaints) -> None:
+    def __init__(self, complaints: AuditErrors) -> None:
         self._complaints = complaints
-        self._asked: dict[tuple[str, tuple[int, ...]], Asked | None] = {}
+        self._asked: dict[tuple[str, tuple[int, ...]], AuditedCall | None] = {}
 
-    def answer(
+    def evaluate(
         self,
         who: str,
         key: tuple[int, ...],
@@ -129,23 +129,23 @@ class Questions:
         asked = who, key
         if asked not in self._asked:
             self._asked[asked] = None
-            twins = tuple(map(fresh, arguments))
-            said = self._ask(who, ask, arguments)
-            self._look_for_writes(who, names, arguments, twins)
+            twins = tuple(map(clone, arguments))
+            said = self._try_call(who, ask, arguments)
+            self._check_unmodified(who, names, arguments, twins)
             if said is not None:
-                self._asked[asked] = Asked(who, ask, arguments, said)
-                self._compare(who, said, self._ask(who, ask, twins), "answers differently")
+                self._asked[asked] = AuditedCall(who, ask, arguments, said)
+                self._compare(who, said, self._try_call(who, ask, twins), "answers differently")
         known = self._asked[asked]
         return None if known is None else known.answer
 
-    def ask_again(self, seed: int, most: int) -> None:
+    def repeat_calls(self, seed: int, most: int) -> None:
         """Repeat the recorded calls in shuffled order, to detect reads of undeclared state."""
         asked = list(filter(None, self._asked.values()))
         random.Random(seed).shuffle(asked)  # noqa: S311 - any other order will do
         for who, ask, arguments, answer in asked[:most]:
-            self._compare(who, answer, self._ask(who, ask, arguments), "undeclared read")
+            self._compare(who, answer, self._try_call(who, ask, arguments), "undeclared read")
 
-    def _ask(self, who: str, ask: Ask, arguments: Sequence[object]) -> Answer | None:
+    def _try_call(self, who: str, ask: Ask, arguments: Sequence[object]) -> Answer | None:
         try:
             return ask(*arguments)
         except ModelError as error:
@@ -157,12 +157,8 @@ class Questions:
                 self._complaints.add(kind, who, str(error))
             return None
 
-    def _look_for_writes(
-        self,
-        who: str,
-        names: Sequence[str],
-        arguments: Sequence[object],
-        twins: Sequence[object],
+    def _check_unmodified(
+        self, who: str, names: Sequence[str], arguments: Sequence[object], twins: Sequence[object]
     ) -> None:
         for name, value, twin in zip(names, arguments, twins, strict=True):
             if value != twin:
@@ -170,34 +166,34 @@ class Questions:
                 self._complaints.add("undeclared write", who, text)
 
     def _compare(self, who: str, first: Answer, second: Answer | None, kind: Kind) -> None:
-        if second is None or (first == second and kinds(first) == kinds(second)):
+        if second is None or (first == second and types(first) == types(second)):
             return
         when = "equal values" if kind == "answers differently" else "the same values, later"
-        text = f"{who} answers {_said(first)}, and for {when} {_said(second)}"
+        text = f"{who} answers {_format_result(first)}, and for {when} {_format_result(second)}"
         self._complaints.add(kind, who, text)
 
 
-def _said(answer: Answer) -> str:
+def _format_result(answer: Answer) -> str:
     return str(answer) if isinstance(answer, bool) else labels(answer)
 
 
-class Holding(NamedTuple):
+class HeldObject(NamedTuple):
     """A mutable object that a rule can access, and that could hold hidden state."""
 
     name: str
     value: object
 
 
-def holdings(rule: object) -> tuple[Holding, ...]:
+def mutable_objects(rule: object) -> tuple[HeldObject, ...]:
     """Return the mutable objects that a rule can access, directly or through its helpers.
 
     Only helper functions in the rule's own package are inspected.
     """
-    found: dict[int, Holding] = {}
+    found: dict[int, HeldObject] = {}
     for each in _reachable_functions(rule):
-        for name, value in _held(each):
+        for name, value in _references(each):
             if not _is_callable(value) and why_mutable(value) is not None:
-                found.setdefault(id(value), Holding(name, value))
+                found.setdefault(id(value), HeldObject(name, value))
     return tuple(found.values())
 
 
@@ -210,7 +206,7 @@ def outside_writes(rule: object) -> tuple[str, ...]:
         str(each.argval)
         for function in _reachable_functions(rule)
         if isinstance(function, FunctionType)
-        for code in _codes(function.__code__)
+        for code in _code_objects(function.__code__)
         for each in dis.get_instructions(code)
         if each.opname in {"STORE_GLOBAL", "DELETE_GLOBAL"}
         or (each.opname == "STORE_DEREF" and each.argval in function.__code__.co_freevars)
@@ -218,7 +214,7 @@ def outside_writes(rule: object) -> tuple[str, ...]:
     return tuple(dict.fromkeys(names))
 
 
-def photograph(value: object) -> bytes:
+def snapshot(value: object) -> bytes:
     """Return a snapshot of a mutable object as bytes, to compare with a later snapshot."""
     try:
         with warnings.catch_warnings(action="ignore"):
@@ -229,17 +225,17 @@ def photograph(value: object) -> bytes:
 
 def _reachable_functions(rule: object) -> list[object]:
     """Return a rule and all functions of the same package that it can call."""
-    package, found, waiting = _package(rule), [rule], [rule]
+    package, found, waiting = _package_of(rule), [rule], [rule]
     while waiting:
-        for _, value in _held(waiting.pop()):
-            is_near = _is_callable(value) and _package(value) == package
+        for _, value in _references(waiting.pop()):
+            is_near = _is_callable(value) and _package_of(value) == package
             if is_near and not any(value is each for each in found):
                 found.append(value)
                 waiting.append(value)
     return found
 
 
-def _held(each: object) -> Iterator[tuple[str, object]]:
+def _references(each: object) -> Iterator[tuple[str, object]]:
     if isinstance(each, partial):
         yield getattr(each.func, "__name__", "function"), each.func
         yield from ((f"argument {place}", value) for place, value in enumerate(each.args))
@@ -248,13 +244,13 @@ def _held(each: object) -> Iterator[tuple[str, object]]:
         yield "self", each.__self__
         yield each.__func__.__name__, each.__func__
     elif isinstance(each, FunctionType):
-        yield from _held_by_function(each)
+        yield from _function_references(each)
     else:
         yield "self", each
         yield "__call__", getattr(type(each), "__call__", None)  # noqa: B004 - it is what runs
 
 
-def _held_by_function(function: FunctionType) -> Iterator[tuple[str, object]]:
+def _function_references(function: FunctionType) -> Iterator[tuple[str, object]]:
     code = function.__code__
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
         try:
@@ -263,23 +259,23 @@ def _held_by_function(function: FunctionType) -> Iterator[tuple[str, object]]:
             continue
     yield from (("a default", value) for value in function.__defaults__ or ())
     yield from (function.__kwdefaults__ or {}).items()
-    names = {name for inner in _codes(code) for name in inner.co_names}
+    names = {name for inner in _code_objects(code) for name in inner.co_names}
     for name in sorted(names & function.__globals__.keys()):
         yield name, function.__globals__[name]
 
 
-def _codes(code: CodeType) -> Iterator[CodeType]:
+def _code_objects(code: CodeType) -> Iterator[CodeType]:
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _codes(constant)
+            yield from _code_objects(constant)
 
 
 def _is_callable(value: object) -> bool:
     return isinstance(value, FunctionType | MethodType | partial | BuiltinFunctionType | ModuleType)
 
 
-def _package(value: object) -> str:
+def _package_of(value: object) -> str:
     while isinstance(value, partial):
         value = value.func
     name = str(getattr(value, "__module__", None))
@@ -293,55 +289,55 @@ State = tuple[Hashable, ...]
 Numbers = tuple[int, ...]
 
 
-def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple[Complaint, ...]:
+def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple[AuditError, ...]:
     """Check that a model's rules are pure, and read and write only what they declare.
 
     Returns the errors found in the first `max_states` states, instead of raising them. The seed
     chooses the order in which all calls are repeated.
     """
-    complaints = Complaints()
-    for who, text in faults_of(model):
+    complaints = AuditErrors()
+    for who, text in flaws_of(model):
         complaints.add("names", who, text)
     if complaints.all():
         return complaints.all()
     try:
-        call(f"looking into {model.name}", _look, model, complaints, max_states, seed)
+        call(f"looking into {model.name}", _audit_states, model, complaints, max_states, seed)
     except ModelError as error:
         complaints.add("fails", model.name, str(error))
     return complaints.all()
 
 
-def _look(model: Model, complaints: Complaints, max_states: int, seed: int) -> None:
-    watched = _holdings(model, complaints)
-    walk = _Walk(model, complaints)
+def _audit_states(model: Model, complaints: AuditErrors, max_states: int, seed: int) -> None:
+    watched = _snapshots(model, complaints)
+    walk = _AuditWalk(model, complaints)
     walk.run(max_states)
-    walk.questions.ask_again(seed, MAX_ASKED_AGAIN)
+    walk.questions.repeat_calls(seed, MAX_ASKED_AGAIN)
     for who, holding, before in watched:
-        if photograph(holding.value) != before:
+        if snapshot(holding.value) != before:
             text = f"{who} can reach {holding.name}, which changes while rules run"
             complaints.add("undeclared read", who, text)
 
 
-def _holdings(model: Model, complaints: Complaints) -> list[tuple[str, Holding, bytes]]:
+def _snapshots(model: Model, complaints: AuditErrors) -> list[tuple[str, HeldObject, bytes]]:
     found = []
-    for who, function in _functions(model):
+    for who, function in _model_functions(model):
         for name in outside_writes(function):
             text = f"{who} assigns to {name}, which lies outside of it"
             complaints.add("undeclared write", who, text)
-        found += [(who, held, photograph(held.value)) for held in holdings(function)]
+        found += [(who, held, snapshot(held.value)) for held in mutable_objects(function)]
     return found
 
 
-def _functions(model: Model) -> Iterator[tuple[str, object]]:
+def _model_functions(model: Model) -> Iterator[tuple[str, object]]:
     yield from ((f"step {step.name}", step.rule) for step in model.steps)
     for step in model.steps:
         if step.guard is not None:
             yield f"the guard of step {step.name}", step.guard.holds
     yield from ((f"the step invariant {law.name}", law.holds) for law in model.step_laws)
-    yield from ((who, function) for who, function, _ in _judges(model))
+    yield from ((who, function) for who, function, _ in _predicates(model))
 
 
-def _judges(model: Model) -> Iterator[tuple[str, Callable[..., bool], Sequence[str]]]:
+def _predicates(model: Model) -> Iterator[tuple[str, Callable[..., bool], Sequence[str]]]:
     yield from ((f"the invariant {law.name}", law.holds, law.reads) for law in model.laws)
     yield from ((f"the goal {goal.name}", goal.reached, goal.reads) for goal in model.goals)
     yield from ((f"the limit of {each.bound}", each.is_hit, each.reads) for each in model.limits)
@@ -353,26 +349,26 @@ def _judges(model: Model) -> Iterator[tuple[str, Callable[..., bool], Sequence[s
         yield "the accepting states", model.accepting.accepts, model.accepting.reads
 
 
-class _Walk:
+class _AuditWalk:
     """Visits the first states of a model for the audit, and gives each value in them an id."""
 
-    def __init__(self, model: Model, complaints: Complaints) -> None:
-        self.questions = Questions(complaints)
+    def __init__(self, model: Model, complaints: AuditErrors) -> None:
+        self.questions = CallAuditor(complaints)
         self._model, self._complaints = model, complaints
         self._names = tuple(model.initial)
         self._numbers: dict[tuple[str, Hashable], int] = {}
         self._values: dict[str, list[Hashable]] = {name: [] for name in self._names}
         self._judges = [
-            (who, _judging(who, function), reads) for who, function, reads in _judges(model)
+            (who, _evaluator(who, function), reads) for who, function, reads in _predicates(model)
         ]
         self._step_laws = [
-            (step, [law for law in model.step_laws if judges_step(law, step)])
+            (step, [law for law in model.step_laws if applies_to_step(law, step)])
             for step in model.steps
         ]
         self._outcomes: dict[tuple[str, Numbers], list[Numbers]] = {}
 
     def run(self, max_states: int) -> None:
-        found = self._numbered(
+        found = self._value_ids(
             "the initial state", self._names, tuple(self._model.initial.values())
         )
         if found is None:
@@ -380,76 +376,76 @@ class _Walk:
         known, queue = {found}, [found]
         for state in queue:
             numbers = dict(zip(self._names, state, strict=True))
-            for after in self._afters(numbers):
+            for after in self._successors(numbers):
                 if after not in known and len(known) < max_states:
                     known.add(after)
                     queue.append(after)
             for who, ask, reads in self._judges:
                 read = tuple(numbers[name] for name in reads)
-                self.questions.answer(who, read, ask, reads, self._valued(reads, read))
+                self.questions.evaluate(who, read, ask, reads, self._values_of(reads, read))
 
-    def _afters(self, numbers: dict[str, int]) -> Iterator[Numbers]:
+    def _successors(self, numbers: dict[str, int]) -> Iterator[Numbers]:
         for step, laws in self._step_laws:
             read = tuple(numbers[name] for name in step.reads)
             outcomes = self._outcomes.get((step.name, read))
             if outcomes is None:
-                outcomes = self._outcomes[step.name, read] = self._learned(step, laws, read)
+                outcomes = self._outcomes[step.name, read] = self._check_step(step, laws, read)
             for written in outcomes:
                 yield tuple((numbers | dict(zip(step.writes, written, strict=True))).values())
 
-    def _learned(self, step: Step, laws: list[StepLaw], read: Numbers) -> list[Numbers]:
+    def _check_step(self, step: Step, laws: list[StepLaw], read: Numbers) -> list[Numbers]:
         """Compute a step's outcomes, check them, and evaluate the step invariants on them."""
-        who, values = f"step {step.name}", self._valued(step.reads, read)
-        answer = self.questions.answer(who, read, partial(_outcomes_of, step), step.reads, values)
+        who, values = f"step {step.name}", self._values_of(step.reads, read)
+        answer = self.questions.evaluate(who, read, partial(_outcomes_of, step), step.reads, values)
         if answer and step.guard is not None:
-            self._hold_guard(step, step.guard, dict(zip(step.reads, read, strict=True)), answer)
+            self._check_guard(step, step.guard, dict(zip(step.reads, read, strict=True)), answer)
         written = []
         for outcome in cast("Sequence[Outcome]", answer or ()):
             if type(outcome.label) is not str:
                 text = f"{who} labels an outcome {outcome.label!r}, which is no text"
                 self._complaints.add("wrong shape", who, text)
-            numbers = self._numbered(who, step.writes, outcome.values)
+            numbers = self._value_ids(who, step.writes, outcome.values)
             if numbers is not None:
                 written.append(numbers)
                 for law in laws:
                     asked = f"the step invariant {law.name}, asked of {step.name},"
                     names, both = (*step.reads, *step.writes), (*values, *outcome.values)
-                    ask = _step_judging(law, step)
-                    self.questions.answer(asked, (*read, *numbers), ask, names, both)
+                    ask = _step_invariant_caller(law, step)
+                    self.questions.evaluate(asked, (*read, *numbers), ask, names, both)
         return written
 
-    def _hold_guard(
+    def _check_guard(
         self, step: Step, guard: Guard, numbers: dict[str, int], answer: Answer
     ) -> None:
         """Record a complaint if a guard disables a step although its rule has outcomes."""
         who, read = f"the guard of step {step.name}", tuple(numbers[part] for part in guard.reads)
-        values = self._valued(guard.reads, read)
-        said = self.questions.answer(who, read, _judging(who, guard.holds), guard.reads, values)
+        values = self._values_of(guard.reads, read)
+        said = self.questions.evaluate(who, read, _evaluator(who, guard.holds), guard.reads, values)
         if said is False:
-            text = shut_out(step.name, cast("Sequence[Outcome]", answer))
+            text = wrong_guard_text(step.name, cast("Sequence[Outcome]", answer))
             self._complaints.add("shuts out", who, text)
 
-    def _valued(self, names: Sequence[str], numbers: Numbers) -> State:
+    def _values_of(self, names: Sequence[str], numbers: Numbers) -> State:
         return tuple(
             self._values[name][number] for name, number in zip(names, numbers, strict=True)
         )
 
-    def _numbered(self, who: str, names: Sequence[str], values: State) -> Numbers | None:
+    def _value_ids(self, who: str, names: Sequence[str], values: State) -> Numbers | None:
         """Return the ids of the values of the named state variables; None if one is unhashable."""
         numbers = [
-            self._number_told(who, name, value) for name, value in zip(names, values, strict=True)
+            self._checked_id(who, name, value) for name, value in zip(names, values, strict=True)
         ]
         return tuple(cast("list[int]", numbers)) if None not in numbers else None
 
-    def _number_told(self, who: str, part: str, value: Hashable) -> int | None:
+    def _checked_id(self, who: str, part: str, value: Hashable) -> int | None:
         asked = f"{who}: the value of {part}"
         try:
-            return cast("int | None", call(asked, self._number, who, part, value))
+            return cast("int | None", call(asked, self._value_id, who, part, value))
         except ModelError as error:
             self._complaints.add("fails", who, str(error))
             return None
 
-    def _number(self, who: str, part: str, value: Hashable) -> int | None:
+    def _value_id(self, who: str, part: str, value: Hashable) -> int | None:
         """Return the id of a state variable's value, or None if the value is unhashable.
 
         Records an error if the value is mutable, or equals an earlier value of another type.
@@ -463,7 +459,7 @@ class _Walk:
         number = self._numbers.setdefault((part, value), len(values))
         if number == len(values):
             values.append(value)
-        elif kinds(values[number]) != kinds(value):
+        elif types(values[number]) != types(value):
             text = f"{who}: {part} takes {value!r}, equal to a value of another kind it has taken"
             self._complaints.add("two kinds of equal", who, text)
         return number
@@ -481,17 +477,17 @@ def _outcomes_of(step: Step, *values: Hashable) -> Sequence[Outcome]:
     return run_rule(step, values)
 
 
-def _judging(who: str, function: Callable[..., bool]) -> Ask:
+def _evaluator(who: str, function: Callable[..., bool]) -> Ask:
     def ask(*values: Hashable) -> bool:
         return truth(who, call(who, function, *values))
 
     return ask
 
 
-def _step_judging(law: StepLaw, step: Step) -> Ask:
+def _step_invariant_caller(law: StepLaw, step: Step) -> Ask:
     def ask(*values: Hashable) -> bool:
         before = dict(zip(step.reads, values, strict=False))
         after = before | dict(zip(step.writes, values[len(before) :], strict=True))
-        return step_law_holds(law, step, Declared(before), Declared(after))
+        return step_invariant_holds(law, step, DeclaredVariables(before), DeclaredVariables(after))
 
     return ask

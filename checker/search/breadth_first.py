@@ -9,7 +9,7 @@ reads: see `tables`.
 from array import array
 from dataclasses import replace
 
-from malachi_model.checker.search.evaluation import Judges, Tally, report_of
+from malachi_model.checker.search.evaluation import Evaluation, SearchSize, report_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import (
     STATES_BETWEEN_LOOKS,
@@ -20,8 +20,8 @@ from malachi_model.checker.search.report import (
     Trace,
     collector_paused,
 )
-from malachi_model.checker.search.tables import Breach, Entries, Row, Tables
-from malachi_model.checker.search.traces import first_move, trace_along
+from malachi_model.checker.search.tables import Entries, Row, StepViolation, Tables
+from malachi_model.checker.search.traces import first_move, trace_through
 
 
 class Search:
@@ -31,9 +31,9 @@ class Search:
     is_reduced = False
     """Whether the search stores only one representative of several equivalent states."""
 
-    def __init__(self, model: Model, limits: Limits, judges: Judges | None = None) -> None:
+    def __init__(self, model: Model, limits: Limits, judges: Evaluation | None = None) -> None:
         self.limits = limits
-        self.judges = judges or Judges(Tables(model))
+        self.judges = judges or Evaluation(Tables(model))
         self.tables = self.judges.tables
         self.rows: list[Row] = [self.tables.initial]
         self.seen = {self.tables.initial}
@@ -42,7 +42,7 @@ class Search:
         self.transitions = 0
         self.layers = [0]
         """For each depth, the index in `rows` of the first state at that depth."""
-        self.breach: tuple[int, Breach] | None = None
+        self.breach: tuple[int, StepViolation] | None = None
         self.stopped_by: str | None = None
         self.successors = self.tables.successors()
         self._origins = [self.successors.nothing]
@@ -59,18 +59,18 @@ class Search:
         layer.
         """
         try:
-            return self._run(most)
+            return self._search_layers(most)
         except MemoryError:
-            self.run_out_of_memory()
+            self.stop_out_of_memory()
             return True
 
-    def run_out_of_memory(self) -> None:
+    def stop_out_of_memory(self) -> None:
         """Mark the search as stopped for lack of memory, and free its visited set."""
         self.stopped_by = "memory"
         self.seen.clear()
         self._origins.clear()
 
-    def _run(self, most: int | None) -> bool:
+    def _search_layers(self, most: int | None) -> bool:
         while not self.is_broken():
             layer_end = len(self.rows)
             if self.layers[-1] == layer_end or not self._expand_layer(layer_end):
@@ -82,7 +82,7 @@ class Search:
 
     def is_broken(self) -> bool:
         """Check the invariants on the deepest states, and return whether any has failed."""
-        return self.judges.judge(self.rows, self.layers[-1]) or self.breach is not None
+        return self.judges.check_states(self.rows, self.layers[-1]) or self.breach is not None
 
     @property
     def depth(self) -> int:
@@ -92,15 +92,15 @@ class Search:
     def _expand_layer(self, layer_end: int) -> bool:
         origins, self._origins = self._origins, []
         for start in range(self.layers[-1], layer_end, STATES_BETWEEN_LOOKS):
-            self.stopped_by = self.limits.passed(len(self.rows))
+            self.stopped_by = self.limits.exceeded(len(self.rows))
             if self.stopped_by is not None:
                 return False
-            self._speak(layer_end)
+            self._report_progress(layer_end)
             for ordinal in range(start, min(start + STATES_BETWEEN_LOOKS, layer_end)):
                 self._expand(ordinal, *origins[ordinal - self.layers[-1]])
         return True
 
-    def _entries(self, ordinal: int, inherited: Entries, origin: int) -> Entries:
+    def _step_outcomes(self, ordinal: int, inherited: Entries, origin: int) -> Entries:
         """Return each step's outcomes in a state, and record the first failed step invariant."""
         entries = self.successors.entries(self.rows[ordinal], inherited, origin)
         if self.breach is None and self.tables.breaches:
@@ -110,7 +110,7 @@ class Search:
     def _expand(self, ordinal: int, inherited: Entries, origin: int) -> None:
         """Compute all successors of a state, and append the new ones to `rows`."""
         row, seen = self.rows[ordinal], self.seen
-        entries = self._entries(ordinal, inherited, origin)
+        entries = self._step_outcomes(ordinal, inherited, origin)
         for step, changes in filter(None, entries):
             self.transitions += len(changes)
             for positions, ids in changes:
@@ -124,8 +124,8 @@ class Search:
                     self.parents.append(ordinal)
                     self._origins.append((entries, step))
 
-    def _speak(self, layer_end: int) -> None:
-        self.limits.speak(
+    def _report_progress(self, layer_end: int) -> None:
+        self.limits.report_progress(
             lambda seconds: Progress(
                 model=self.tables.model.name,
                 layer=self.depth,
@@ -148,14 +148,14 @@ class Search:
         if self.breach is not None:
             source, breach = self.breach
             move = breach.step, breach.outcome
-            if found is None or (source, move) <= self._arrival(found[0]):
+            if found is None or (source, move) <= self._incoming_move(found[0]):
                 law = model.step_laws[breach.law]
-                return trace_along(self.tables, self.way_to(source), law, move)
+                return trace_through(self.tables, self.path_to(source), law, move)
         if found is None:
             return None
-        return trace_along(self.tables, self.way_to(found[0]), model.laws[found[1]], None)
+        return trace_through(self.tables, self.path_to(found[0]), model.laws[found[1]], None)
 
-    def _arrival(self, ordinal: int) -> tuple[int, tuple[int, int]]:
+    def _incoming_move(self, ordinal: int) -> tuple[int, tuple[int, int]]:
         source = self.parents[ordinal]
         return source, first_move(self.tables, self.rows[source], self.rows[ordinal])
 
@@ -164,7 +164,7 @@ class Search:
         report = report_of(
             self.tables,
             self.judges,
-            Tally(len(self.rows), self.transitions, self.depth, self.layers),
+            SearchSize(len(self.rows), self.transitions, self.depth, self.layers),
             engine=self.engine,
             seconds=self.limits.seconds(),
             stopped_by=self.stopped_by,
@@ -172,7 +172,7 @@ class Search:
         )
         return replace(report, is_reduced=self.is_reduced)
 
-    def way_to(self, ordinal: int) -> list[Row]:
+    def path_to(self, ordinal: int) -> list[Row]:
         """Return the states on the path by which the search first reached state `ordinal`."""
         return [self.rows[each] for each in self.ordinals_to(ordinal)]
 

@@ -19,7 +19,7 @@ STALE = 3600
 WRITTEN_BY_OTHERS = stat.S_IWGRP | stat.S_IWOTH
 
 
-def named_folder() -> Path | None:
+def configured_folder() -> Path | None:
     """Return the cache folder that the user set in the environment, or None."""
     chosen = os.environ.get(FOLDER_VARIABLE)
     return Path(chosen).absolute() if chosen else None
@@ -27,7 +27,7 @@ def named_folder() -> Path | None:
 
 def cache_folder() -> Path:
     """Return the cache folder. Raises OSError if none is set and the user has no home folder."""
-    named = named_folder()
+    named = configured_folder()
     if named is not None:
         return named
     base = os.environ.get("XDG_CACHE_HOME")
@@ -43,13 +43,13 @@ def read_file(name: str) -> str | None:
     """Return the text of a cache file, or None if it is missing or cannot be trusted."""
     try:
         with (cache_folder() / name).open(encoding="utf-8") as file:
-            is_trusted = named_folder() is not None or is_own(os.fstat(file.fileno()))
+            is_trusted = configured_folder() is not None or is_private(os.fstat(file.fileno()))
             return file.read() if is_trusted else None
     except (OSError, UnicodeDecodeError):
         return None
 
 
-def is_own(found: os.stat_result) -> bool:
+def is_private(found: os.stat_result) -> bool:
     """Return whether a file belongs to this user and nobody else may write to it."""
     return found.st_uid == os.geteuid() and not found.st_mode & WRITTEN_BY_OTHERS
 
@@ -69,7 +69,7 @@ def write_file(name: str, text: str) -> None:
     try:
         with os.fdopen(number, "w", encoding="utf-8") as file:
             file.write(text)
-        Path(part).chmod(0o644 & ~mask_of_new_files())
+        Path(part).chmod(0o644 & ~current_umask())
         Path(part).replace(path)
     except BaseException:
         with suppress(OSError):
@@ -77,7 +77,7 @@ def write_file(name: str, text: str) -> None:
         raise
 
 
-def why_not_kept(error: OSError) -> str:
+def why_not_cached(error: OSError) -> str:
     """Return a message that says why a cache file could not be written, and what to do."""
     if error.strerror is None:
         return str(error)
@@ -92,7 +92,7 @@ def remove_stale(folder: Path) -> None:
                 part.unlink()
 
 
-def mask_of_new_files() -> int:
+def current_umask() -> int:
     """Return the umask of this process."""
     mask = os.umask(0o077)
     os.umask(mask)

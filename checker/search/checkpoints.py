@@ -21,9 +21,9 @@ from pathlib import Path
 from types import CodeType
 from typing import Any
 
-from malachi_model.checker.search.compiled.layout import Layout
+from malachi_model.checker.search.compiled.layout import BitLayout
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.support.differences import content_of, shown
+from malachi_model.checker.support.differences import as_compound, shown
 from malachi_model.checker.support.errors import CheckpointError
 
 DEEPEST = 6
@@ -41,7 +41,7 @@ def rules_hash(model: Model) -> str:
     Functions that a rule calls by a global name are not hashed. A change in them is detected later,
     when the recorded rule calls are repeated and give other results.
     """
-    hashed = partial(told_of, known={})
+    hashed = partial(deep_hash, known={})
     told = [model.name, *(f"{name}={shown(value)}" for name, value in model.initial.items())]
     told += [
         f"step {step.name} {step.rule_name} {step.reads} {step.writes} {hashed(step.rule)}"
@@ -60,44 +60,44 @@ def rules_hash(model: Model) -> str:
     return hashlib.sha256("\n".join(told).encode()).hexdigest()
 
 
-def told_of(value: object, depth: int = 0, known: Known | None = None) -> str:
+def deep_hash(value: object, depth: int = 0, known: Known | None = None) -> str:
     """Return a hash of a value, including the code of functions and the values they capture.
 
     `known` caches the hashes of objects that occur more than once.
     """
     known = {} if known is None else known
     if (id(value), depth) not in known:
-        described = _described(value, depth, known).encode(errors="replace")
+        described = _describe_value(value, depth, known).encode(errors="replace")
         known[id(value), depth] = hashlib.sha256(described).hexdigest(), value
     return known[id(value), depth][0]
 
 
-def _described(value: object, depth: int, known: Known) -> str:
+def _describe_value(value: object, depth: int, known: Known) -> str:
     """Return a string that identifies a value, or a function with the values it captures."""
     if depth > DEEPEST:
         return "..."
     if isinstance(value, partial):
         held = (value.func, value.args, sorted(value.keywords.items()))
-        return "".join(told_of(each, depth + 1, known) for each in held)
+        return "".join(deep_hash(each, depth + 1, known) for each in held)
     code = getattr(value, "__code__", None)
     if isinstance(code, CodeType):
         cells = [cell.cell_contents for cell in getattr(value, "__closure__", None) or ()]
         defaults = getattr(value, "__defaults__", None) or ()
-        return _told_code(code) + "".join(
-            told_of(each, depth + 1, known) for each in (*cells, *defaults)
+        return _describe_code(code) + "".join(
+            deep_hash(each, depth + 1, known) for each in (*cells, *defaults)
         )
-    content = content_of(value)
+    content = as_compound(value)
     if content is not None:
-        inside = (told_of(each, depth + 1, known) for each in content.members.values())
+        inside = (deep_hash(each, depth + 1, known) for each in content.members.values())
         return f"{content.opening}{','.join(inside)}{content.closing}"
     if isinstance(value, CodeType):
-        return _told_code(value)
+        return _describe_code(value)
     return type(value).__qualname__ if " at 0x" in repr(value) else repr(value)
 
 
 @cache
-def _told_code(code: CodeType) -> str:
-    constants = "".join(told_of(each) for each in code.co_consts)
+def _describe_code(code: CodeType) -> str:
+    constants = "".join(deep_hash(each) for each in code.co_consts)
     digest = hashlib.sha256(code.co_code).hexdigest()
     return f"{code.co_qualname} {code.co_names} {digest} {constants}"
 
@@ -107,10 +107,10 @@ STATE, CALLS = "state.json", "calls"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Frontier:
     """How far a compiled search has come, as a checkpoint stores it."""
 
-    layout: Layout
+    layout: BitLayout
     bounds: tuple[tuple[int, ...], ...]
     """For each depth, the index of its first state in each half of the visited set."""
     firsts: tuple[int, ...]
@@ -124,7 +124,7 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class State(Place):
+class Checkpoint(Frontier):
     """A checkpoint's metadata: the search position, and how much of each file is valid."""
 
     version: int
@@ -165,17 +165,17 @@ class Keeper:
         self.is_reduced = is_reduced
         self.rules = rules_hash(model)
         self._last = time.monotonic()
-        self._state: State | None = None
+        self._state: Checkpoint | None = None
 
     def is_due(self) -> bool:
         """Return whether it is time to write the next checkpoint."""
         return time.monotonic() - self._last >= self.seconds
 
-    def went_on_from(self, state: State) -> None:
+    def note_resumed(self, state: Checkpoint) -> None:
         """Note the checkpoint that the search resumed from, so that later ones extend its files."""
         self._state = state
 
-    def keep(self, place: Place, rows: RowBytes, calls: "array[int]") -> None:
+    def keep(self, place: Frontier, rows: RowBytes, calls: "array[int]") -> None:
         """Write a checkpoint. Raises OSError if the disk is full; the last one then stays valid."""
         self.folder.mkdir(parents=True, exist_ok=True)
         old = self._state
@@ -183,7 +183,7 @@ class Keeper:
             (self.folder / STATE).unlink(missing_ok=True)
         generation = 0 if old is None else old.generation + (old.layout != place.layout)
         called, check = (old.calls, old.call_sum) if old else (0, 0)
-        state = State(
+        state = Checkpoint(
             version=VERSION,
             rules=self.rules,
             is_reduced=self.is_reduced,
@@ -191,31 +191,31 @@ class Keeper:
             generation=generation,
             calls=len(calls),
             row_sums=self._append_rows(generation, place, rows),
-            call_sum=append(
+            call_sum=append_durably(
                 self.folder / CALLS, called * 8, memoryview(calls[called:]).cast("B"), check
             ),
             **{each.name: getattr(place, each.name) for each in fields(place)},
         )
         given = asdict(state)
-        content = json.dumps({**given, "sum": sum_of(given)})
+        content = json.dumps({**given, "sum": checksum_of(given)})
         replace_file(self.folder / STATE, content.encode())
         if old is not None and old.generation != generation:
             for partition in range(len(place.counts)):
-                self._rows(old.generation, partition).unlink(missing_ok=True)
+                self._rows_path(old.generation, partition).unlink(missing_ok=True)
         self._state, self._last = state, time.monotonic()
 
-    def _append_rows(self, generation: int, place: Place, rows: RowBytes) -> tuple[int, ...]:
+    def _append_rows(self, generation: int, place: Frontier, rows: RowBytes) -> tuple[int, ...]:
         """Append the newly visited states to their files, and return the files' checksums."""
         old, size, sums = self._state, place.layout.words * 8, []
         for partition, end in enumerate(place.counts):
             start = check = 0
             if old is not None and old.generation == generation:
                 start, check = old.counts[partition], old.row_sums[partition]
-            path = self._rows(generation, partition)
-            sums.append(append(path, start * size, rows(partition, start, end), check))
+            path = self._rows_path(generation, partition)
+            sums.append(append_durably(path, start * size, rows(partition, start, end), check))
         return tuple(sums)
 
-    def _rows(self, generation: int, partition: int) -> Path:
+    def _rows_path(self, generation: int, partition: int) -> Path:
         return rows_file(self.folder, generation, partition)
 
 
@@ -224,7 +224,7 @@ def rows_file(folder: Path, generation: int, partition: int) -> Path:
     return folder / f"rows-{generation}-{partition}"
 
 
-def append(path: Path, start: int, data: memoryview, check: int) -> int:
+def append_durably(path: Path, start: int, data: memoryview, check: int) -> int:
     """Write bytes at offset `start` of a file, fsync it, and return the file's new checksum."""
     with path.open("r+b" if path.exists() else "w+b") as file:
         file.seek(start)
@@ -238,7 +238,7 @@ def append(path: Path, start: int, data: memoryview, check: int) -> int:
 def replace_file(path: Path, data: bytes) -> None:
     """Replace a file atomically and durably."""
     fresh = path.with_suffix(".new")
-    append(fresh, 0, memoryview(data), 0)
+    append_durably(fresh, 0, memoryview(data), 0)
     fresh.replace(path)
     folder = os.open(path.parent, os.O_RDONLY)
     try:
@@ -247,12 +247,12 @@ def replace_file(path: Path, data: bytes) -> None:
         os.close(folder)
 
 
-def sum_of(given: dict[str, Any]) -> str:
+def checksum_of(given: dict[str, Any]) -> str:
     """Return the checksum of the contents of a checkpoint's state file."""
     return hashlib.sha256(json.dumps(given, sort_keys=True).encode()).hexdigest()
 
 
-def read_state(folder: Path, model: Model, *, is_reduced: bool) -> State | None:
+def read_checkpoint(folder: Path, model: Model, *, is_reduced: bool) -> Checkpoint | None:
     """Return the checkpoint in a folder, or None if there is none.
 
     Raises CheckpointError if it is damaged, or was written by another version, for other rules, or
@@ -273,44 +273,44 @@ def read_state(folder: Path, model: Model, *, is_reduced: bool) -> State | None:
             f"{folder} is a checkpoint for other rules than {model.name} has now;"
             " remove it to start again"
         )
-    if given.pop("sum", None) != sum_of(given):
-        raise _damaged(folder / STATE)
+    if given.pop("sum", None) != checksum_of(given):
+        raise _damage_error(folder / STATE)
     if given["is_reduced"] != is_reduced:
         raise CheckpointError(
             f"{folder} was written {'without' if is_reduced else 'with'} symmetry reduction,"
             " so this search cannot resume from it; remove it to start again"
         )
-    layout = Layout(**{name: _tupled(value) for name, value in given.pop("layout").items()})
-    return State(layout=layout, **{name: _tupled(value) for name, value in given.items()})
+    layout = BitLayout(**{name: _as_tuples(value) for name, value in given.pop("layout").items()})
+    return Checkpoint(layout=layout, **{name: _as_tuples(value) for name, value in given.items()})
 
 
-def read_rows(folder: Path, state: State, partition: int) -> bytes:
+def read_rows(folder: Path, state: Checkpoint, partition: int) -> bytes:
     """Read the packed states of one half of the visited set from a checkpoint."""
     size = state.counts[partition] * state.layout.words * 8
-    return _read(rows_file(folder, state.generation, partition), size, state.row_sums[partition])
+    return _load(rows_file(folder, state.generation, partition), size, state.row_sums[partition])
 
 
-def read_calls(folder: Path, state: State) -> "array[int]":
+def read_calls(folder: Path, state: Checkpoint) -> "array[int]":
     """Read a checkpoint's rule calls: for each, the step's index and the value ids read."""
     calls = array("q")
-    calls.frombytes(_read(folder / CALLS, state.calls * 8, state.call_sum))
+    calls.frombytes(_load(folder / CALLS, state.calls * 8, state.call_sum))
     return calls
 
 
-def _read(path: Path, size: int, check: int) -> bytes:
+def _load(path: Path, size: int, check: int) -> bytes:
     try:
         with path.open("rb") as file:
             data = file.read(size)
     except OSError as error:
         raise CheckpointError(f"{path} cannot be read: {error}") from error
     if len(data) != size or zlib.crc32(data) != check:
-        raise _damaged(path)
+        raise _damage_error(path)
     return data
 
 
-def _damaged(path: Path) -> CheckpointError:
+def _damage_error(path: Path) -> CheckpointError:
     return CheckpointError(f"{path} is damaged; remove the folder to start again")
 
 
-def _tupled(value: Any) -> Any:  # noqa: ANN401 - what JSON holds
-    return tuple(map(_tupled, value)) if isinstance(value, list) else value
+def _as_tuples(value: Any) -> Any:  # noqa: ANN401 - what JSON holds
+    return tuple(map(_as_tuples, value)) if isinstance(value, list) else value

@@ -26,7 +26,7 @@ KINDS = get_args(get_type_hints(ProgressGoal)["kind"])
 """The valid values of `ProgressGoal.kind`."""
 
 
-class Fault(NamedTuple):
+class ModelFlaw(NamedTuple):
     """One error in a model's declarations, such as an unknown or duplicate name."""
 
     who: str
@@ -39,29 +39,29 @@ def check_contract(model: Model) -> None:
 
     No rule or invariant is run.
     """
-    fault = next(faults_of(model), None)
+    fault = next(flaws_of(model), None)
     if fault is not None:
         raise ModelError(fault.text)
 
 
-def faults_of(model: Model) -> Iterator[Fault]:
+def flaws_of(model: Model) -> Iterator[ModelFlaw]:
     """Yield each error in a model's declarations, such as an unknown or duplicate name."""
     if not model.initial:
-        yield Fault(model.name, f"{model.name}: the initial state has no parts")
-    yield from _names_given_twice(model)
-    for who, reads in _readers(model):
-        yield from _unknown_parts(model, who, reads)
+        yield ModelFlaw(model.name, f"{model.name}: the initial state has no parts")
+    yield from _duplicate_names(model)
+    for who, reads in _declared_reads(model):
+        yield from _unknown_variables(model, who, reads)
     for step in model.steps:
-        yield from _wrong_parts(model, step)
+        yield from _step_variable_errors(model, step)
     yield from _unknown_rules(model)
     for limit in model.limits:
         if limit.bound not in model.bounds:
             who = f"the limit of {limit.bound}"
-            yield Fault(who, f"{who}: {model.name} has no such bound")
+            yield ModelFlaw(who, f"{who}: {model.name} has no such bound")
     for goal in model.progress:
         if goal.kind not in KINDS:
             who = f"progress goal {goal.name}"
-            yield Fault(who, f"{who}: its kind is {goal.kind!r}, not {' or '.join(KINDS)}")
+            yield ModelFlaw(who, f"{who}: its kind is {goal.kind!r}, not {' or '.join(KINDS)}")
 
 
 def call(who: str, function: Callable[..., object], *arguments: object, on: str = "") -> object:
@@ -74,10 +74,10 @@ def call(who: str, function: Callable[..., object], *arguments: object, on: str 
     except (KeyboardInterrupt, MemoryError):
         raise
     except BaseException as error:
-        raise blamed(who, error, on) from error
+        raise blame(who, error, on) from error
 
 
-def blamed(who: str, error: BaseException, on: str = "") -> ModelError:
+def blame(who: str, error: BaseException, on: str = "") -> ModelError:
     """Return a ModelError that says which model function raised an error, and on which step."""
     from traceback import walk_tb  # noqa: PLC0415 - slow to import, and rare
 
@@ -87,7 +87,7 @@ def blamed(who: str, error: BaseException, on: str = "") -> ModelError:
     return made
 
 
-def _names_given_twice(model: Model) -> Iterator[Fault]:
+def _duplicate_names(model: Model) -> Iterator[ModelFlaw]:
     laws = [law.name for law in model.laws]
     laws += [law.name for law in model.step_laws]
     laws += [goal.name for goal in model.progress]
@@ -97,11 +97,11 @@ def _names_given_twice(model: Model) -> Iterator[Fault]:
         ("goals", [goal.name for goal in model.goals]),
     )
     for what, names in kinds:
-        for name in _repeated(names):
-            yield Fault(model.name, f"{model.name}: two of its {what} are called {name!r}")
+        for name in _duplicates(names):
+            yield ModelFlaw(model.name, f"{model.name}: two of its {what} are called {name!r}")
 
 
-def _readers(model: Model) -> Iterator[tuple[str, Sequence[str]]]:
+def _declared_reads(model: Model) -> Iterator[tuple[str, Sequence[str]]]:
     yield from ((f"step {step.name}", step.reads) for step in model.steps)
     yield from ((f"invariant {law.name}", law.reads) for law in model.laws)
     yield from ((f"goal {goal.name}", goal.reads) for goal in model.goals)
@@ -111,39 +111,39 @@ def _readers(model: Model) -> Iterator[tuple[str, Sequence[str]]]:
         yield "the accepting states", model.accepting.reads
 
 
-def _wrong_parts(model: Model, step: Step) -> Iterator[Fault]:
+def _step_variable_errors(model: Model, step: Step) -> Iterator[ModelFlaw]:
     who = f"step {step.name}"
-    yield from _unknown_parts(model, who, step.writes)
+    yield from _unknown_variables(model, who, step.writes)
     for part in step.guard.reads if step.guard else ():
         if part not in step.reads:
-            yield Fault(who, f"the guard of {who} reads {part!r}, which the step does not")
-    for part in _repeated(step.writes):
-        yield Fault(who, f"{who} writes the part {part!r} twice")
+            yield ModelFlaw(who, f"the guard of {who} reads {part!r}, which the step does not")
+    for part in _duplicates(step.writes):
+        yield ModelFlaw(who, f"{who} writes the part {part!r} twice")
 
 
-def _unknown_parts(model: Model, who: str, parts: Iterable[str]) -> Iterator[Fault]:
+def _unknown_variables(model: Model, who: str, parts: Iterable[str]) -> Iterator[ModelFlaw]:
     for part in parts:
         if part not in model.initial:
-            yield Fault(who, f"{who}: the model has no part {part!r}")
+            yield ModelFlaw(who, f"{who}: the model has no part {part!r}")
 
 
-def _unknown_rules(model: Model) -> Iterator[Fault]:
+def _unknown_rules(model: Model) -> Iterator[ModelFlaw]:
     rules = {step.rule_name for step in model.steps}
     known = f"the rules are {', '.join(sorted(rules)) or 'none'}"
     for law in model.step_laws:
         who = f"the step invariant {law.name}"
         for name in sorted(set(law.rule_names) - rules):
-            yield Fault(who, f"{who} judges the rule {name!r}, which is not there; {known}")
+            yield ModelFlaw(who, f"{who} judges the rule {name!r}, which is not there; {known}")
     for name in sorted(model.expected_dead - rules):
         text = f"no rule is called {name!r}, yet it is expected to be dead; {known}"
-        yield Fault(model.name, f"{model.name}: {text}")
+        yield ModelFlaw(model.name, f"{model.name}: {text}")
     steps = {step.name for step in model.steps}
     for name in sorted(model.fair - rules - steps):
         text = f"no step and no rule is called {name!r}, yet it is fair; {known}"
-        yield Fault(model.name, f"{model.name}: {text}")
+        yield ModelFlaw(model.name, f"{model.name}: {text}")
 
 
-def _repeated(names: Iterable[str]) -> list[str]:
+def _duplicates(names: Iterable[str]) -> list[str]:
     return sorted(name for name, count in Counter(names).items() if count > 1)
 
 
@@ -151,7 +151,7 @@ CHANGEABLE = (list, dict, set, bytearray)
 ATOMS = frozenset({NoneType, bool, int, str, bytes})
 
 
-class Disordered(frozenset[object]):
+class ReversedSet(frozenset[object]):
     """A frozenset that iterates in reverse order, to detect rules that depend on set order."""
 
     __slots__ = ()
@@ -171,11 +171,11 @@ def why_mutable(value: object, constant: set[int] | None = None) -> str | None:
     if kind in ATOMS or id(value) in constant:
         return None
     why = _why_kind_is_mutable(kind)
-    if why is not None and not _is_named(value):
+    if why is not None and not _is_module_level(value):
         return why
     if value != value:  # noqa: PLR0124 - a value that is not equal to itself is the point
         return f"{value!r} is not equal to itself"
-    for each in _inside(value):
+    for each in _members_of(value):
         if type(each) not in ATOMS and (why := why_mutable(each, constant)):
             return why
     constant.add(id(value))
@@ -185,7 +185,7 @@ def why_mutable(value: object, constant: set[int] | None = None) -> str | None:
 @cache
 def _why_kind_is_mutable(kind: type) -> str | None:
     name = kind.__name__
-    if issubclass(kind, CHANGEABLE) or (issubclass(kind, Mapping) and not _is_constant(kind)):
+    if issubclass(kind, CHANGEABLE) or (issubclass(kind, Mapping) and not _hashes_by_content(kind)):
         return f"a {name} can change"
     if is_dataclass(kind) and not _is_frozen(kind):
         return f"{name} is a dataclass that is not frozen"
@@ -194,37 +194,39 @@ def _why_kind_is_mutable(kind: type) -> str | None:
     return None
 
 
-def kinds(value: object) -> object:
+def types(value: object) -> object:
     """Return the types of a value and of its nested members, to distinguish True from 1."""
     name = "frozenset" if isinstance(value, frozenset) else type(value).__qualname__
-    inside = [kinds(each) for each in _inside(value)]
+    inside = [types(each) for each in _members_of(value)]
     if isinstance(value, frozenset | Mapping):
         inside.sort(key=repr)
     return (name, *inside) if inside else name
 
 
-def fresh(value: object) -> object:
+def clone(value: object) -> object:
     """Return a deep copy of a value in which sets iterate in reverse order."""
     kind: type = type(value)
-    return _copier(kind)(value)
+    return _copier_for(kind)(value)
 
 
 @cache
-def _copier(kind: Any) -> Callable[[Any], object]:  # noqa: ANN401 - any class
-    """Return the function that `fresh` uses to copy values of a class."""
+def _copier_for(kind: Any) -> Callable[[Any], object]:  # noqa: ANN401 - any class
+    """Return the function that `clone` uses to copy values of a class."""
     if issubclass(kind, tuple):
         make = getattr(kind, "_make", kind)
-        return lambda value: make(map(fresh, value))
+        return lambda value: make(map(clone, value))
     if issubclass(kind, frozenset):
-        return lambda value: Disordered(map(fresh, value))
-    if issubclass(kind, Mapping) and _is_constant(kind):
-        return lambda value: kind([(fresh(key), fresh(each)) for key, each in value.items()][::-1])
+        return lambda value: ReversedSet(map(clone, value))
+    if issubclass(kind, Mapping) and _hashes_by_content(kind):
+        return lambda value: kind([(clone(key), clone(each)) for key, each in value.items()][::-1])
     if is_dataclass(kind):
-        return _fresh_dataclass
+        return _copy_dataclass
     if kind is str:
         return "".join
     return (
-        (lambda value: value) if kind in ATOMS or issubclass(kind, Enum | FunctionType) else _copied
+        (lambda value: value)
+        if kind in ATOMS or issubclass(kind, Enum | FunctionType)
+        else _deepcopy
     )
 
 
@@ -233,22 +235,22 @@ def _field_names(kind: type) -> tuple[str, ...]:
     return tuple(each.name for each in fields(kind)) if is_dataclass(kind) else ()
 
 
-def _copied(value: object) -> object:
+def _deepcopy(value: object) -> object:
     try:
         return copy.deepcopy(value)
     except Exception:  # noqa: BLE001 - any type may refuse to be copied, in its own way
         return value
 
 
-def _fresh_dataclass(value: object) -> object:
+def _copy_dataclass(value: object) -> object:
     kind: type = type(value)
     made: object = object.__new__(kind)
     for name in _field_names(kind):
-        object.__setattr__(made, name, fresh(getattr(value, name)))
+        object.__setattr__(made, name, clone(getattr(value, name)))
     return made
 
 
-def _is_named(value: object) -> bool:
+def _is_module_level(value: object) -> bool:
     """Return whether a function is a module-level definition, and so exists only once."""
     module = sys.modules.get(str(getattr(value, "__module__", None)))
     return module is not None and value is getattr(
@@ -256,7 +258,7 @@ def _is_named(value: object) -> bool:
     )
 
 
-def _is_constant(kind: type) -> bool:
+def _hashes_by_content(kind: type) -> bool:
     """Return whether a mapping class hashes by content, which implies that it is immutable."""
     return cast("object", kind.__hash__) not in {None, object.__hash__}
 
@@ -266,7 +268,7 @@ def _is_frozen(value: object) -> bool:
     return bool(parameters is not None and parameters.frozen)
 
 
-def _inside(value: object) -> Iterable[object]:
+def _members_of(value: object) -> Iterable[object]:
     if isinstance(value, tuple | list):
         return value
     kind: type = type(value)
@@ -281,7 +283,7 @@ FIRST_VALUES = 16
 """This many values of each state variable are checked for immutability; then only a sample."""
 
 
-class Asked(NamedTuple):
+class SampledCall(NamedTuple):
     """A rule call with its outcomes, kept so that it can be repeated and compared."""
 
     step: Step
@@ -293,20 +295,20 @@ class Rechecks:
     """Keeps a sample of every step's calls, to repeat and compare them after the search."""
 
     def __init__(self) -> None:
-        self._asked: list[Asked] = []
+        self._asked: list[SampledCall] = []
         self._counts: dict[str, int] = {}
         self._shut: dict[str, int] = {}
         self._constant: set[int] = set()
 
-    def answered(
+    def sample_call(
         self, step: Step, arguments: Sequence[Hashable], outcomes: Sequence[Outcome]
     ) -> None:
         """Record a rule call if it is the step's first, second, fourth, eighth, and so on."""
         count = self._counts[step.name] = self._counts.get(step.name, 0) + 1
         if is_power_of_two(count):
-            self._asked.append(Asked(step, tuple(arguments), tuple(outcomes)))
+            self._asked.append(SampledCall(step, tuple(arguments), tuple(outcomes)))
 
-    def is_to_be_tried(self, step: Step) -> bool:
+    def should_test_guard(self, step: Step) -> bool:
         """Return whether to run a step's rule although its guard is false, to verify the guard.
 
         This is true the first, second, fourth, eighth time, and so on.
@@ -314,7 +316,7 @@ class Rechecks:
         count = self._shut[step.name] = self._shut.get(step.name, 0) + 1
         return is_power_of_two(count)
 
-    def interned(self, part: str, value: Hashable, count: int, origin: str) -> None:
+    def check_immutable(self, part: str, value: Hashable, count: int, origin: str) -> None:
         """Raise ModelError if a new value of a state variable is mutable.
 
         `count` says how many values the variable has had. After the first few, only a sample is
@@ -326,7 +328,7 @@ class Rechecks:
         if why is not None:
             raise ModelError(f"{origin}: the value of {part} is not constant: {why}")
 
-    def ask_again(self) -> None:
+    def repeat_calls(self) -> None:
         """Repeat the recorded calls in reverse order on copies of their values.
 
         Raises ModelError if a result differs.
@@ -334,19 +336,19 @@ class Rechecks:
         asked, self._asked = self._asked[::-1], []
         copies: dict[tuple[str, int], object] = {}
         for step, arguments, outcomes in asked:
-            again = _again(step, arguments, copies)
+            again = _rerun_on_copies(step, arguments, copies)
             if call(f"comparing the answers of step {step.name}", ne, again, outcomes):
-                raise ModelError(differs(step.name, outcomes, again))
+                raise ModelError(nondeterminism_text(step.name, outcomes, again))
 
 
-def _again(
+def _rerun_on_copies(
     step: Step, arguments: tuple[Hashable, ...], copies: dict[tuple[str, int], object]
 ) -> tuple[Outcome, ...]:
     """Run a step's rule again, on copies of its arguments. All steps share the copies."""
 
     def copy_of(part: str, value: object) -> object:
         if (part, id(value)) not in copies:
-            copies[part, id(value)] = fresh(value)
+            copies[part, id(value)] = clone(value)
         return copies[part, id(value)]
 
     def answer() -> tuple[Outcome, ...]:
@@ -355,7 +357,7 @@ def _again(
     return cast("tuple[Outcome, ...]", call(f"step {step.name} answers once and then", answer))
 
 
-def differs(name: str, outcomes: Sequence[Outcome], again: Sequence[Outcome]) -> str:
+def nondeterminism_text(name: str, outcomes: Sequence[Outcome], again: Sequence[Outcome]) -> str:
     """Return the error message for a step that gave different outcomes for the same inputs."""
     first, second = labels(outcomes), labels(again)
     said = f"{first}, then {second}" if first != second else f"{first}, then the same with others"

@@ -9,8 +9,8 @@ from malachi_model.checker.search.model import Law, Model, StepLaw
 from malachi_model.checker.search.report import (
     BoundReport,
     Felt,
-    Finding,
     GoalReport,
+    GoalResult,
     LawReport,
     Report,
     Trace,
@@ -36,7 +36,7 @@ layers are not counted.
 
 
 @dataclass(slots=True)
-class Question:
+class Property:
     """An invariant, goal or limit as a predicate, with the values on which it was evaluated."""
 
     parts: tuple[int, ...]
@@ -74,7 +74,7 @@ class Question:
         return ids_of(self.getter(row), len(self.parts))
 
 
-def _asked_as(law: Law) -> list[Law]:
+def _split_up(law: Law) -> list[Law]:
     """Split an invariant about each of several variables into one invariant per variable.
 
     For example, an invariant about each frontend becomes one for every frontend. Any other
@@ -83,7 +83,7 @@ def _asked_as(law: Law) -> list[Law]:
     return [replace(law, reads=(part,)) for part in law.reads] if law.is_of_each else [law]
 
 
-class Judges:
+class Evaluation:
     """Evaluates the invariants, goals and limits during a search, and holds the results so far."""
 
     counts_states = True
@@ -99,16 +99,16 @@ class Judges:
 
         The limits are numbered after the goals.
         """
-        asked = [(place, each) for place, law in enumerate(model.laws) for each in _asked_as(law)]
+        asked = [(place, each) for place, law in enumerate(model.laws) for each in _split_up(law)]
         self.laws = [
-            Question(tables.positions_of(law.reads), partial(tables.holds, law)) for _, law in asked
+            Property(tables.positions_of(law.reads), partial(tables.holds, law)) for _, law in asked
         ]
         self.goals = [
-            Question(tables.positions_of(goal.reads), partial(tables.reached, goal))
+            Property(tables.positions_of(goal.reads), partial(tables.reached, goal))
             for goal in model.goals
         ]
         self.goals += [
-            Question(tables.positions_of(limit.reads), partial(tables.hits, limit))
+            Property(tables.positions_of(limit.reads), partial(tables.hits, limit))
             for limit in model.limits
         ]
         self.law_places = [place for place, _ in asked]
@@ -131,7 +131,7 @@ class Judges:
             for bound in bounds
         ]
 
-    def reach(self, question: int) -> None:
+    def mark_reached(self, question: int) -> None:
         """Record that some state satisfies the goal or limit predicate with this index.
 
         A limit is a predicate that detects that a bound of the model was hit. A bound may have
@@ -165,7 +165,7 @@ class Judges:
         for goal in range(len(self.counts)):
             self.counts[goal] += tallied(goal) if self.is_counted[goal] else 0
 
-    def counted(self, goal: int) -> tuple[int | None, bool]:
+    def goal_count(self, goal: int) -> tuple[int | None, bool]:
         """Return how many states reach a goal, and whether that count is exact."""
         return self.counts[goal] if self.counts_states else None, self.is_counted[goal]
 
@@ -183,7 +183,7 @@ class Judges:
             for place, limit in enumerate(limits)
         )
 
-    def judge(self, rows: Sequence[Row], start: int) -> bool:
+    def check_states(self, rows: Sequence[Row], start: int) -> bool:
         """Check the states from index `start` on, and return whether any breaks an invariant."""
         layer = rows[start:]
         for place, law in zip(self.law_places, self.laws, strict=True):
@@ -203,12 +203,12 @@ class Judges:
             elif self.goal_places[question] not in self.reached and any(
                 said for _, said in self.goals[question].answer(layer)
             ):
-                self.reach(question)
+                self.mark_reached(question)
         return bool(self.violations)
 
 
 @dataclass(frozen=True, slots=True)
-class Tally:
+class SearchSize:
     """The size of a search: its states, transitions and depth."""
 
     states: int
@@ -226,8 +226,8 @@ class Tally:
 
 def report_of(
     tables: Tables,
-    judges: Judges,
-    tally: Tally,
+    judges: Evaluation,
+    tally: SearchSize,
     *,
     engine: str,
     seconds: float,
@@ -236,7 +236,7 @@ def report_of(
 ) -> Report:
     """Build the report of a finished or stopped search."""
     model = tables.model
-    findings = _findings(tables, whole=stopped_by is None and trace is None)
+    findings = _check_progress(tables, whole=stopped_by is None and trace is None)
     if findings is None:
         stopped_by, findings = stopped_by or "memory", ()
     whole = stopped_by is None and trace is None
@@ -249,14 +249,14 @@ def report_of(
         seconds=seconds,
         laws=(
             *_law_reports(tables, judges, whole=whole),
-            *(tuple(each.law for each in findings) if whole else _unjudged(model)),
+            *(tuple(each.law for each in findings) if whole else _unfinished_reports(model)),
         ),
         goals=tuple(
-            GoalReport(goal.name, place in judges.reached, *judges.counted(place))
+            GoalReport(goal.name, place in judges.reached, *judges.goal_count(place))
             for place, goal in enumerate(model.goals)
         ),
         dead_rules=tables.dead_rules() if whole else (),
-        woken_rules=tables.woken_rules(),
+        woken_rules=tables.unexpected_rules(),
         bounds=_bound_reports(model, judges, whole=whole),
         rule_calls=tables.rule_calls,
         engine=engine,
@@ -268,25 +268,25 @@ def report_of(
     return with_verdict(report)
 
 
-def _unjudged(model: Model) -> tuple[LawReport, ...]:
+def _unfinished_reports(model: Model) -> tuple[LawReport, ...]:
     return tuple(
         LawReport(name, goal.clause, goal.sentence, "unfinished")
         for name, goal in progress_goals(model)
     )
 
 
-def _findings(tables: Tables, *, whole: bool) -> tuple[Finding, ...] | None:
+def _check_progress(tables: Tables, *, whole: bool) -> tuple[GoalResult, ...] | None:
     """Run the checks that follow a search, and return their results; None if memory runs out.
 
     They repeat a sample of the rule calls, and check the progress goals.
     """
     try:
-        tables.watch.ask_again()
+        tables.watch.repeat_calls()
         if not whole or not progress_goals(tables.model):
             return ()
-        from malachi_model.checker.search.progress import judge  # noqa: PLC0415 - numpy is slow to import
+        from malachi_model.checker.search.progress import check_progress  # noqa: PLC0415 - numpy is slow to import
 
-        return judge(tables.model, tables)
+        return check_progress(tables.model, tables)
     except MemoryError:
         return None
 
@@ -296,20 +296,20 @@ def with_verdict(report: Report) -> Report:
     return replace(report, verdict="broken") if report.failures else report
 
 
-def _bound_reports(model: Model, judges: Judges, *, whole: bool) -> tuple[BoundReport, ...]:
+def _bound_reports(model: Model, judges: Evaluation, *, whole: bool) -> tuple[BoundReport, ...]:
     limited = {limit.bound for limit in model.limits}
 
-    def felt(bound: str) -> Felt:
+    def hit_status(bound: str) -> Felt:
         if bound not in limited:
             return "always"
         if judges.is_hit(bound):
             return "hit"
         return "not hit" if whole else "unknown"
 
-    return tuple(BoundReport(name, text, felt(name)) for name, text in model.bounds.items())
+    return tuple(BoundReport(name, text, hit_status(name)) for name, text in model.bounds.items())
 
 
-def _law_reports(tables: Tables, judges: Judges, *, whole: bool) -> tuple[LawReport, ...]:
+def _law_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tuple[LawReport, ...]:
     model = tables.model
     broken_steps = {breach.law for breach in tables.breaches}
     laws = [
@@ -317,7 +317,7 @@ def _law_reports(tables: Tables, judges: Judges, *, whole: bool) -> tuple[LawRep
         for place, law in enumerate(model.laws)
     ]
     laws += [
-        _law_report(law, tables.judged[place], broken=place in broken_steps, whole=whole)
+        _law_report(law, tables.check_count[place], broken=place in broken_steps, whole=whole)
         for place, law in enumerate(model.step_laws)
     ]
     occurred = sorted(tables.occurred)

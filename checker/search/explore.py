@@ -12,22 +12,22 @@ from typing import TYPE_CHECKING, Literal
 
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.checkpoints import (
+    Checkpoint,
     Keeper,
-    State,
     read_calls,
+    read_checkpoint,
     read_rows,
-    read_state,
 )
-from malachi_model.checker.search.evaluation import Tally, report_of
+from malachi_model.checker.search.evaluation import SearchSize, report_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import (
     Limits,
     ProgressFun,
     Report,
     collector_paused,
-    unloadable,
+    llvmlite_error,
 )
-from malachi_model.checker.search.symmetry import Symmetric
+from malachi_model.checker.search.symmetry import SymmetricSearch
 from malachi_model.checker.support.errors import CheckpointError, ModelError, NoMachineCodeError
 
 if TYPE_CHECKING:
@@ -97,10 +97,10 @@ def search(
     if options.reduction and options.warn is not None:
         options.warn(f"{model.name}: there is no partial order reduction: all states are searched")
     with collector_paused():
-        return _searched(model, limits, options)
+        return _search_and_free(model, limits, options)
 
 
-def _searched(model: Model, limits: Limits, options: Options) -> Report:
+def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:
     """Search a model, and free the search's data before the garbage collector is re-enabled."""
     is_free = options.engine != "plain" and options.plain_states is None and not options.symmetry
     if model.own_search and is_free and not (options.checkpoint or options.spill or options.memory):
@@ -108,20 +108,20 @@ def _searched(model: Model, limits: Limits, options: Options) -> Report:
         if own is not None:
             report: Report = own.run()
             return report
-    begun = Symmetric(model, limits) if options.symmetry else Search(model, limits)
-    state = _state(model, options)
-    most = _most_in_python(options, begun) if state is None else state.plain_states
+    begun = SymmetricSearch(model, limits) if options.symmetry else Search(model, limits)
+    state = _read_checkpoint(model, options)
+    most = _plain_state_limit(options, begun) if state is None else state.plain_states
     if begun.run(most):
         if state is not None and begun.stopped_by is None:
-            raise CheckpointError(_refusal(model, options))
+            raise CheckpointError(_other_rules_text(model, options))
         return begun.report()
     try:
-        run = _taking_over(begun, options, state)
+        run = _take_over(begun, options, state)
         if run is not None:
-            return _in_machine_code(run, begun, options, most or 0, state)
+            return _run_compiled(run, begun, options, most or 0, state)
         begun.run()
     except MemoryError:
-        begun.run_out_of_memory()
+        begun.stop_out_of_memory()
     return begun.report()
 
 
@@ -131,10 +131,10 @@ def with_reduction(model: Model, limits: Limits, warn: Callable[[str], None] | N
     It is kept for programs that were written against an earlier release.
     """
     with collector_paused():
-        return _searched(model, limits, Options(warn=warn))
+        return _search_and_free(model, limits, Options(warn=warn))
 
 
-def _most_in_python(options: Options, begun: Search) -> int | None:
+def _plain_state_limit(options: Options, begun: Search) -> int | None:
     """Return how many states to search in plain Python before compiling, or None for all.
 
     Symmetry reduction renames each state by every permutation, so the number is divided by the
@@ -145,12 +145,12 @@ def _most_in_python(options: Options, begun: Search) -> int | None:
     if options.plain_states is not None:
         return options.plain_states
     is_large = options.expected_states is not None and options.expected_states > PLAIN_STATES
-    ways = len(begun.closed.group.exchanges) if isinstance(begun, Symmetric) else 1
+    ways = len(begun.closed.group.exchanges) if isinstance(begun, SymmetricSearch) else 1
     most = max(1, PLAIN_STATES // ways)
     return min(FIRST_STATES, most) if is_large or options.engine == "compiled" else most
 
 
-def _folder(model: Model, options: Options) -> Path | None:
+def _subfolder(model: Model, options: Options) -> Path | None:
     """Return the checkpoint subfolder for this model and symmetry setting, or None if unset."""
     if options.checkpoint is None:
         return None
@@ -158,35 +158,35 @@ def _folder(model: Model, options: Options) -> Path | None:
     return options.checkpoint / re.sub(r"[^A-Za-z0-9]+", "-", model.name + way).strip("-")
 
 
-def _state(model: Model, options: Options) -> State | None:
-    folder = _folder(model, options)
+def _read_checkpoint(model: Model, options: Options) -> Checkpoint | None:
+    folder = _subfolder(model, options)
     if folder is None or not options.resume:
         return None
-    state = read_state(folder, model, is_reduced=options.symmetry)
+    state = read_checkpoint(folder, model, is_reduced=options.symmetry)
     if state is None and options.warn is not None:
         options.warn(f"no checkpoint in {folder}: the search begins anew")
     return state
 
 
-def _refusal(model: Model, options: Options) -> str:
+def _other_rules_text(model: Model, options: Options) -> str:
     return (
-        f"{_folder(model, options)} is a checkpoint for other rules than {model.name} has now; "
+        f"{_subfolder(model, options)} is a checkpoint for other rules than {model.name} has now; "
         "remove it to start again"
     )
 
 
-def _in_machine_code(
-    run: "Compiled", begun: Search, options: Options, most: int, state: State | None
+def _run_compiled(
+    run: "Compiled", begun: Search, options: Options, most: int, state: Checkpoint | None
 ) -> Report:
     from malachi_model.checker.search.compiled.search import trace_of  # noqa: PLC0415 - large worlds only
 
     try:
-        _go_on(run, options, most, state)
+        _resume(run, options, most, state)
         run.run(goes_on=state is not None)
         report = report_of(
             run.tables,
             run.judges,
-            Tally(run.states, run.transitions, run.depth, [sum(each) for each in run.bounds]),
+            SearchSize(run.states, run.transitions, run.depth, [sum(each) for each in run.bounds]),
             engine=run.engine,
             seconds=run.limits.seconds(),
             stopped_by=run.stopped_by,
@@ -197,13 +197,13 @@ def _in_machine_code(
         run.close()
 
 
-def _taking_over(begun: Search, options: Options, state: State | None) -> "Compiled | None":
+def _take_over(begun: Search, options: Options, state: Checkpoint | None) -> "Compiled | None":
     """Return a compiled search that continues the Python search `begun`.
 
     Returns None if the search must stay in plain Python.
     """
     try:
-        return _compiled(begun, options)
+        return _new_compiled_search(begun, options)
     except NoMachineCodeError as error:
         if state is not None:
             raise
@@ -212,33 +212,33 @@ def _taking_over(begun: Search, options: Options, state: State | None) -> "Compi
         return None
 
 
-def _compiled(begun: Search, options: Options) -> "Compiled":
+def _new_compiled_search(begun: Search, options: Options) -> "Compiled":
     try:
-        from malachi_model.checker.search.compiled.partitions import budget_for  # noqa: PLC0415 - large worlds only
+        from malachi_model.checker.search.compiled.partitions import memory_budget  # noqa: PLC0415 - large worlds only
         from malachi_model.checker.search.compiled.search import Compiled  # noqa: PLC0415 - large worlds only
     except (ImportError, OSError) as error:
-        raise unloadable(error) from error
+        raise llvmlite_error(error) from error
 
-    budget = budget_for(options.memory, options.spill, options.warn)
-    budget.expect(0 if options.symmetry else options.expected_states or 0)
-    if isinstance(begun, Symmetric):
-        from malachi_model.checker.search.compiled.symmetry import CompiledSymmetric  # noqa: PLC0415 - where it is asked for
+    budget = memory_budget(options.memory, options.spill, options.warn)
+    budget.presize(0 if options.symmetry else options.expected_states or 0)
+    if isinstance(begun, SymmetricSearch):
+        from malachi_model.checker.search.compiled.symmetry import CompiledSymmetricSearch  # noqa: PLC0415 - where it is asked for
 
-        return CompiledSymmetric(begun, options.workers, options.warn, budget)
+        return CompiledSymmetricSearch(begun, options.workers, options.warn, budget)
     return Compiled(begun, options.workers, options.warn, budget)
 
 
-def _go_on(run: "Compiled", options: Options, most: int, state: State | None) -> None:
+def _resume(run: "Compiled", options: Options, most: int, state: Checkpoint | None) -> None:
     """Restore a search from its checkpoint, if any, and make it write new checkpoints."""
     model = run.tables.model
-    folder = _folder(model, options)
+    folder = _subfolder(model, options)
     if folder is None:
         return
     seconds = options.checkpoint_seconds
     keeper = Keeper(folder, model, most, seconds, is_reduced=options.symmetry)
     if state is not None:
         rows = [read_rows(folder, state, partition) for partition in range(len(state.counts))]
-        if not run.go_on_from(state, read_calls(folder, state), rows):
-            raise CheckpointError(_refusal(model, options))
-        keeper.went_on_from(state)
-    run.keep_with(keeper)
+        if not run.resume_from(state, read_calls(folder, state), rows):
+            raise CheckpointError(_other_rules_text(model, options))
+        keeper.note_resumed(state)
+    run.use_checkpoints(keeper)

@@ -131,8 +131,8 @@ class Fingerprints:
         Each is stored with the object and the name of the global that leads to it.
         """
         self._place, self._depth = "the model", 0
-        with self._refusing():
-            self.rest = self._closure(root)
+        with self._errors_as_unknown():
+            self.rest = self._hash_reachable(root)
         self._watched = ()
 
     def of(self, value: object) -> str:
@@ -140,26 +140,26 @@ class Fingerprints:
 
         It does not depend on earlier calls.
         """
-        with self._aside():
-            texts, needed = [self.rest, self._of(value)], [*self._waiting]
+        with self._temporary_visits():
+            texts, needed = [self.rest, self._text(value)], [*self._waiting]
         for namespace, name in needed:
             key = id(namespace), name
             if key not in self._beside:
-                with self._aside():
-                    self._follow(namespace, name)
-                    self._beside[key] = self._closure(None)
+                with self._temporary_visits():
+                    self._queue_global(namespace, name)
+                    self._beside[key] = self._hash_reachable(None)
             texts.append(self._beside[key])
         return digest(" ".join(texts))
 
     @contextmanager
-    def _aside(self) -> Iterator[None]:
+    def _temporary_visits(self) -> Iterator[None]:
         """At the end of the `with` block, forget which objects were visited inside it.
 
         The hash of the next value then includes these objects again.
         """
         known, followed, self._place = len(self._known), len(self._globals), "the model"
         try:
-            with self._refusing():
+            with self._errors_as_unknown():
                 yield
         finally:
             self._waiting.clear()
@@ -169,16 +169,16 @@ class Fingerprints:
                 self._globals.popitem()
 
     @contextmanager
-    def _refusing(self) -> Iterator[None]:
+    def _errors_as_unknown(self) -> Iterator[None]:
         """Turn any exception raised while a value is inspected into UnknownValueError."""
         try:
             yield
         except UnknownValueError:
             raise
         except Exception as error:
-            raise self._unknown(f"a value that raises {type(error).__name__}") from error
+            raise self._unknown_error(f"a value that raises {type(error).__name__}") from error
 
-    def changed(self) -> str | None:
+    def changed_global(self) -> str | None:
         """Return the name of a global that has changed since it was fingerprinted, if any."""
         for place, holder, before in self._held.values():
             if type(before) is list:
@@ -188,19 +188,23 @@ class Fingerprints:
                 return place
         return None
 
-    def _closure(self, root: object) -> str:
-        lines = [self._of(root)]
+    def _hash_reachable(self, root: object) -> str:
+        lines = [self._text(root)]
         while self._waiting:
             namespace, name = self._waiting.pop()
             value, module = namespace[name], namespace["__name__"]
             self._place = place = f"{module.removeprefix(PROJECT)}.{name}"
-            is_definition = _home(value) is namespace and value.__qualname__ == name
-            if is_definition and f"{module}.".startswith(self._watched) and _is_plain(value):
-                self.bodies[value] = digest(place + self._of(value.__code__))[:16]
-            lines.append(f"{place} {self._joined(value) if is_definition else self._of(value)}")
+            is_definition = _defining_globals(value) is namespace and value.__qualname__ == name
+            if (
+                is_definition
+                and f"{module}.".startswith(self._watched)
+                and _is_plain_function(value)
+            ):
+                self.bodies[value] = digest(place + self._text(value.__code__))[:16]
+            lines.append(f"{place} {self._join_all(value) if is_definition else self._text(value)}")
         return digest("\n".join(sorted(lines)))
 
-    def _follow(self, namespace: Namespace, name: str) -> None:
+    def _queue_global(self, namespace: Namespace, name: str) -> None:
         """Queue a global variable to be added to the fingerprint."""
         key = id(namespace), name
         if key in self._globals or name in namespace.get("_CACHE_IGNORES", ()):
@@ -209,35 +213,35 @@ class Fingerprints:
             self._globals[key] = None
             self._waiting.append((namespace, name))
 
-    def _hold(self, value: Any, place: str = "") -> None:  # noqa: ANN401 - any value
+    def _snapshot(self, value: Any, place: str = "") -> None:  # noqa: ANN401 - any value
         """Take a snapshot of a mutable value's contents, to detect later changes."""
         if id(value) not in self._held:
             is_table = type(value) in {dict, MappingProxyType}
             before = value.copy() if is_table else gc.get_referents(value)
             self._held[id(value)] = place or self._place, value, before
 
-    def _of(self, value: Any) -> str:  # noqa: ANN401 - any value
+    def _text(self, value: Any) -> str:  # noqa: ANN401 - any value
         if type(value) in ATOMS:
             return repr(value)
         known = self._known.get(id(value))
         if known is not None:
             return known[0]
-        if isinstance(value, DEFINITIONS) and (home := _home(value)) is not None:
-            self._follow(home, value.__qualname__)
+        if isinstance(value, DEFINITIONS) and (home := _defining_globals(value)) is not None:
+            self._queue_global(home, value.__qualname__)
             text = f"{home['__name__']}.{value.__qualname__}"
         else:
             self._depth += 1
             self._known[id(value)] = f"cycle {self._depth}", value
             try:
-                text = self._joined(value)
+                text = self._join_all(value)
             finally:
                 self._depth -= 1
         self._known[id(value)] = text, value
         return text
 
-    def _joined(self, value: object) -> str:
+    def _join_all(self, value: object) -> str:
         members = [
-            repr(each) if type(each) in ATOMS else self._of(each) for each in self._members(value)
+            repr(each) if type(each) in ATOMS else self._text(each) for each in self._members(value)
         ]
         text = f"{type(value).__name__}({','.join(members)})"
         return text if len(text) < SHORT else digest(text)
@@ -248,39 +252,39 @@ class Fingerprints:
         if kind is tuple:
             return tuple(value)
         if kind is dict or kind is list:
-            self._hold(value)
+            self._snapshot(value)
             return (*value, *value.values()) if kind is dict else tuple(value)
-        if _is_record(kind):
-            self._hold(value)
+        if _is_slots_dataclass(kind):
+            self._snapshot(value)
             return kind, *(getattr(value, each) for each in kind.__slots__)
         if kind is frozenset:
-            return sorted(map(self._of, value))
+            return sorted(map(self._text, value))
         if kind is CellType:
-            self._hold(value)
+            self._snapshot(value)
             return gc.get_referents(value)
         match value:
             case CodeType():
-                return _parameters(value), _instructions(value), *value.co_consts
+                return _describe_parameters(value), _describe_bytecode(value), *value.co_consts
             case FunctionType():
-                return self._of_function(value)
+                return self._function_members(value)
             case type() if value.__module__.startswith(PROJECT):
-                self._hold(namespace := vars(value))
-                return value.__qualname__, kind, *value.__bases__, "", *_items(_written(namespace))
+                self._snapshot(namespace := vars(value))
+                return value.__qualname__, kind, *value.__bases__, "", *_items(_members(namespace))
             case type():
-                return (self._library(value.__module__, value.__qualname__),)
+                return (self._describe_library(value.__module__, value.__qualname__),)
             case MemberDescriptorType() | GetSetDescriptorType():
                 return (repr(value),)
             case Field():
                 return tuple(OF_FIELD(value))
             case ModuleType() if value.__name__.startswith(PROJECT):
-                self._hold(vars(value))
+                self._snapshot(vars(value))
                 for name in sorted(vars(value).keys() - BOOKKEEPING):
-                    self._follow(vars(value), name)
+                    self._queue_global(vars(value), name)
                 return (value.__name__,)
             case ModuleType():
-                return (self._library(value.__name__),)
+                return (self._describe_library(value.__name__),)
             case BuiltinFunctionType() if isinstance(value.__self__, ModuleType):
-                return (self._library(value.__self__.__name__, value.__name__),)
+                return (self._describe_library(value.__self__.__name__, value.__name__),)
             case BuiltinFunctionType():
                 return value.__qualname__, value.__self__
             case _ if isinstance(value, GenericAlias | UnionType) or kind.__module__ in TYPING:
@@ -294,16 +298,16 @@ class Fingerprints:
             case classmethod() | staticmethod():
                 return (value.__func__,)
             case _ if hasattr(kind, "cache_clear"):
-                return self._of_memo(value)
+                return self._memo_members(value)
             case _:
-                members = tuple(self._of_object(value))
-                self._hold(value)
+                members = tuple(self._object_members(value))
+                self._snapshot(value)
                 return members
 
-    def _of_object(self, value: Any) -> Iterable[object]:  # noqa: ANN401 - any value
+    def _object_members(self, value: Any) -> Iterable[object]:  # noqa: ANN401 - any value
         kind = type(value)
         if kind is set:
-            return sorted(map(self._of, value))
+            return sorted(map(self._text, value))
         match value:
             case MappingProxyType():
                 return gc.get_referents(value)
@@ -312,38 +316,38 @@ class Fingerprints:
             case re.Pattern():
                 return value.pattern, value.flags
             case Iterator() | bytearray():
-                raise self._unknown(f"a {kind.__name__}")
+                raise self._unknown_error(f"a {kind.__name__}")
             case Mapping() if kind.__hash__ is not None:
                 with suppress(TypeError):
                     hash(value)  # a map may remember its hash, which is no change
-                return kind, *sorted(map(self._of, value.items()))
+                return kind, *sorted(map(self._text, value.items()))
             case _:
-                self._of(kind)  # refuses an object of an unknown library before pickle asks it
+                self._text(kind)  # refuses an object of an unknown library before pickle asks it
                 made = value.__reduce_ex__(4)
                 parts = (tuple(each) if isinstance(each, Iterator) else each for each in made)
                 return kind, getattr(value, "__dict__", None), *parts
 
-    def _of_memo(self, memo: Any) -> Iterable[object]:  # noqa: ANN401 - whatever has `cache_clear`
+    def _memo_members(self, memo: Any) -> Iterable[object]:  # noqa: ANN401 - whatever has `cache_clear`
         function = memo.__wrapped__
-        if _takes_nothing(function) and memo.cache_info().maxsize != 0:
+        if _has_no_parameters(function) and memo.cache_info().maxsize != 0:
             return "returns", memo()
         if memo not in self.memos:
             self.memos.append(memo)
         return type(memo), function
 
-    def _of_function(self, function: FunctionType) -> Iterator[object]:
+    def _function_members(self, function: FunctionType) -> Iterator[object]:
         home, code = function.__globals__.get("__name__", ""), function.__code__
         annotations = function.__annotations__
         if home.startswith(PROJECT):
-            self._hold(function.__globals__, f"a global of {home.removeprefix(PROJECT)}")
+            self._snapshot(function.__globals__, f"a global of {home.removeprefix(PROJECT)}")
             self._follow_names(code, function.__globals__)
             for quoted in (each for each in annotations.values() if type(each) is str):
                 for name in sorted(function.__globals__.keys() & re.findall(r"\w+", quoted)):
-                    self._follow(function.__globals__, name)
+                    self._queue_global(function.__globals__, name)
         elif not home.startswith("namedtuple_"):
-            self._library(home, code.co_qualname)
-        self._hold(vars(function))
-        yield _parameters(code) if function in self.bodies else code
+            self._describe_library(home, code.co_qualname)
+        self._snapshot(vars(function))
+        yield _describe_parameters(code) if function in self.bodies else code
         yield f"{home} {function.__name__} {[*annotations]} {function.__doc__}"
         yield from (*annotations.values(), function.__defaults__, function.__kwdefaults__)
         # From Python 3.14 on, annotations hold the namespace of their class a second time.
@@ -355,13 +359,13 @@ class Fingerprints:
     def _follow_names(self, code: CodeType, namespace: Namespace) -> None:
         """Add to the fingerprint the globals that code may use, and its run-time imports."""
         if not REFLECTION.isdisjoint(code.co_names):
-            raise self._unknown(min(REFLECTION.intersection(code.co_names)))
+            raise self._unknown_error(min(REFLECTION.intersection(code.co_names)))
         allowed = ("hash",) if code.co_name == "__hash__" else namespace.get("_CACHE_IGNORES", ())
-        for name in _globals_of(code):
+        for name in _global_names(code):
             if name in namespace:
-                self._follow(namespace, name)
+                self._queue_global(namespace, name)
             elif name in IMPURE_BUILTINS and name not in allowed:
-                raise self._unknown(name)
+                raise self._unknown_error(name)
         for inner in code.co_consts:
             if type(inner) is CodeType:
                 self._follow_names(inner, namespace)
@@ -373,24 +377,24 @@ class Fingerprints:
 
     def _follow_import(self, module: str, name: str) -> None:
         if not module.startswith(PROJECT):
-            self._library(module, name)
+            self._describe_library(module, name)
         elif module in sys.modules and name in vars(sys.modules[module]):
-            self._follow(vars(sys.modules[module]), name)
+            self._queue_global(vars(sys.modules[module]), name)
         else:
-            raise self._unknown(f"an import of {module} inside a function")
+            raise self._unknown_error(f"an import of {module} inside a function")
 
-    def _library(self, module: str, name: str = "") -> str:
+    def _describe_library(self, module: str, name: str = "") -> str:
         whole = f"{module}.{name}".removesuffix(".")
         is_builtin = module == "builtins" and name and name not in IMPURE_BUILTINS
         if not (is_builtin or whole in PURE or module.partition(".")[0].lstrip("_") in PURE):
-            raise self._unknown(whole)
+            raise self._unknown_error(whole)
         return whole
 
-    def _unknown(self, what: str) -> UnknownValueError:
+    def _unknown_error(self, what: str) -> UnknownValueError:
         return UnknownValueError(f"{self._place} depends on {what}, which the cache cannot follow")
 
 
-def _home(value: object) -> Namespace | None:
+def _defining_globals(value: object) -> Namespace | None:
     """Return the globals of the project's module that defines a function or a class, if any."""
     if isinstance(value, DEFINITIONS) and str(value.__module__).startswith(PROJECT):
         namespace: Namespace = getattr(sys.modules.get(value.__module__), "__dict__", {})
@@ -399,7 +403,7 @@ def _home(value: object) -> Namespace | None:
     return None
 
 
-def _written(namespace: Mapping[str, object]) -> Mapping[str, object]:
+def _members(namespace: Mapping[str, object]) -> Mapping[str, object]:
     """Return a class's attributes, with only a name for each method that `dataclass` generated.
 
     Such a method follows from the fields and options of the class, which are attributes too.
@@ -415,7 +419,7 @@ def _written(namespace: Mapping[str, object]) -> Mapping[str, object]:
     return {**namespace, **names}
 
 
-def _is_record(kind: type) -> bool:
+def _is_slots_dataclass(kind: type) -> bool:
     """Return whether a class is a dataclass of this project that uses only `__slots__`."""
     held = kind.__dict__
     is_plain = "__dataclass_params__" in held and "__slots__" in held and not kind.__dictoffset__
@@ -427,7 +431,7 @@ def _items(namespace: Mapping[str, object]) -> list[object]:
     return [each for pair in namespace.items() if pair[0] not in BOOKKEEPING for each in pair]
 
 
-def _globals_of(code: CodeType) -> Iterable[str]:
+def _global_names(code: CodeType) -> Iterable[str]:
     """Return the names that code may look up among its globals and builtins."""
     names, words = code.co_names, code.co_code
     if not names or len(names) > FEW_NAMES or not code.co_flags & inspect.CO_OPTIMIZED:
@@ -436,17 +440,17 @@ def _globals_of(code: CodeType) -> Iterable[str]:
     return [names[argument >> 1] for operation, argument in steps if operation == LOAD_GLOBAL]
 
 
-def _parameters(code: CodeType) -> str:
+def _describe_parameters(code: CodeType) -> str:
     names = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
     return repr((names, code.co_posonlyargcount, code.co_argcount, code.co_flags))
 
 
-def _instructions(code: CodeType) -> str:
+def _describe_bytecode(code: CodeType) -> str:
     names = code.co_name, code.co_names, code.co_varnames, code.co_freevars, code.co_cellvars
     return f"{code.co_code.hex()} {code.co_exceptiontable.hex()} {names}"
 
 
-def _takes_nothing(function: object) -> bool:
+def _has_no_parameters(function: object) -> bool:
     if not isinstance(function, FunctionType):
         return False
     code = function.__code__
@@ -454,7 +458,7 @@ def _takes_nothing(function: object) -> bool:
     return not (code.co_argcount or code.co_kwonlyargcount or takes_any)
 
 
-def _is_plain(value: object) -> bool:
+def _is_plain_function(value: object) -> bool:
     """Return whether a value is a function that is neither a closure nor a generator."""
     return isinstance(value, FunctionType) and not (
         value.__closure__ or value.__code__.co_flags & SUSPENDS

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.search.state_graph import Recorded, components, record
+from malachi_model.checker.search.state_graph import StateGraph, build_graph, components
 from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.errors import ModelError
 
 
-class Arrow(NamedTuple):
+class NumberedEdge(NamedTuple):
     """An edge between numbered nodes."""
 
     source: int
@@ -22,7 +22,7 @@ class Arrow(NamedTuple):
     label: str
 
 
-def classes(seen: Sequence[Hashable], arrows: Sequence[Arrow]) -> list[int]:
+def equivalence_classes(seen: Sequence[Hashable], arrows: Sequence[NumberedEdge]) -> list[int]:
     """Group the nodes that an observer cannot distinguish, and return each node's class.
 
     This is branching bisimilarity. `seen` is what the observer sees of each node, and an edge that
@@ -33,7 +33,7 @@ def classes(seen: Sequence[Hashable], arrows: Sequence[Arrow]) -> list[int]:
     """
     silent = [arrow for arrow in arrows if seen[arrow.source] == seen[arrow.target]]
     loud = [arrow for arrow in arrows if seen[arrow.source] != seen[arrow.target]]
-    group = _groups(len(seen), silent)
+    group = _silent_components(len(seen), silent)
     refiner = _Refiner(group, seen, silent, loud)
     blocks = refiner.blocks
     while True:
@@ -45,7 +45,7 @@ def classes(seen: Sequence[Hashable], arrows: Sequence[Arrow]) -> list[int]:
     return [numbers.setdefault(blocks[each], len(numbers)) for each in group]
 
 
-def _groups(nodes: int, silent: Sequence[Arrow]) -> Sequence[int]:
+def _silent_components(nodes: int, silent: Sequence[NumberedEdge]) -> Sequence[int]:
     """Return each node's strongly connected component, using only the `silent` edges.
 
     These are the edges that change nothing visible.
@@ -72,8 +72,8 @@ class _Refiner:
         self,
         group: Sequence[int],
         seen: Sequence[Hashable],
-        silent: Sequence[Arrow],
-        loud: Sequence[Arrow],
+        silent: Sequence[NumberedEdge],
+        loud: Sequence[NumberedEdge],
     ) -> None:
         count = max(group, default=-1) + 1
         self._silent: list[set[int]] = [set() for _ in range(count)]
@@ -112,7 +112,7 @@ UNSEEN = "(unseen)"
 
 
 @dataclass(frozen=True, slots=True)
-class Node:
+class GraphNode:
     """A node of a drawn graph: one state, or several that agree on the visible variables."""
 
     parts: Parts
@@ -124,7 +124,7 @@ class Node:
 
 
 @dataclass(frozen=True, slots=True)
-class Edge:
+class GraphEdge:
     """A labelled transition between two nodes: one outcome of a step."""
 
     source: int
@@ -137,13 +137,13 @@ class Graph:
     """A state graph with numbered nodes. The initial state, if it is included, comes first."""
 
     name: str
-    nodes: tuple[Node, ...]
-    edges: tuple[Edge, ...]
+    nodes: tuple[GraphNode, ...]
+    edges: tuple[GraphEdge, ...]
     is_whole: bool
     """Whether the graph is complete: no limit on states or depth cut off a state or an edge."""
 
 
-def reachable(
+def reachable_graph(
     model: Model,
     *,
     max_states: int | None = None,
@@ -151,25 +151,25 @@ def reachable(
     show: Callable[[Parts], Parts] = dict,
 ) -> Graph:
     """Return a model's state graph, or its first layers, with `show` applied to each state."""
-    recorded = record(model, max_states=max_states, max_depth=max_depth)
-    labels = _Labels(recorded)
+    recorded = build_graph(model, max_states=max_states, max_depth=max_depth)
+    labels = _EdgeLabels(recorded)
     ends = [*recorded.layers[1:], len(recorded.rows)]
     nodes = [
-        Node(show(recorded.parts(state)), depth)
+        GraphNode(show(recorded.parts(state)), depth)
         for depth, (first, end) in enumerate(zip(recorded.layers, ends, strict=True))
         for state in range(first, end)
     ]
     edges = dict.fromkeys(
-        Edge(edge.source, edge.target, labels.label(number))
+        GraphEdge(edge.source, edge.target, labels.label(number))
         for number, edge in enumerate(map(recorded.edge, range(len(recorded.targets))))
     )
     return Graph(model.name, tuple(nodes), tuple(edges), recorded.is_whole)
 
 
-class _Labels:
+class _EdgeLabels:
     """Computes the labels of a graph's edges, running a rule only once for the same inputs."""
 
-    def __init__(self, recorded: Recorded) -> None:
+    def __init__(self, recorded: StateGraph) -> None:
         self._recorded = recorded
         self._said: dict[tuple[int, tuple[int, ...]], tuple[str, ...]] = {}
 
@@ -185,23 +185,23 @@ class _Labels:
         return self._said[key][edge.outcome]
 
 
-def where(graph: Graph, keep: Callable[[Parts], bool]) -> Graph:
+def subgraph_where(graph: Graph, keep: Callable[[Parts], bool]) -> Graph:
     """Return the subgraph of the states that satisfy `keep`, with the edges between them."""
-    return _slice(graph, [place for place, node in enumerate(graph.nodes) if keep(node.parts)])
+    return _subgraph(graph, [place for place, node in enumerate(graph.nodes) if keep(node.parts)])
 
 
-def around(graph: Graph, trace: Trace, radius: int) -> Graph:
+def subgraph_around(graph: Graph, trace: Trace, radius: int) -> Graph:
     """Return the subgraph of the states that are at most `radius` edges away from a trace.
 
     The trace's states must be in the same form as those of the graph.
     """
-    places = {_key(node.parts): place for place, node in enumerate(graph.nodes)}
+    places = {_state_key(node.parts): place for place, node in enumerate(graph.nodes)}
     states = [trace.initial, *(move.parts for move in trace.moves)]
     near: list[list[int]] = [[] for _ in graph.nodes]
     for edge in graph.edges:
         near[edge.source].append(edge.target)
         near[edge.target].append(edge.source)
-    distance = {places[key]: 0 for key in map(_key, states) if key in places}
+    distance = {places[key]: 0 for key in map(_state_key, states) if key in places}
     queue = deque(distance)
     while queue:
         place = queue.popleft()
@@ -209,10 +209,10 @@ def around(graph: Graph, trace: Trace, radius: int) -> Graph:
             fresh = [each for each in dict.fromkeys(near[place]) if each not in distance]
             distance |= dict.fromkeys(fresh, distance[place] + 1)
             queue += fresh
-    return _slice(graph, sorted(distance))
+    return _subgraph(graph, sorted(distance))
 
 
-def projected(graph: Graph, parts: Sequence[str], *, is_minimised: bool = False) -> Graph:
+def project_graph(graph: Graph, parts: Sequence[str], *, is_minimised: bool = False) -> Graph:
     """Return the projection of a graph onto the state variables `parts`.
 
     States that agree on these variables become one node, and edges that do not change them are
@@ -224,37 +224,33 @@ def projected(graph: Graph, parts: Sequence[str], *, is_minimised: bool = False)
         if any(name not in node.parts for node in graph.nodes):
             raise ModelError(f"{graph.name}: its states have no part named {name!r}")
     seen = [tuple(node.parts[name] for name in parts) for node in graph.nodes]
-    arrows = [Arrow(edge.source, edge.target, edge.label) for edge in graph.edges]
-    merged = classes(seen, arrows) if is_minimised else _first_places(seen)
-    nodes: dict[int, Node] = {}
+    arrows = [NumberedEdge(edge.source, edge.target, edge.label) for edge in graph.edges]
+    merged = equivalence_classes(seen, arrows) if is_minimised else _number_distinct(seen)
+    nodes: dict[int, GraphNode] = {}
     for node, number, values in zip(graph.nodes, merged, seen, strict=True):
-        known = nodes.get(number, Node(dict(zip(parts, values, strict=True)), node.depth, 0))
+        known = nodes.get(number, GraphNode(dict(zip(parts, values, strict=True)), node.depth, 0))
         nodes[number] = replace(known, states=known.states + node.states)
     edges = dict.fromkeys(
-        Edge(
-            merged[source],
-            merged[target],
-            label if seen[source] != seen[target] else UNSEEN,
-        )
+        GraphEdge(merged[source], merged[target], label if seen[source] != seen[target] else UNSEEN)
         for source, target, label in arrows
         if merged[source] != merged[target]
     )
     return Graph(graph.name, tuple(nodes.values()), tuple(edges), graph.is_whole)
 
 
-def _first_places(seen: Iterable[Hashable]) -> list[int]:
+def _number_distinct(seen: Iterable[Hashable]) -> list[int]:
     numbers: dict[Hashable, int] = {}
     return [numbers.setdefault(each, len(numbers)) for each in seen]
 
 
-def _key(parts: Parts) -> Hashable:
+def _state_key(parts: Parts) -> Hashable:
     return frozenset(parts.items())
 
 
-def _slice(graph: Graph, places: Sequence[int]) -> Graph:
+def _subgraph(graph: Graph, places: Sequence[int]) -> Graph:
     numbers = {place: number for number, place in enumerate(places)}
     edges = tuple(
-        Edge(numbers[edge.source], numbers[edge.target], edge.label)
+        GraphEdge(numbers[edge.source], numbers[edge.target], edge.label)
         for edge in graph.edges
         if edge.source in numbers and edge.target in numbers
     )
@@ -278,7 +274,7 @@ def as_networkx(graph: Graph) -> "nx.MultiDiGraph[int]":
 
     made: nx.MultiDiGraph[int] = nx.MultiDiGraph(name=graph.name)
     for number, node in enumerate(graph.nodes):
-        made.add_node(number, **_texts(node), depth=node.depth, states=node.states)
+        made.add_node(number, **_formatted_variables(node), depth=node.depth, states=node.states)
     for edge in graph.edges:
         made.add_edge(edge.source, edge.target, label=edge.label)
     return made
@@ -293,15 +289,15 @@ def as_graphml(graph: Graph) -> str:
 
 def as_dot(graph: Graph) -> str:
     """Return the graph in the language of Graphviz; the initial state has two borders."""
-    lines = [f"digraph {_quoted(graph.name)} {{", "  node [shape=box];"]
+    lines = [f"digraph {_dot_text(graph.name)} {{", "  node [shape=box];"]
     for number, node in enumerate(graph.nodes):
-        texts = [f"{name}: {text}" for name, text in _texts(node).items()]
+        texts = [f"{name}: {text}" for name, text in _formatted_variables(node).items()]
         label = texts if len(texts) <= MOST_PARTS_SHOWN else [str(number)]
         border = " peripheries=2" if node.depth == 0 else ""
-        tooltip = "" if label is texts else f" tooltip={_quoted(*texts)}"
-        lines.append(f"  {number} [label={_quoted(*label)}{border}{tooltip}];")
+        tooltip = "" if label is texts else f" tooltip={_dot_text(*texts)}"
+        lines.append(f"  {number} [label={_dot_text(*label)}{border}{tooltip}];")
     lines += [
-        f"  {edge.source} -> {edge.target} [label={_quoted(edge.label)}];" for edge in graph.edges
+        f"  {edge.source} -> {edge.target} [label={_dot_text(edge.label)}];" for edge in graph.edges
     ]
     return "\n".join([*lines, "}"]) + "\n"
 
@@ -316,7 +312,7 @@ def as_json(graph: Graph) -> dict[str, object]:
                 "id": number,
                 "depth": node.depth,
                 "states": node.states,
-                "parts": _texts(node),
+                "parts": _formatted_variables(node),
             }
             for number, node in enumerate(graph.nodes)
         ],
@@ -327,10 +323,10 @@ def as_json(graph: Graph) -> dict[str, object]:
     }
 
 
-def _texts(node: Node) -> dict[str, str]:
+def _formatted_variables(node: GraphNode) -> dict[str, str]:
     return {name: shown(value) for name, value in node.parts.items()}
 
 
-def _quoted(*lines: str) -> str:
+def _dot_text(*lines: str) -> str:
     escaped = [line.replace("\\", "\\\\").replace('"', '\\"').replace("\n", " ") for line in lines]
     return '"' + "\\n".join(escaped) + '"'

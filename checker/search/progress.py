@@ -15,20 +15,20 @@ import numpy as np
 import numpy.typing as npt
 
 from malachi_model.checker.search.model import Accepting, Model, ProgressGoal
-from malachi_model.checker.search.report import STUCK, Finding, LawReport, Trace, progress_goals
+from malachi_model.checker.search.report import STUCK, GoalResult, LawReport, Trace, progress_goals
 from malachi_model.checker.search.state_graph import (
     Edge,
-    Recorded,
+    StateGraph,
+    build_graph,
     components,
-    record,
-    record_searched,
+    graph_from_tables,
 )
 from malachi_model.checker.search.tables import Tables
 from malachi_model.checker.search.traces import (
     confirm_dead_end,
     confirm_lasso,
-    confirm_lost,
-    trace_by,
+    confirm_unreachable,
+    trace_of_moves,
 )
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ BEGINS, NEVER = -1, -2
 """Markers used in place of an edge number: the start of a path, and an unreached state."""
 
 
-class Ways(NamedTuple):
+class PathTree(NamedTuple):
     """The shortest paths from a set of start states: each state's distance and last edge."""
 
     distance: Numbers
@@ -60,40 +60,40 @@ class Ways(NamedTuple):
         return bytearray((self.edge != NEVER).tobytes())
 
 
-class Arrays:
+class EdgeArrays:
     """The edges of a graph as NumPy arrays, sorted by source state."""
 
     def __init__(self, starts: "array[int]", targets: "array[int]") -> None:
-        self.starts, self.targets = _numbers(starts), _numbers(targets)
+        self.starts, self.targets = _int_array(starts), _int_array(targets)
         self._compact = starts, targets
         self.states = len(starts) - 1
         self.sources = np.repeat(np.arange(self.states), np.diff(self.starts))
         self.is_move = self.sources != self.targets
         """For each edge, whether it changes the state."""
 
-    def backward(self, goals: bytearray) -> bytearray:
+    def can_reach(self, goals: bytearray) -> bytearray:
         """Return a flag (0 or 1) for each state: whether a goal state is reachable from it."""
         order = np.argsort(self.targets, kind="stable")
         first = np.searchsorted(self.targets[order], np.arange(self.states + 1))
-        reach = _marks(goals)
+        reach = _bool_array(goals)
         front = np.flatnonzero(reach)
         while front.size:
-            sources = self.sources[order[_between(first, front)]]
+            sources = self.sources[order[_outgoing_edges(first, front)]]
             front = np.unique(sources[~reach[sources]])
             reach[front] = True
         return bytearray(reach.tobytes())
 
-    def ways(self, avoiding: bytearray, owed: bytearray, layers: Sequence[int]) -> Ways:
+    def find_paths(self, avoiding: bytearray, owed: bytearray, layers: Sequence[int]) -> PathTree:
         """Return the shortest paths that avoid a goal, from states that are required to reach it.
 
         `avoiding` flags the states that do not satisfy the goal, and `owed` those from which it
         must be reached. A path's distance starts at the depth of its first state, plus one.
         """
-        inside = _marks(avoiding)
-        begins = np.flatnonzero(inside & _marks(owed))
+        inside = _bool_array(avoiding)
+        begins = np.flatnonzero(inside & _bool_array(owed))
         far = np.searchsorted(np.asarray(layers), begins, side="right")
         begins, far = begins[np.argsort(far, kind="stable")], np.sort(far)
-        ways = Ways(np.full(self.states, -1), np.full(self.states, NEVER))
+        ways = PathTree(np.full(self.states, -1), np.full(self.states, NEVER))
         edges, distance = np.zeros(0, np.int64), int(far.min(initial=0))
         while edges.size or distance <= far.max(initial=-1):
             own = begins[slice(*np.searchsorted(far, (distance, distance + 1)))]
@@ -104,7 +104,7 @@ class Arrays:
             ways.edge[self.targets[edges[::-1]]] = edges[::-1]
             front = np.unique(np.concatenate((own, self.targets[edges])))
             ways.distance[front] = distance
-            edges = _between(self.starts, front)
+            edges = _outgoing_edges(self.starts, front)
             edges = edges[self.is_move[edges] & inside[self.targets[edges]]]
             distance += 1
         return ways
@@ -115,14 +115,14 @@ class Arrays:
         States on no cycle are found first, by repeatedly removing states without predecessors or
         successors. Only the rest is traversed.
         """
-        inside = _marks(region)
-        core = self._core(inside)
-        found = _numbers(components(*self._compact, bytearray(core.tobytes())))
+        inside = _bool_array(region)
+        core = self._trim_acyclic(inside)
+        found = _int_array(components(*self._compact, bytearray(core.tobytes())))
         alone = np.flatnonzero(inside & ~core)
         found[alone] = np.arange(alone.size) + (found.max(initial=-1) + 1)
         return found
 
-    def _core(self, inside: Marks) -> Marks:
+    def _trim_acyclic(self, inside: Marks) -> Marks:
         core = inside.copy()
         edges = np.flatnonzero(self.is_move & core[self.sources] & core[self.targets])
         for _ in range(MOST_ROUNDS):
@@ -159,7 +159,7 @@ class Arrays:
         return fair
 
 
-def first_fair(component: Numbers, fair: Marks, ways: Ways | None) -> int | None:
+def first_fair(component: Numbers, fair: Marks, ways: PathTree | None) -> int | None:
     """Return the nearest state of a strongly connected component where a fair run can stay.
 
     On a tie the lowest state wins. Returns None if there is no such component.
@@ -171,7 +171,7 @@ def first_fair(component: Numbers, fair: Marks, ways: Ways | None) -> int | None
     return int(states[0] if ways is None else states[np.argmin(ways.distance[states])])
 
 
-def _between(starts: Numbers, states: Numbers) -> Numbers:
+def _outgoing_edges(starts: Numbers, states: Numbers) -> Numbers:
     """Return the numbers of the edges that leave the given states, state by state."""
     counts = starts[states + 1] - starts[states]
     total = int(counts.sum())
@@ -179,11 +179,11 @@ def _between(starts: Numbers, states: Numbers) -> Numbers:
     return np.arange(total) + shifts if total else np.zeros(0, np.int64)
 
 
-def _marks(given: bytearray) -> Marks:
+def _bool_array(given: bytearray) -> Marks:
     return np.frombuffer(bytes(given), np.bool_).copy()
 
 
-def _numbers(given: "array[int]") -> Numbers:
+def _int_array(given: "array[int]") -> Numbers:
     return np.frombuffer(given, np.int64).copy() if len(given) else np.zeros(0, np.int64)
 
 
@@ -198,7 +198,7 @@ class Lasso(NamedTuple):
 class FairRuns:
     """Looks for infinite runs that are fair: they do not ignore a fair step that stays enabled."""
 
-    def __init__(self, graph: Recorded) -> None:
+    def __init__(self, graph: StateGraph) -> None:
         self._graph = graph
         model = graph.tables.model
         self._fair = frozenset(
@@ -207,7 +207,7 @@ class FairRuns:
             if step.name in model.fair or step.rule_name in model.fair
         )
 
-    def lasso(self, avoiding: bytearray, owed: bytearray | None) -> Lasso | None:
+    def find_lasso(self, avoiding: bytearray, owed: bytearray | None) -> Lasso | None:
         """Return a fair run that from some point on never reaches a goal, or None.
 
         `avoiding` flags the states that do not satisfy the goal. If `owed` is given, it flags the
@@ -215,26 +215,26 @@ class FairRuns:
         on.
         """
         graph = self._graph
-        edges = Arrays(graph.starts, graph.targets)
-        ways = None if owed is None else edges.ways(avoiding, owed, graph.layers)
+        edges = EdgeArrays(graph.starts, graph.targets)
+        ways = None if owed is None else edges.find_paths(avoiding, owed, graph.layers)
         component = edges.components(avoiding if ways is None else ways.region())
         entry = first_fair(component, edges.fair(component, graph.steps, self._fair), ways)
         if entry is None:
             return None
         inside = set(np.flatnonzero(component == component[entry]).tolist())
-        return Lasso(self._stem(entry, ways), self._cycle(entry, inside))
+        return Lasso(self._path_to_cycle(entry, ways), self._fair_cycle(entry, inside))
 
-    def _moves(self, state: int) -> Iterator[tuple[int, Edge]]:
+    def _leaving_edges(self, state: int) -> Iterator[tuple[int, Edge]]:
         graph = self._graph
         for number in graph.edges_from(state):
             target = graph.targets[number]
             if target != state:
                 yield number, Edge(state, graph.steps[number], graph.outcomes[number], target)
 
-    def _enabled(self, state: int) -> set[int]:
-        return {edge.step for _, edge in self._moves(state)} & self._fair
+    def _enabled_fair_steps(self, state: int) -> set[int]:
+        return {edge.step for _, edge in self._leaving_edges(state)} & self._fair
 
-    def _stem(self, entry: int, ways: Ways | None) -> list[int]:
+    def _path_to_cycle(self, entry: int, ways: PathTree | None) -> list[int]:
         """Return the edges of a path from the initial state to `entry`, where a cycle begins.
 
         If `ways` is given, it supplies the last edges: the shortest way there without the goal.
@@ -243,24 +243,24 @@ class FairRuns:
         while ways is not None and ways.edge[entry] >= 0:
             within.append(int(ways.edge[entry]))
             entry = self._graph.edge(within[-1]).source
-        return self._graph.way_to(entry) + within[::-1]
+        return self._graph.path_to(entry) + within[::-1]
 
-    def _cycle(self, entry: int, inside: set[int]) -> list[int]:
+    def _fair_cycle(self, entry: int, inside: set[int]) -> list[int]:
         """Return a cycle through `entry` on which every fair step is taken or disabled.
 
         The cycle is empty if the run may stay in `entry`.
         """
         cycle: list[int] = []
-        here, put_off = entry, self._enabled(entry)
+        here, put_off = entry, self._enabled_fair_steps(entry)
         while put_off:
-            way = self._way(here, inside, step=min(put_off))
+            way = self._shortest_path(here, inside, step=min(put_off))
             for edge in map(self._graph.edge, way):
-                put_off = (put_off & self._enabled(edge.target)) - {edge.step}
+                put_off = (put_off & self._enabled_fair_steps(edge.target)) - {edge.step}
                 here = edge.target
             cycle += way
-        return cycle + self._way(here, inside, goal=entry)
+        return cycle + self._shortest_path(here, inside, goal=entry)
 
-    def _way(
+    def _shortest_path(
         self, start: int, inside: set[int], *, step: int | None = None, goal: int | None = None
     ) -> list[int]:
         """Return a shortest path to the state `goal`, or one that is fair to `step`.
@@ -272,20 +272,20 @@ class FairRuns:
         queue = deque([start])
         while goal != start and queue:
             state = queue.popleft()
-            for number, edge in self._moves(state):
+            for number, edge in self._leaving_edges(state):
                 if edge.target not in inside:
                     continue
                 is_chance = step is not None and (
-                    edge.step == step or step not in self._enabled(edge.target)
+                    edge.step == step or step not in self._enabled_fair_steps(edge.target)
                 )
                 if is_chance or edge.target == goal:
-                    return [*self._back(state, came), number]
+                    return [*self._trace_back(state, came), number]
                 if edge.target not in came:
                     came[edge.target] = number
                     queue.append(edge.target)
         return []
 
-    def _back(self, state: int, came: dict[int, int]) -> list[int]:
+    def _trace_back(self, state: int, came: dict[int, int]) -> list[int]:
         way: list[int] = []
         while came[state] >= 0:
             way.append(came[state])
@@ -297,99 +297,99 @@ LOST = "From here no way leads to it any more."
 RESTS = "Nothing that may not be put off can happen here: the world may stay so for ever."
 
 
-def judge(model: Model, searched: Tables | None = None) -> tuple[Finding, ...]:
+def check_progress(model: Model, searched: Tables | None = None) -> tuple[GoalResult, ...]:
     """Check a model's progress goals in their declared order, and then check for dead ends.
 
     The model's invariants must hold, because the whole graph is walked. If `searched` has the
     tables of a complete search, no rule is run again. Raises ModelError if the model breaks its
     contract, and InternalError if the rules do not confirm a trace.
     """
-    graph = record(model) if searched is None else record_searched(searched)
-    return tuple(_finding(graph, name, goal) for name, goal in progress_goals(model))
+    graph = build_graph(model) if searched is None else graph_from_tables(searched)
+    return tuple(_check_goal(graph, name, goal) for name, goal in progress_goals(model))
 
 
-def _finding(graph: Recorded, name: str, goal: ProgressGoal | Accepting) -> Finding:
+def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) -> GoalResult:
     law = LawReport(name, goal.clause, goal.sentence, "broken")
     if isinstance(goal, Accepting):
-        trace = _dead_end(graph, goal, law)
+        trace = _dead_end_trace(graph, goal, law)
         met = None
     else:
-        owed = _owed(graph, goal)
+        owed = _obligation_flags(graph, goal)
         met = len(graph.starts) - 1 if owed is None else sum(owed)
-        look = _lost if goal.kind == "possible" else _avoided
+        look = _unreachable_trace if goal.kind == "possible" else _lasso_trace
         trace = look(graph, goal, owed, law)
         if trace is not None and goal.but_for:
-            return _but_for_traps(graph, name, goal)
+            return _check_without_traps(graph, name, goal)
     if trace is None:
         law = LawReport(name, goal.clause, goal.sentence, "holds", met=met)
-    return Finding(law, trace)
+    return GoalResult(law, trace)
 
 
-def _but_for_traps(graph: Recorded, name: str, goal: ProgressGoal) -> Finding:
+def _check_without_traps(graph: StateGraph, name: str, goal: ProgressGoal) -> GoalResult:
     """Check a failed liveness goal again, excusing the states that are known to miss it.
 
     These are the states that match `goal.but_for`; they count as reaching the goal.
     """
     traps = {
-        trap: is_in for trap, is_in in goal.but_for if any(graph.where(trap, is_in, goal.reads))
+        trap: is_in for trap, is_in in goal.but_for if any(graph.flags(trap, is_in, goal.reads))
     }
 
     def reached(*values: object) -> bool:
         return goal.reached(*values) or any(is_in(*values) for is_in in traps.values())
 
-    found = _finding(graph, name, replace(goal, reached=reached, but_for=()))
+    found = _check_goal(graph, name, replace(goal, reached=reached, but_for=()))
     return replace(found, law=replace(found.law, but_for=tuple(traps)))
 
 
-def _dead_end(graph: Recorded, accepting: Accepting, law: LawReport) -> Trace | None:
-    accepted = graph.where("the accepting states", accepting.accepts, accepting.reads)
+def _dead_end_trace(graph: StateGraph, accepting: Accepting, law: LawReport) -> Trace | None:
+    accepted = graph.flags("the accepting states", accepting.accepts, accepting.reads)
     for state, may_rest in enumerate(accepted):
         targets = graph.targets[graph.starts[state] : graph.starts[state + 1]]
         if not may_rest and all(target == state for target in targets):
-            trace = _trace(graph, graph.way_to(state), law, remark=STUCK)
+            trace = _trace_of_edges(graph, graph.path_to(state), law, remark=STUCK)
             confirm_dead_end(graph.tables.model, trace, accepting)
             return trace
     return None
 
 
-def _lost(
-    graph: Recorded, goal: ProgressGoal, owed: bytearray | None, law: LawReport
+def _unreachable_trace(
+    graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, law: LawReport
 ) -> Trace | None:
-    can = Arrays(graph.starts, graph.targets).backward(_reached(graph, goal))
+    can = EdgeArrays(graph.starts, graph.targets).can_reach(_goal_flags(graph, goal))
     for state, is_possible in enumerate(can):
         if not is_possible and (owed is None or owed[state]):
-            trace = _trace(graph, graph.way_to(state), law, remark=LOST)
-            confirm_lost(graph.tables.model, trace, goal)
+            trace = _trace_of_edges(graph, graph.path_to(state), law, remark=LOST)
+            confirm_unreachable(graph.tables.model, trace, goal)
             return trace
     return None
 
 
-def _avoided(
-    graph: Recorded, goal: ProgressGoal, owed: bytearray | None, law: LawReport
+def _lasso_trace(
+    graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, law: LawReport
 ) -> Trace | None:
-    avoiding = bytearray(not reached for reached in _reached(graph, goal))
-    lasso = FairRuns(graph).lasso(avoiding, owed)
+    avoiding = bytearray(not reached for reached in _goal_flags(graph, goal))
+    lasso = FairRuns(graph).find_lasso(avoiding, owed)
     if lasso is None:
         return None
     way = [*lasso.stem, *lasso.cycle]
     remark = f"... and so on, from {len(lasso.stem) + 1} again." if lasso.cycle else RESTS
-    trace = _trace(graph, way, law, loop=len(lasso.stem), remark=remark)
+    trace = _trace_of_edges(graph, way, law, loop=len(lasso.stem), remark=remark)
     confirm_lasso(graph.tables.model, trace, goal)
     return trace
 
 
-def _reached(graph: Recorded, goal: ProgressGoal) -> bytearray:
-    return graph.where(f"the progress goal {goal.name}", goal.reached, goal.reads)
+def _goal_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray:
+    return graph.flags(f"the progress goal {goal.name}", goal.reached, goal.reads)
 
 
-def _owed(graph: Recorded, goal: ProgressGoal) -> bytearray | None:
+def _obligation_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray | None:
     if goal.owed is None:
         return None
-    return graph.where(f"the progress goal {goal.name}", goal.owed, goal.reads)
+    return graph.flags(f"the progress goal {goal.name}", goal.owed, goal.reads)
 
 
-def _trace(
-    graph: Recorded, way: list[int], law: LawReport, *, loop: int | None = None, remark: str
+def _trace_of_edges(
+    graph: StateGraph, way: list[int], law: LawReport, *, loop: int | None = None, remark: str
 ) -> Trace:
     moves = [(graph.steps[edge], graph.outcomes[edge]) for edge in way]
-    return trace_by(graph.tables.model, moves, law, loop=loop, remark=remark)
+    return trace_of_moves(graph.tables.model, moves, law, loop=loop, remark=remark)

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Literal
 
-from malachi_model.checker.search.compiled.memory import resident
+from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.model import Accepting, Model, Parts, ProgressGoal
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.processes import REQUEST
@@ -186,7 +186,7 @@ class TooLittleToCompileError(NoMachineCodeError, MemoryError):
     """There is too little memory for the compiler, which would abort the process."""
 
 
-def unloadable(error: Exception) -> NoMachineCodeError:
+def llvmlite_error(error: Exception) -> NoMachineCodeError:
     """Return a one-line error saying that llvmlite cannot be loaded.
 
     The message of llvmlite itself can be many lines long.
@@ -231,7 +231,7 @@ class Limits:
         """Return the time since the search began."""
         return time.perf_counter() - self.started
 
-    def passed(self, states: int) -> str | None:
+    def exceeded(self, states: int) -> str | None:
         """Return the name of the limit that the search has exceeded, `interrupt`, or None."""
         if REQUEST.is_made:
             return "interrupt"
@@ -239,11 +239,11 @@ class Limits:
             return "max_states"
         if self.max_seconds is not None and self.seconds() > self.max_seconds:
             return "max_seconds"
-        if self.memory is not None and resident() > self.memory:
+        if self.memory is not None and resident_bytes() > self.memory:
             return "memory"
         return None
 
-    def speak(self, say: Callable[[float], Progress]) -> None:
+    def report_progress(self, say: Callable[[float], Progress]) -> None:
         """Call the progress callback, at most once every `SECONDS_BETWEEN_REPORTS`."""
         seconds = self.seconds()
         if self.progress is not None and seconds - self.said >= SECONDS_BETWEEN_REPORTS:
@@ -252,7 +252,7 @@ class Limits:
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class GoalResult:
     """The result of checking one progress goal, or dead ends, with any counterexample."""
 
     law: LawReport

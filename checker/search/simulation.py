@@ -14,26 +14,26 @@ from typing import Literal, NamedTuple
 from malachi_model.checker.search.model import Accepting, Law, Model, StepLaw
 from malachi_model.checker.search.report import NO_DEAD_END, STUCK, GoalReport, LawReport, Trace
 from malachi_model.checker.search.tables import (
-    Change,
     Choice,
     Entries,
-    Question,
     Row,
+    StateTest,
     Tables,
-    changed,
+    Update,
+    apply_change,
 )
-from malachi_model.checker.search.traces import confirm_dead_end, replay, trace_by
+from malachi_model.checker.search.traces import confirm_dead_end, replay, trace_of_moves
 
 Broken = Law | StepLaw | Accepting
 
 
-def report_on(broken: Broken) -> LawReport:
+def violation_report(broken: Broken) -> LawReport:
     """Return a `LawReport` with the verdict `broken` for an invariant or a dead end."""
     name = NO_DEAD_END if isinstance(broken, Accepting) else broken.name
     return LawReport(name, broken.clause, broken.sentence, "broken")
 
 
-def is_dead(row: Row, entries: Entries) -> bool:
+def is_terminal(row: Row, entries: Entries) -> bool:
     """Return whether no step can change a state. `entries` has each step's outcomes there."""
     return all(
         row[position] == value
@@ -43,18 +43,18 @@ def is_dead(row: Row, entries: Entries) -> bool:
     )
 
 
-def moved(row: Row, entries: Entries, choice: Choice) -> Row:
+def state_after(row: Row, entries: Entries, choice: Choice) -> Row:
     """Return the state that results from the chosen step and outcome."""
-    return changed(row, outcomes(entries, choice[0])[choice[1]])
+    return apply_change(row, step_outcomes(entries, choice[0])[choice[1]])
 
 
-def outcomes(entries: Entries, step: int) -> tuple[Change, ...]:
+def step_outcomes(entries: Entries, step: int) -> tuple[Update, ...]:
     """Return one step's outcomes from `entries`, which has those of all steps in a state."""
     entry = entries[step]
     return () if entry is None else entry[1]
 
 
-class Monitor:
+class WalkMonitor:
     """Checks the invariants and goals on the states and transitions of random walks."""
 
     def __init__(self, tables: Tables) -> None:
@@ -64,7 +64,7 @@ class Monitor:
         self.reached: set[str] = set()
         """The names of the goals that some state has reached."""
         self._laws = [
-            (law, Question(tables, f"the invariant {law.name}", law.holds, law.reads))
+            (law, StateTest(tables, f"the invariant {law.name}", law.holds, law.reads))
             for law in model.laws
         ]
         self._touched = [
@@ -72,18 +72,18 @@ class Monitor:
             for written in tables.step_writes
         ]
         self._goals = {
-            goal.name: Question(tables, f"the goal {goal.name}", goal.reached, goal.reads)
+            goal.name: StateTest(tables, f"the goal {goal.name}", goal.reached, goal.reads)
             for goal in model.goals
         }
         self._rest = (
             None
             if model.accepting is None
-            else Question(
+            else StateTest(
                 tables, "the accepting states", model.accepting.accepts, model.accepting.reads
             )
         )
 
-    def broken_in(self, row: Row, step: int | None) -> Law | None:
+    def state_violation(self, row: Row, step: int | None) -> Law | None:
         """Return the first invariant that a state breaks, given that its predecessor broke none.
 
         `step` led here, or is None at the start. Only invariants that read its writes are checked.
@@ -96,11 +96,11 @@ class Monitor:
             del self._goals[name]
         return None
 
-    def is_stuck(self, row: Row, entries: Entries) -> bool:
+    def is_dead_end(self, row: Row, entries: Entries) -> bool:
         """Return whether a state is a dead end: it has no way out, and is not accepting."""
-        return self._rest is not None and is_dead(row, entries) and not self._rest.answer(row)
+        return self._rest is not None and is_terminal(row, entries) and not self._rest.answer(row)
 
-    def broken_by(self, row: Row) -> tuple[StepLaw, Choice] | None:
+    def step_violation(self, row: Row) -> tuple[StepLaw, Choice] | None:
         """Return the first recorded violation of a step invariant from this state, or None."""
         for breach in self.tables.breaches:
             reads = self.tables.step_reads[breach.step]
@@ -117,17 +117,17 @@ After that, the shortest counterexample found so far is used.
 """
 
 
-class Shrinker:
+class WalkShrinker:
     """Shortens a counterexample by removing moves while the rest still breaks the invariant.
 
     Moves that become impossible are removed too, and so are cycles. In the end no single move can
     be removed, unless the limit MOST_MOVES was reached first.
     """
 
-    def __init__(self, monitor: Monitor, broken: Broken) -> None:
+    def __init__(self, monitor: WalkMonitor, broken: Broken) -> None:
         self._monitor, self._broken = monitor, broken
         self._law = (
-            Question(monitor.tables, f"the invariant {broken.name}", broken.holds, broken.reads)
+            StateTest(monitor.tables, f"the invariant {broken.name}", broken.holds, broken.reads)
             if isinstance(broken, Law)
             else None
         )
@@ -135,45 +135,45 @@ class Shrinker:
 
     def shrink(self, run: Sequence[Choice]) -> list[Choice]:
         """Return a shorter run that breaks the same invariant, or this run without its cycles."""
-        best = self._attempt(run)
+        best = self._replay(run)
         assert best is not None, "a run that broke an invariant breaks it again"
         size = max(1, len(best) // 2)
         while size and self._moves_left > 0:
-            shorter = self._without_one(best, size)
+            shorter = self._remove_moves(best, size)
             if shorter is None:
                 size //= 2
             else:
                 best, size = shorter, min(size, max(1, len(shorter) // 2))
         return best
 
-    def _without_one(self, run: list[Choice], size: int) -> list[Choice] | None:
+    def _remove_moves(self, run: list[Choice], size: int) -> list[Choice] | None:
         for start in range(0, len(run), size):
-            shorter = self._attempt([*run[:start], *run[start + size :]])
+            shorter = self._replay([*run[:start], *run[start + size :]])
             if shorter is not None and len(shorter) < len(run):
                 return shorter
             if self._moves_left <= 0:
                 break
         return None
 
-    def _attempt(self, run: Sequence[Choice]) -> list[Choice] | None:
+    def _replay(self, run: Sequence[Choice]) -> list[Choice] | None:
         """Replay a run until the invariant fails, skipping impossible moves and cycles.
 
         Return the moves taken, or None if the invariant never fails.
         """
-        path = Path(self._monitor)
+        path = AcyclicRun(self._monitor)
         for choice in run:
             if self._is_broken_in(path.row, path.entries):
                 return path.choices
-            if choice[1] < len(outcomes(path.entries, choice[0])):
+            if choice[1] < len(step_outcomes(path.entries, choice[0])):
                 if self._is_broken_by(path.row, choice):
                     return [*path.choices, choice]
                 self._moves_left -= 1
-                path.go(choice)
+                path.take_move(choice)
         return path.choices if self._is_broken_in(path.row, path.entries) else None
 
     def _is_broken_in(self, row: Row, entries: Entries) -> bool:
         if isinstance(self._broken, Accepting):
-            return self._monitor.is_stuck(row, entries)
+            return self._monitor.is_dead_end(row, entries)
         return self._law is not None and not self._law.answer(row)
 
     def _is_broken_by(self, row: Row, choice: Choice) -> bool:
@@ -188,10 +188,10 @@ class Shrinker:
         )
 
 
-class Path:
+class AcyclicRun:
     """A run without cycles: when it returns to a state, it drops the moves in between."""
 
-    def __init__(self, monitor: Monitor) -> None:
+    def __init__(self, monitor: WalkMonitor) -> None:
         self._successors = monitor.successors
         self.row = monitor.tables.initial
         self.entries = self._successors.entries(self.row, *self._successors.nothing)
@@ -199,9 +199,9 @@ class Path:
         self._rows = [self.row]
         self._places = {self.row: 0}
 
-    def go(self, choice: Choice) -> None:
+    def take_move(self, choice: Choice) -> None:
         """Take the chosen step and outcome from the current state."""
-        self.row = moved(self.row, self.entries, choice)
+        self.row = state_after(self.row, self.entries, choice)
         self.entries = self._successors.entries(self.row, self.entries, choice[0])
         self.choices.append(choice)
         place = self._places.get(self.row)
@@ -246,7 +246,7 @@ WalkFun = Callable[[int, int], None]
 """A progress callback. It receives the numbers of random walks and of steps so far."""
 
 
-class Found(NamedTuple):
+class FailingWalk(NamedTuple):
     """A run that breaks an invariant."""
 
     broken: Broken
@@ -268,24 +268,24 @@ def simulate(
     counterexample is shrunk, and confirmed by replaying the rules. Raises ModelError if the model
     breaks its contract.
     """
-    walkers = _Walkers(model, steps, max_seconds)
+    walkers = _RandomWalker(model, steps, max_seconds)
     found = None
     for number in range(walks):
-        if found is not None or walkers.is_late():
+        if found is not None or walkers.is_out_of_time():
             break
-        found = walkers.walk(_draws(seed, number))
+        found = walkers.walk(_walk_generator(seed, number))
         if progress is not None:
             progress(walkers.walks, walkers.steps)
-    walkers.monitor.tables.watch.ask_again()
+    walkers.monitor.tables.watch.repeat_calls()
     return walkers.report(seed, found)
 
 
-def _draws(seed: int, number: int) -> random.Random:
+def _walk_generator(seed: int, number: int) -> random.Random:
     """Return the random generator of one walk, a different one for each seed and walk number."""
     return random.Random(f"{seed}/{number}")  # noqa: S311 - a draw that nobody need not guess
 
 
-def _drawn(draws: random.Random, count: int) -> int:
+def _random_below(draws: random.Random, count: int) -> int:
     """Return a random integer below `count`.
 
     It uses only `random()`, the one method whose results are the same in all Python versions.
@@ -293,66 +293,66 @@ def _drawn(draws: random.Random, count: int) -> int:
     return int(draws.random() * count)
 
 
-class _Walkers:
+class _RandomWalker:
     def __init__(self, model: Model, most_steps: int, max_seconds: float | None) -> None:
-        self.monitor = Monitor(Tables(model))
+        self.monitor = WalkMonitor(Tables(model))
         self.walks = self.steps = self.rests = 0
         self._longest: list[Choice] = []
         self._model, self._most_steps, self._max_seconds = model, most_steps, max_seconds
         self._started = time.perf_counter()
 
-    def is_late(self) -> bool:
+    def is_out_of_time(self) -> bool:
         """Return whether the time is used up."""
         spent = time.perf_counter() - self._started
         return self._max_seconds is not None and spent > self._max_seconds
 
-    def walk(self, draws: random.Random) -> Found | None:
+    def walk(self, draws: random.Random) -> FailingWalk | None:
         """Take one random walk, and return the violation that it found, or None."""
         run = list[Choice]()
-        found = self._walked(draws, run)
+        found = self._walk_to_violation(draws, run)
         self._longest = max(self._longest, run, key=len)
         return found
 
-    def _walked(self, draws: random.Random, run: list[Choice]) -> Found | None:
+    def _walk_to_violation(self, draws: random.Random, run: list[Choice]) -> FailingWalk | None:
         self.walks += 1
         successors = self.monitor.successors
         row, step = self.monitor.tables.initial, None
         entries = successors.entries(row, *successors.nothing)
         while True:
-            found = self._found(row, entries, step, run)
-            if found is not None or len(run) == self._most_steps or self.is_late():
+            found = self._violation_at(row, entries, step, run)
+            if found is not None or len(run) == self._most_steps or self.is_out_of_time():
                 return found
-            choice = self._chosen(draws, entries)
+            choice = self._draw_move(draws, entries)
             if choice is None:
                 self.rests += 1
                 return None
             run.append(choice)
             self.steps += 1
             step = choice[0]
-            row = moved(row, entries, choice)
+            row = state_after(row, entries, choice)
             entries = successors.entries(row, entries, step)
 
-    def _chosen(self, draws: random.Random, entries: Entries) -> Choice | None:
+    def _draw_move(self, draws: random.Random, entries: Entries) -> Choice | None:
         enabled = [entry[0] for entry in entries if entry]
         if not enabled:
             return None
-        step = enabled[_drawn(draws, len(enabled))]
-        return step, _drawn(draws, len(outcomes(entries, step)))
+        step = enabled[_random_below(draws, len(enabled))]
+        return step, _random_below(draws, len(step_outcomes(entries, step)))
 
-    def _found(
+    def _violation_at(
         self, row: Row, entries: Entries, step: int | None, run: list[Choice]
-    ) -> Found | None:
-        law = self.monitor.broken_in(row, step)
+    ) -> FailingWalk | None:
+        law = self.monitor.state_violation(row, step)
         if law is not None:
-            return Found(law, run)
-        breach = self.monitor.broken_by(row)
+            return FailingWalk(law, run)
+        breach = self.monitor.step_violation(row)
         if breach is not None:
-            return Found(breach[0], [*run, breach[1]])
-        if self._model.accepting is not None and self.monitor.is_stuck(row, entries):
-            return Found(self._model.accepting, run)
+            return FailingWalk(breach[0], [*run, breach[1]])
+        if self._model.accepting is not None and self.monitor.is_dead_end(row, entries):
+            return FailingWalk(self._model.accepting, run)
         return None
 
-    def report(self, seed: int, found: Found | None) -> WalkReport:
+    def report(self, seed: int, found: FailingWalk | None) -> WalkReport:
         """Return the report of all walks taken."""
         model, tables = self._model, self.monitor.tables
         fired = {
@@ -370,20 +370,20 @@ class _Walkers:
                 GoalReport(goal.name, goal.name in self.monitor.reached) for goal in model.goals
             ),
             unfired_rules=tuple(sorted({step.rule_name for step in model.steps} - fired)),
-            stopped_by="max_seconds" if found is None and self.is_late() else None,
-            broken=None if found is None else report_on(found.broken),
-            trace=None if found is None else self._told(found),
+            stopped_by="max_seconds" if found is None and self.is_out_of_time() else None,
+            broken=None if found is None else violation_report(found.broken),
+            trace=None if found is None else self._shrunk_trace(found),
             walked=None if found is None else len(found.run),
             longest=tuple(self._longest),
         )
 
-    def _told(self, found: Found) -> Trace:
-        run = Shrinker(self.monitor, found.broken).shrink(found.run)
-        law = report_on(found.broken)
+    def _shrunk_trace(self, found: FailingWalk) -> Trace:
+        run = WalkShrinker(self.monitor, found.broken).shrink(found.run)
+        law = violation_report(found.broken)
         if isinstance(found.broken, Accepting):
-            trace = trace_by(self._model, run, law, remark=STUCK)
+            trace = trace_of_moves(self._model, run, law, remark=STUCK)
             confirm_dead_end(self._model, trace, found.broken)
         else:
-            trace = trace_by(self._model, run, law)
+            trace = trace_of_moves(self._model, run, law)
             replay(self._model, trace, found.broken)
         return trace

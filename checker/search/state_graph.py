@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import collector_paused
-from malachi_model.checker.search.tables import Entries, Entry, Question, Row, Successors, Tables
+from malachi_model.checker.search.tables import Entries, Entry, Row, StateTest, Successors, Tables
 
 
 class Edge(NamedTuple):
@@ -20,7 +20,7 @@ class Edge(NamedTuple):
     target: int
 
 
-class Recorded:
+class StateGraph:
     """A model's state graph, with the states numbered in breadth-first order."""
 
     def __init__(self, tables: Tables) -> None:
@@ -55,7 +55,7 @@ class Recorded:
         """Return the values of all variables of a state, by name."""
         return self.tables.parts_of(self.rows[state])
 
-    def way_to(self, state: int) -> list[int]:
+    def path_to(self, state: int) -> list[int]:
         """Return the edges of a shortest path from the initial state to a state."""
         way = []
         while self.parents[state] >= 0:
@@ -63,35 +63,35 @@ class Recorded:
             state = self.edge(way[-1]).source
         return way[::-1]
 
-    def where(self, who: str, question: Callable[..., bool], reads: Sequence[str]) -> bytearray:
+    def flags(self, who: str, question: Callable[..., bool], reads: Sequence[str]) -> bytearray:
         """Evaluate a predicate on every state, and return 0 or 1 for each.
 
         `reads` names the state variables that the predicate takes.
         """
-        return bytearray(map(Question(self.tables, who, question, reads).answer, self.rows))
+        return bytearray(map(StateTest(self.tables, who, question, reads).answer, self.rows))
 
 
-def record(
+def build_graph(
     model: Model, *, max_states: int | None = None, max_depth: int | None = None
-) -> Recorded:
+) -> StateGraph:
     """Build the state graph of a model, or its first layers.
 
-    Ends early, with `is_whole` false, after the layer that exceeds `max_states`, or before the
+    Ends early, with `is_integer` false, after the layer that exceeds `max_states`, or before the
     states at `max_depth` are expanded. Raises ModelError if the model is broken.
     """
     tables = Tables(model)
-    return _recorded(_Recorder(tables, tables.successors()), max_states, max_depth)
+    return _build(_Builder(tables, tables.successors()), max_states, max_depth)
 
 
-def record_searched(tables: Tables) -> Recorded:
+def graph_from_tables(tables: Tables) -> StateGraph:
     """Build a model's state graph from the cached results of a complete search.
 
     No rule is run again.
     """
-    return _recorded(_Recorder(tables, tables.known_successors()), None, None)
+    return _build(_Builder(tables, tables.known_successors()), None, None)
 
 
-def _recorded(recorder: "_Recorder", max_states: int | None, max_depth: int | None) -> Recorded:
+def _build(recorder: "_Builder", max_states: int | None, max_depth: int | None) -> StateGraph:
     graph = recorder.graph
     with collector_paused():
         while recorder.frontier:
@@ -107,9 +107,9 @@ def _recorded(recorder: "_Recorder", max_states: int | None, max_depth: int | No
     return graph
 
 
-class _Recorder:
+class _Builder:
     def __init__(self, tables: Tables, successors: Successors[Entry]) -> None:
-        self.graph = Recorded(tables)
+        self.graph = StateGraph(tables)
         self._successors = successors
         self.frontier: list[tuple[Entries, int]] = [self._successors.nothing]
         """For each of the deepest states: the outcomes in its parent, and the step from there.
@@ -168,11 +168,11 @@ class _Tarjan:
     def run(self) -> "array[int]":
         for node, is_inside in enumerate(self._region):
             if is_inside and not self._low[node]:
-                self._walk(node)
+                self._visit_from(node)
         return self._component
 
-    def _walk(self, root: int) -> None:
-        path = [(root, self._see(root), self._edges(root))]
+    def _visit_from(self, root: int) -> None:
+        path = [(root, self._discover(root), self._targets_of(root))]
         low, component, region = self._low, self._component, self._region
         while path:
             node, sight, edges = path[-1]
@@ -180,27 +180,27 @@ class _Tarjan:
                 if not region[target] or component[target] >= 0:
                     continue
                 if not low[target]:
-                    path.append((target, self._see(target), self._edges(target)))
+                    path.append((target, self._discover(target), self._targets_of(target)))
                     break
                 low[node] = min(low[node], low[target])
             else:
                 path.pop()
                 if low[node] == sight:
-                    self._close(node)
+                    self._pop_component(node)
                 elif path:
                     above = path[-1][0]
                     low[above] = min(low[above], low[node])
 
-    def _edges(self, node: int) -> Iterator[int]:
+    def _targets_of(self, node: int) -> Iterator[int]:
         return iter(self._targets[self._starts[node] : self._starts[node + 1]])
 
-    def _see(self, node: int) -> int:
+    def _discover(self, node: int) -> int:
         self._sight += 1
         self._low[node] = self._sight
         self._open.append(node)
         return self._sight
 
-    def _close(self, root: int) -> None:
+    def _pop_component(self, root: int) -> None:
         while True:
             node = self._open.pop()
             self._component[node] = self._closed

@@ -13,11 +13,11 @@ from typing import NamedTuple
 
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.contract import call
-from malachi_model.checker.search.evaluation import Judges, Question
+from malachi_model.checker.search.evaluation import Evaluation, Property
 from malachi_model.checker.search.model import Guard, Model, Outcome, Symmetry
 from malachi_model.checker.search.report import Limits, Trace
-from malachi_model.checker.search.tables import Change, Entries, Row, Tables, changed
-from malachi_model.checker.search.traces import Marks, first_trace
+from malachi_model.checker.search.tables import Entries, Row, Tables, Update, apply_change
+from malachi_model.checker.search.traces import PathLayers, first_trace
 from malachi_model.checker.support.errors import ModelError
 
 MOST_EXCHANGES = 5040
@@ -38,7 +38,7 @@ For each id of the result they give its position in the input, and a table from 
 
 
 @dataclass(slots=True)
-class Exchange:
+class Permutation:
     """One permutation of the model's symmetry group. It renames variables, steps and values."""
 
     parts: Places
@@ -54,9 +54,9 @@ class Exchange:
         self.known = [[] for _ in self.parts]
         self.sources = tuple(sorted(range(len(self.parts)), key=self.parts.__getitem__))
         everything = range(len(self.parts))
-        self._whole = self.carrying(everything, everything)
+        self._whole = self.plan_for(everything, everything)
 
-    def carrying(self, parts: Sequence[int], to: Sequence[int]) -> Carrying:
+    def plan_for(self, parts: Sequence[int], to: Sequence[int]) -> Carrying:
         """Return instructions for applying this permutation to some of the state variables.
 
         The input has the value ids of the variables `parts`, and the result those of `to`.
@@ -67,20 +67,20 @@ class Exchange:
 
     def row(self, row: Ids) -> Ids:
         """Apply this permutation to a state, which is given as a tuple of value ids."""
-        return carried(self._whole, row)
+        return permute_ids(self._whole, row)
 
 
-def carried(carrying: Carrying, ids: Ids) -> Ids:
-    """Apply a symmetry to a tuple of value ids, by instructions from `Exchange.carrying`."""
+def permute_ids(carrying: Carrying, ids: Ids) -> Ids:
+    """Apply a symmetry to a tuple of value ids, by instructions from `Permutation.plan_for`."""
     return tuple([known[ids[place]] for place, known in carrying])
 
 
 @dataclass(frozen=True, slots=True)
-class Declared:
+class GroupGenerator:
     """A symmetry that the model declares: one generator of its symmetry group."""
 
     symmetry: Symmetry
-    exchange: Exchange
+    exchange: Permutation
     reads: tuple[Carrying, ...]
     """For each step, how to translate its inputs into the inputs of its symmetric step."""
     writes: tuple[Carrying, ...]
@@ -91,21 +91,21 @@ class Declared:
     """
 
 
-class Group(NamedTuple):
+class SymmetryGroup(NamedTuple):
     """A model's symmetry group: all permutations, with the identity first."""
 
-    exchanges: tuple[Exchange, ...]
+    exchanges: tuple[Permutation, ...]
     made_of: tuple[tuple[int, int], ...]
     """For each permutation, how it was built: an earlier permutation, then one generator."""
     products: tuple[tuple[int, ...], ...]
     """`products[i][d]` is the index of permutation `i` followed by generator `d`."""
 
-    def is_undone_by_itself(self, declared: int) -> bool:
+    def is_own_inverse(self, declared: int) -> bool:
         """Return whether a declared permutation is its own inverse."""
         return self.products[self.products[0][declared]][declared] == 0
 
 
-def group_of(model: Model, declared: Sequence[Declared]) -> Group:
+def generate_group(model: Model, declared: Sequence[GroupGenerator]) -> SymmetryGroup:
     """Return the group of all permutations that the declared symmetries generate."""
     names = len(declared[0].names) if declared else 0
     sizes = len(model.initial), len(model.steps), names
@@ -128,8 +128,8 @@ def group_of(model: Model, declared: Sequence[Declared]) -> Group:
                 raise ModelError(
                     f"{model.name}: its symmetries generate over {MOST_EXCHANGES} permutations"
                 )
-    return Group(
-        tuple(Exchange(parts, steps) for parts, steps, _ in waiting),
+    return SymmetryGroup(
+        tuple(Permutation(parts, steps) for parts, steps, _ in waiting),
         tuple(made_of),
         tuple(map(tuple, products)),
     )
@@ -148,24 +148,24 @@ class ClosedTables(Tables):
     def __init__(self, model: Model) -> None:
         super().__init__(model)
         names = sorted({name for each in model.symmetries for name in each.names})
-        declared = tuple(_declared(self, symmetry, names) for symmetry in model.symmetries)
-        self.group: Group = group_of(model, declared)
-        self._ahead: list[dict[Row, tuple[Change, ...]]] = [{} for _ in model.steps]
+        declared = tuple(_index_symmetry(self, symmetry, names) for symmetry in model.symmetries)
+        self.group: SymmetryGroup = generate_group(model, declared)
+        self._ahead: list[dict[Row, tuple[Update, ...]]] = [{} for _ in model.steps]
         """For each step, outcomes that were computed early, to verify a symmetry.
 
         They are kept until the search asks for them.
         """
         self._declared = tuple(
-            (each, self.group.is_undone_by_itself(number)) for number, each in enumerate(declared)
+            (each, self.group.is_own_inverse(number)) for number, each in enumerate(declared)
         )
         """Each declared permutation, paired with whether it is its own inverse."""
-        self._close([(part, 0) for part in range(len(self.names))])
+        self._intern_images([(part, 0) for part in range(len(self.names))])
         for each in declared:
             if each.exchange.row(self.initial) != self.initial:
                 raise ModelError(f"the symmetry {each.symmetry.name} changes the initial state")
 
     @property
-    def exchanges(self) -> tuple[Exchange, ...]:
+    def exchanges(self) -> tuple[Permutation, ...]:
         """All permutations except the identity."""
         return self.group.exchanges[1:]
 
@@ -173,18 +173,18 @@ class ClosedTables(Tables):
         """Return a state and its renamed copy under each permutation; some may be equal."""
         return [row, *(each.row(row) for each in self.exchanges)]
 
-    def standing_for(self, row: Row) -> Row:
+    def canonical_state(self, row: Row) -> Row:
         """Return the smallest of all states that are symmetric to `row`; it represents them."""
         return min(self.images(row))
 
-    def readings(self, step: int, read_ids: Row) -> Iterator[Reading]:
+    def input_images(self, step: int, read_ids: Row) -> Iterator[Reading]:
         """Yield for each permutation the symmetric step and the renamed ids of the values read."""
         reads = self.step_reads[step]
         for each in self.group.exchanges:
             other = each.steps[step]
-            yield other, carried(each.carrying(reads, self.step_reads[other]), read_ids)
+            yield other, permute_ids(each.plan_for(reads, self.step_reads[other]), read_ids)
 
-    def _close(self, fresh: list[tuple[int, int]]) -> None:
+    def _intern_images(self, fresh: list[tuple[int, int]]) -> None:
         """Give ids to all renamed copies of the new values.
 
         `fresh` lists the new values, as pairs of a state variable and a value id.
@@ -194,22 +194,22 @@ class ClosedTables(Tables):
             for each, _ in self._declared:
                 target = each.exchange.parts[part]
                 before = len(self.values[target])
-                new = self._renamed(each, part, own)
+                new = self._renamed_id(each, part, own)
                 each.exchange.known[part].append(new)
                 if new == before:
                     fresh.append((target, new))
                 if len(fresh) > most:
-                    raise _unruly(each.symmetry, self.names[part])
+                    raise _inconsistency_error(each.symmetry, self.names[part])
         for part, own in fresh:
-            self._put_together(part, own)
+            self._compose_renamings(part, own)
 
-    def _renamed(self, by: Declared, part: int, own: int) -> int:
+    def _renamed_id(self, by: GroupGenerator, part: int, own: int) -> int:
         symmetry, name = by.symmetry, self.names[part]
         who = f"the symmetry {symmetry.name}"
         value = call(who, symmetry.renamed, name, self.values[part][own])
         return super().intern(by.exchange.parts[part], value, who)
 
-    def _put_together(self, part: int, own: int) -> None:
+    def _compose_renamings(self, part: int, own: int) -> None:
         """Compute what a new value is renamed to by each permutation of the symmetry group.
 
         Raises ModelError if two ways to compose the same permutation disagree.
@@ -227,69 +227,69 @@ class ClosedTables(Tables):
         for first, both in enumerate(products):
             for then, product in enumerate(both):
                 if exchanges[product].known[part][own] != after(first, then):
-                    raise _unruly(self._declared[then][0].symmetry, self.names[part])
+                    raise _inconsistency_error(self._declared[then][0].symmetry, self.names[part])
 
-    def is_shut(self, index: int, read_ids: Row) -> bool:
+    def is_disabled(self, index: int, read_ids: Row) -> bool:
         """Return whether a step's guard disables the step for these inputs.
 
         Raises ModelError if it does, but the guard of a symmetric step does not.
         """
-        is_shut = super().is_shut(index, read_ids)
+        is_shut = super().is_disabled(index, read_ids)
         if is_shut:
             for each, _ in self._declared:
                 other = each.exchange.steps[index]
-                if not super().is_shut(other, carried(each.reads[index], read_ids)):
-                    raise self._refusal(each, index, "the guard of ")
+                if not super().is_disabled(other, permute_ids(each.reads[index], read_ids)):
+                    raise self._asymmetry_error(each, index, "the guard of ")
         return is_shut
 
-    def learn(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Change, ...]:
+    def run_step(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Update, ...]:
         """Run a rule on new values, and verify that its symmetric counterparts agree with it."""
         ahead = self._ahead[index].pop(read_ids, None)
-        return self._learn_all(index, read_ids, is_open=is_open) if ahead is None else ahead
+        return self._run_symmetric(index, read_ids, is_open=is_open) if ahead is None else ahead
 
-    def _learn_all(self, index: int, read_ids: Row, *, is_open: bool) -> tuple[Change, ...]:
+    def _run_symmetric(self, index: int, read_ids: Row, *, is_open: bool) -> tuple[Update, ...]:
         first = index, read_ids
-        found = {first: super().learn(index, read_ids, is_open=is_open)}
+        found = {first: super().run_step(index, read_ids, is_open=is_open)}
         waiting, held = [first], set[Reading]()
         for asked in waiting:
             step, ids = asked
             for each, is_undone in self._declared:
-                other = each.exchange.steps[step], carried(each.reads[step], ids)
+                other = each.exchange.steps[step], permute_ids(each.reads[step], ids)
                 if is_undone and other in held:
                     continue
                 if other not in found:
-                    found[other] = super().learn(*other)
+                    found[other] = super().run_step(*other)
                     waiting.append(other)
-                self._compare(each, step, found[asked], found[other])
+                self._check_counterpart(each, step, found[asked], found[other])
             held.add(asked)
         changes = found.pop(first)
         for (step, ids), answer in found.items():
             self._ahead[step][ids] = answer
         return changes
 
-    def _compare(
-        self, by: Declared, step: int, mine: tuple[Change, ...], its: tuple[Change, ...]
+    def _check_counterpart(
+        self, by: GroupGenerator, step: int, mine: tuple[Update, ...], its: tuple[Update, ...]
     ) -> None:
         if not mine and not its:
             return
         carrying = by.writes[step]
-        expected = [carried(carrying, change.ids) for change in mine]
+        expected = [permute_ids(carrying, change.ids) for change in mine]
         found = [change.ids for change in its]
         if expected != found and sorted(expected) != sorted(found):
-            raise self._refusal(by, step)
+            raise self._asymmetry_error(by, step)
 
-    def _changes(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Change, ...]:
-        changes, closed = super()._changes(index, outcomes), self.group.exchanges[0].known
+    def _intern_outcomes(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Update, ...]:
+        changes, closed = super()._intern_outcomes(index, outcomes), self.group.exchanges[0].known
         fresh = [
             (part, own)
             for part in self.step_writes[index]
             for own in range(len(closed[part]), len(self.values[part]))
         ]
         if fresh:
-            self._close(fresh)
+            self._intern_images(fresh)
         return changes
 
-    def _refusal(self, by: Declared, step: int, whose: str = "") -> ModelError:
+    def _asymmetry_error(self, by: GroupGenerator, step: int, whose: str = "") -> ModelError:
         mine, its = (self.model.steps[each].name for each in (step, by.exchange.steps[step]))
         return ModelError(
             f"the symmetry {by.symmetry.name} does not hold: {whose}{its} does not do what"
@@ -297,7 +297,7 @@ class ClosedTables(Tables):
         )
 
 
-def _unruly(symmetry: Symmetry, part: str) -> ModelError:
+def _inconsistency_error(symmetry: Symmetry, part: str) -> ModelError:
     return ModelError(
         f"the symmetry {symmetry.name} does not hold: when repeated or combined with others, it"
         f" renames values of {part} in a way that contradicts its permutation of variables, steps"
@@ -305,7 +305,7 @@ def _unruly(symmetry: Symmetry, part: str) -> ModelError:
     )
 
 
-def _declared(tables: Tables, symmetry: Symmetry, names: Sequence[str]) -> Declared:
+def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) -> GroupGenerator:
     """Convert a declared symmetry from names to indices; raise ModelError if it is invalid."""
     model = tables.model
     steps = {step.name: place for place, step in enumerate(model.steps)}
@@ -317,11 +317,13 @@ def _declared(tables: Tables, symmetry: Symmetry, names: Sequence[str]) -> Decla
         )
     if set(symmetry.names) != set(symmetry.names.values()):
         raise ModelError(f"the symmetry {symmetry.name} is not a permutation of its names")
-    exchange = Exchange(tables.positions_of(part_names), tuple(steps[name] for name in step_names))
+    exchange = Permutation(
+        tables.positions_of(part_names), tuple(steps[name] for name in step_names)
+    )
     for step, other in enumerate(exchange.steps):
         if any(
             {exchange.parts[part] for part in mine} != set(its)
-            for mine, its in zip(_touched(tables, step), _touched(tables, other), strict=True)
+            for mine, its in zip(_variables(tables, step), _variables(tables, other), strict=True)
         ):
             raise ModelError(
                 f"the symmetry {symmetry.name}: {model.steps[other].name} does not read and"
@@ -330,9 +332,9 @@ def _declared(tables: Tables, symmetry: Symmetry, names: Sequence[str]) -> Decla
     pairs = tuple(enumerate(exchange.steps))
 
     def carrying(parts: list[tuple[int, ...]]) -> tuple[tuple[tuple[int, list[int]], ...], ...]:
-        return tuple(exchange.carrying(parts[step], parts[other]) for step, other in pairs)
+        return tuple(exchange.plan_for(parts[step], parts[other]) for step, other in pairs)
 
-    return Declared(
+    return GroupGenerator(
         symmetry,
         exchange,
         carrying(tables.step_reads),
@@ -341,7 +343,7 @@ def _declared(tables: Tables, symmetry: Symmetry, names: Sequence[str]) -> Decla
     )
 
 
-def _touched(tables: Tables, step: int) -> tuple[tuple[int, ...], ...]:
+def _variables(tables: Tables, step: int) -> tuple[tuple[int, ...], ...]:
     """Return what a step reads, what it writes, and what its guard reads."""
     guard: Guard | None = tables.model.steps[step].guard
     guarded = tables.positions_of(guard.reads) if guard else ()
@@ -352,25 +354,25 @@ Combined = Callable[[Iterable[bool]], bool]
 """Combines the results for symmetric states: `all` for an invariant, `any` for a goal."""
 
 
-class JudgesOfImages(Judges):
+class SymmetricChecker(Evaluation):
     """Evaluates the invariants, goals and limits on each state and on all its renamings."""
 
     counts_states = False
 
     def __init__(self, tables: ClosedTables) -> None:
         super().__init__(tables)
-        self.laws, origins = _of_images(tables, self.laws, all)
+        self.laws, origins = _symmetric_predicates(tables, self.laws, all)
         self.law_places = [self.law_places[each] for each in origins]
-        self.goals, self.goal_places = _of_images(tables, self.goals, any)
+        self.goals, self.goal_places = _symmetric_predicates(tables, self.goals, any)
 
-    def breaks(self, row: Row) -> bool:
+    def is_violation(self, row: Row) -> bool:
         """Return whether a state, or any state symmetric to it, breaks an invariant."""
         return not all(law.ask(law.read(row)) for law in self.laws)
 
 
-def _of_images(
-    tables: ClosedTables, questions: Sequence[Question], combined: Combined
-) -> tuple[list[Question], list[int]]:
+def _symmetric_predicates(
+    tables: ClosedTables, questions: Sequence[Property], combined: Combined
+) -> tuple[list[Property], list[int]]:
     """Extend predicates so that they check a state and all its symmetric states.
 
     Returns the new predicates, and for each the index of the original in `questions`.
@@ -383,7 +385,7 @@ def _of_images(
     return [about for about, _ in pairs], [place for _, place in pairs]
 
 
-def _images_of(tables: ClosedTables, question: Question, combined: Combined) -> Iterator[Question]:
+def _images_of(tables: ClosedTables, question: Property, combined: Combined) -> Iterator[Property]:
     """Yield predicates that together evaluate `question` on all states symmetric to a state.
 
     Permutations that read the same state variables share one predicate. Its result is `combined`
@@ -392,22 +394,22 @@ def _images_of(tables: ClosedTables, question: Question, combined: Combined) -> 
     ways: dict[Row, list[Carrying]] = {}
     for exchange in tables.group.exchanges:
         parts = tuple(sorted(exchange.sources[part] for part in question.parts))
-        ways.setdefault(parts, []).append(exchange.carrying(parts, question.parts))
+        ways.setdefault(parts, []).append(exchange.plan_for(parts, question.parts))
     known: dict[Row, bool] = {}
 
-    def said_of(ids: Row) -> bool:
+    def evaluate(ids: Row) -> bool:
         if ids not in known:
             known[ids] = question.ask(ids)
         return known[ids]
 
-    def asking(carryings: Sequence[Carrying]) -> Callable[[Row], bool]:
-        return lambda ids: combined(said_of(carried(each, ids)) for each in carryings)
+    def combine_over(carryings: Sequence[Carrying]) -> Callable[[Row], bool]:
+        return lambda ids: combined(evaluate(permute_ids(each, ids)) for each in carryings)
 
     for parts, carryings in ways.items():
-        yield Question(parts, asking(carryings))
+        yield Property(parts, combine_over(carryings))
 
 
-class Symmetric(Search):
+class SymmetricSearch(Search):
     """A search that visits only one state of each symmetry class."""
 
     engine = "plain, up to symmetry"
@@ -422,21 +424,21 @@ class Symmetric(Search):
                 " reduction; search without it"
             )
         self.closed = ClosedTables(model)
-        self._images = JudgesOfImages(self.closed)
+        self._images = SymmetricChecker(self.closed)
         super().__init__(model, limits, self._images)
         self._standing: dict[Row, Row] = {}
         """Maps a state to the symmetric state that the search stores in its place."""
 
     def _expand(self, ordinal: int, inherited: Entries, origin: int) -> None:
         row, seen, standing = self.rows[ordinal], self.seen, self._standing
-        entries = self._entries(ordinal, inherited, origin)
+        entries = self._step_outcomes(ordinal, inherited, origin)
         for step, changes in filter(None, entries):
             self.transitions += len(changes)
             for change in changes:
-                after = changed(row, change)
+                after = apply_change(row, change)
                 if after in seen or after in standing:
                     continue
-                least = self.tables.standing_for(after)
+                least = self.tables.canonical_state(after)
                 if least != after:
                     standing[after] = least
                 if least not in seen:
@@ -450,7 +452,7 @@ class Symmetric(Search):
 
     def trace(self) -> Trace | None:
         """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
-        starts = [*self._starts(), len(self.rows)]
+        starts = [*self._layer_starts(), len(self.rows)]
         if self.judges.violations:
             first = min(self.judges.violations.values())
             depth = max(layer for layer, start in enumerate(starts) if start <= first)
@@ -460,11 +462,11 @@ class Symmetric(Search):
             return None
         starts += [len(self.rows)] * 2
         last = self.rows[starts[depth] : starts[depth + 1]]
-        marked = [frozenset(row for row in last if self._images.breaks(row))]
+        marked = [frozenset(row for row in last if self._images.is_violation(row))]
         readings: frozenset[Reading] = frozenset(
             reading
             for breach in self.tables.breaches
-            for reading in self.tables.readings(breach.step, breach.read_ids)
+            for reading in self.tables.input_images(breach.step, breach.read_ids)
         )
         for layer in range(depth - 1, -1, -1):
             rows = self.rows[starts[layer] : starts[layer + 1]]
@@ -474,9 +476,9 @@ class Symmetric(Search):
             marked.append(leading)
             readings = frozenset()
         layers = [partial(frozenset[Row], rows) for rows in reversed(marked)]
-        return first_trace(self.tables, Marks(layers, self.tables.breaches))
+        return first_trace(self.tables, PathLayers(layers, self.tables.breaches))
 
-    def _starts(self) -> Iterator[int]:
+    def _layer_starts(self) -> Iterator[int]:
         """Yield the index of the first state at each depth, even if the last is incomplete."""
         start = -1
         for ordinal, parent in enumerate(self.parents):
@@ -488,7 +490,7 @@ class Symmetric(Search):
         for look in self.successors.looks:
             entry = look.table.get(look.getter(row))
             for change in entry[1] if entry else ():
-                after = changed(row, change)
+                after = apply_change(row, change)
                 if self._standing.get(after, after) in targets:
                     return True
         return False

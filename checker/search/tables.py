@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from operator import getitem, itemgetter
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
-from malachi_model.checker.search.contract import Rechecks, blamed, call, check_contract, labels
+from malachi_model.checker.search.contract import Rechecks, blame, call, check_contract, labels
 from malachi_model.checker.search.model import (
     After,
     Goal,
@@ -37,14 +37,14 @@ Key = Hashable
 """A key in a cache of results: the id of the one value read, or else a tuple of ids."""
 
 
-class Change(NamedTuple):
+class Update(NamedTuple):
     """One outcome of a step: the positions in a state that it writes, and the new value ids."""
 
     positions: tuple[int, ...]
     ids: tuple[int, ...]
 
 
-Entry = tuple[int, tuple[Change, ...]]
+Entry = tuple[int, tuple[Update, ...]]
 """A step's index, with its outcomes for one combination of values read."""
 Entries = list[Entry | None]
 """For each step, its index and outcomes in one state, or None if it is not enabled there."""
@@ -52,7 +52,7 @@ Choice = tuple[int, int]
 """A step and the number of one of its outcomes."""
 
 
-def changed(row: Row, change: Change) -> Row:
+def apply_change(row: Row, change: Update) -> Row:
     """Return the state that results from applying a step's outcome to the state `row`."""
     after = list(row)
     for position, value in zip(change.positions, change.ids, strict=True):
@@ -60,7 +60,7 @@ def changed(row: Row, change: Change) -> Row:
     return tuple(after)
 
 
-class Known(NamedTuple):
+class GuardCache(NamedTuple):
     """The cached results of one step's guard."""
 
     getter: Callable[[Row], Key]
@@ -69,7 +69,7 @@ class Known(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Breach:
+class StepViolation:
     """A violation of a step invariant by one outcome of a step."""
 
     step: int
@@ -95,7 +95,7 @@ def key_of(ids: Row) -> Key:
     return ids[0] if len(ids) == 1 else ids
 
 
-class Look(NamedTuple, Generic[Answer]):
+class StepCache(NamedTuple, Generic[Answer]):
     """The cache of one step's outcomes, with the function that extracts its key from a state."""
 
     step: int
@@ -118,7 +118,8 @@ class Successors(Generic[Answer]):
         learn: Callable[[int, Row], Answer | None],
     ) -> None:
         self.looks = tuple(
-            Look[Answer](step, len(read), key_getter(read), {}) for step, read in enumerate(reads)
+            StepCache[Answer](step, len(read), key_getter(read), {})
+            for step, read in enumerate(reads)
         )
         self._learn = learn
         self._affected = [
@@ -151,7 +152,7 @@ class Successors(Generic[Answer]):
 
 
 @dataclass(slots=True)
-class Together:
+class InvariantGroup:
     """A group of step invariants that one shared function evaluates all at once."""
 
     judge: Callable[[Step, Sequence[Hashable]], Sequence[Verdicts]]
@@ -162,12 +163,12 @@ class Together:
     """Sets of invariants whose preconditions were met so often that counting has stopped."""
 
     @classmethod
-    def of(cls, judging: Iterable[tuple[int, StepLaw]]) -> list["Together"]:
+    def of(cls, judging: Iterable[tuple[int, StepLaw]]) -> list["InvariantGroup"]:
         """Group a step's invariants by the shared function that evaluates them all at once.
 
         Invariants without such a function (`StepLaw.together`) are left out.
         """
-        groups: dict[object, Together] = {}
+        groups: dict[object, InvariantGroup] = {}
         for place, law in judging:
             if law.together is not None:
                 groups.setdefault(law.together, cls(law.together, {})).places[law.name] = place
@@ -186,7 +187,7 @@ class Tables:
         self.watch = Rechecks()
         self.rule_calls = 0
         self.fired = [False] * len(model.steps)
-        self.breaches: list[Breach] = []
+        self.breaches: list[StepViolation] = []
         self._judged = [0] * len(model.step_laws)
         """For each step invariant, the number of outcomes on which it was evaluated."""
         self.met = {
@@ -202,9 +203,9 @@ class Tables:
 
         The tables keep the values alive, so no `id()` is reused.
         """
-        judging = [_laws_of(step, model.step_laws) for step in model.steps]
+        judging = [_invariants_of(step, model.step_laws) for step in model.steps]
         self._step_laws = [[pair for pair in each if not pair[1].together] for each in judging]
-        self._together = [Together.of(each) for each in judging]
+        self._together = [InvariantGroup.of(each) for each in judging]
         self.together = frozenset(law.name for law in model.step_laws if law.together)
         self.known: Counter[str] = Counter()
         """For each known violation, by name, the number of step outcomes that showed it.
@@ -212,13 +213,13 @@ class Tables:
         Only invariants with a `together` function are counted.
         """
         self.step_reads = [self.positions_of(step.reads) for step in model.steps]
-        self._guards = [_guard_of(step) for step in model.steps]
+        self._guards = [_guard_cache(step) for step in model.steps]
         self.step_writes = [self.positions_of(step.writes) for step in model.steps]
         self._of_reads = [[self.values[part] for part in parts] for parts in self.step_reads]
         self._of_writes = [[self.values[part] for part in parts] for parts in self.step_writes]
         """For each step, the list of known values of each state variable that the step writes."""
         self._columns: dict[Sequence[str], list[list[Hashable]]] = {}
-        self.learned: dict[tuple[int, Row], tuple[Change, ...]] | None = (
+        self.learned: dict[tuple[int, Row], tuple[Update, ...]] | None = (
             {} if progress_goals(model) else None
         )
         """The outcomes of every rule call, kept only if progress goals need the graph later."""
@@ -256,7 +257,7 @@ class Tables:
                 f"{type(error).__name__}: {error}"
             ) from error
         if known == count:
-            self.watch.interned(self.names[part], value, len(ids), origin)
+            self.watch.check_immutable(self.names[part], value, len(ids), origin)
             self.values[part].append(value)
             self._same[part][id(value)] = known
         return known
@@ -272,18 +273,18 @@ class Tables:
         """Return the states symmetric to `row`. Without symmetry, that is only `row` itself."""
         return [row]
 
-    def standing_for(self, row: Row) -> Row:
+    def canonical_state(self, row: Row) -> Row:
         """Return the state that the search stores for `row`. Without symmetry, that is `row`."""
         return row
 
-    def readings(self, step: int, read_ids: Row) -> Iterable[tuple[int, Row]]:
+    def input_images(self, step: int, read_ids: Row) -> Iterable[tuple[int, Row]]:
         """Return all (step, value ids read) pairs that are symmetric to the given pair.
 
         Without symmetry, that is only the pair itself.
         """
         return ((step, read_ids),)
 
-    def is_shut(self, index: int, read_ids: Row) -> bool:
+    def is_disabled(self, index: int, read_ids: Row) -> bool:
         """Return whether a step's guard (a cheap pre-test) disables it for these value ids."""
         guard = self._guards[index]
         if guard is None:
@@ -291,37 +292,37 @@ class Tables:
         key = guard.getter(read_ids)
         is_open = guard.known.get(key)
         if is_open is None:
-            is_open = guard.known[key] = self._ask_guard(index, key)
-        if not is_open and self.watch.is_to_be_tried(self.model.steps[index]):
-            self._try_shut(index, read_ids)
+            is_open = guard.known[key] = self._evaluate_guard(index, key)
+        if not is_open and self.watch.should_test_guard(self.model.steps[index]):
+            self._verify_guard(index, read_ids)
         return not is_open
 
-    def learn(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Change, ...]:
+    def run_step(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Update, ...]:
         """Run a rule on new values, check the step invariants, and return the outcomes.
 
         `is_open` says that the guard has already been evaluated.
         """
-        if not is_open and self.is_shut(index, read_ids):
+        if not is_open and self.is_disabled(index, read_ids):
             return ()
         step, arguments = self.model.steps[index], [*map(getitem, self._of_reads[index], read_ids)]
         outcomes = run_rule(step, arguments)
         self.rule_calls += 1
-        self.watch.answered(step, arguments, outcomes)
+        self.watch.sample_call(step, arguments, outcomes)
         if not outcomes:
             return ()
         self.fired[index] = True
-        changes = self._changes(index, outcomes)
+        changes = self._intern_outcomes(index, outcomes)
         if self._step_laws[index]:
-            self._judge(index, read_ids, arguments, changes, outcomes)
+            self._check_outcomes(index, read_ids, arguments, changes, outcomes)
         for group in self._together[index]:
-            self._judge_together(group, index, read_ids, arguments)
+            self._check_group(group, index, read_ids, arguments)
         if self.learned is not None:
             self.learned[index, read_ids] = changes
         return changes
 
     def entry(self, index: int, read_ids: Row) -> Entry | None:
         """Return a step's index and its outcomes for these value ids; None if it is disabled."""
-        changes = self.learn(index, read_ids)
+        changes = self.run_step(index, read_ids)
         return (index, changes) if changes else None
 
     def successors(self) -> Successors[Any]:
@@ -337,31 +338,31 @@ class Tables:
         entries = {asked: (asked[0], changes) for asked, changes in self.learned.items()}
         return Successors(self.step_reads, self.step_writes, lambda *asked: entries.get(asked))
 
-    def again(self, index: int, read_ids: Row) -> tuple[Change, ...]:
+    def rerun(self, index: int, read_ids: Row) -> tuple[Update, ...]:
         """Run a rule again on values that it has already seen, and return the outcomes."""
-        return self._changes(index, self._run(index, read_ids)[1])
+        return self._intern_outcomes(index, self._call_rule(index, read_ids)[1])
 
-    def _ask_guard(self, index: int, key: Key) -> bool:
+    def _evaluate_guard(self, index: int, key: Key) -> bool:
         step = self.model.steps[index]
         assert step.guard is not None, "it was asked for its guard"
         known = ids_of(key, len(step.guard.reads))
         return self.ask(f"the guard of step {step.name}", step.guard.holds, step.guard.reads, known)
 
-    def _try_shut(self, index: int, read_ids: Row) -> None:
-        outcomes = self._run(index, read_ids)[1]
+    def _verify_guard(self, index: int, read_ids: Row) -> None:
+        outcomes = self._call_rule(index, read_ids)[1]
         if outcomes:
-            raise ModelError(shut_out(self.model.steps[index].name, outcomes))
+            raise ModelError(wrong_guard_text(self.model.steps[index].name, outcomes))
 
-    def _run(self, index: int, read_ids: Row) -> tuple[Sequence[Hashable], Sequence[Outcome]]:
+    def _call_rule(self, index: int, read_ids: Row) -> tuple[Sequence[Hashable], Sequence[Outcome]]:
         arguments = self.values_of(self.step_reads[index], read_ids)
         return arguments, run_rule(self.model.steps[index], arguments)
 
-    def _changes(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Change, ...]:
+    def _intern_outcomes(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Update, ...]:
         writes, name = self.step_writes[index], self.model.steps[index].name
         origins = (name,) * len(writes)
         changes = []
         for _, values in outcomes:
-            changes.append(Change(writes, tuple(map(self.intern, writes, values, origins))))
+            changes.append(Update(writes, tuple(map(self.intern, writes, values, origins))))
         return tuple(changes)
 
     def holds(self, law: Law, read_ids: Row) -> bool:
@@ -387,13 +388,13 @@ class Tables:
 
     def dead_rules(self) -> tuple[str, ...]:
         """Return the rules that never fired although the model expects them to."""
-        return tuple(sorted(self._rules(fired=False) - self.model.expected_dead))
+        return tuple(sorted(self._rule_names(fired=False) - self.model.expected_dead))
 
-    def woken_rules(self) -> tuple[str, ...]:
+    def unexpected_rules(self) -> tuple[str, ...]:
         """Return the rules that fired although the model expects them not to."""
-        return tuple(sorted(self._rules(fired=True) & self.model.expected_dead))
+        return tuple(sorted(self._rule_names(fired=True) & self.model.expected_dead))
 
-    def _rules(self, *, fired: bool) -> set[str]:
+    def _rule_names(self, *, fired: bool) -> set[str]:
         alive = {
             step.rule_name for step, seen in zip(self.model.steps, self.fired, strict=True) if seen
         }
@@ -412,15 +413,15 @@ class Tables:
         except (KeyboardInterrupt, MemoryError):
             raise
         except BaseException as error:
-            raise blamed(who, error) from error
+            raise blame(who, error) from error
         return said is True or truth(who, said)
 
-    def _judge(
+    def _check_outcomes(
         self,
         index: int,
         read_ids: Row,
         arguments: Sequence[Hashable],
-        changes: Sequence[Change],
+        changes: Sequence[Update],
         outcomes: Sequence[Outcome],
     ) -> None:
         step, judged, met = self.model.steps[index], self._judged, self.met
@@ -431,25 +432,25 @@ class Tables:
             after.update(zip(step.writes, map(getitem, self._of_writes[index], change.ids)))  # noqa: B905
             for place, law in self._step_laws[index]:
                 judged[place] += 1
-                said = step_law_holds(law, step, before, after)
+                said = step_invariant_holds(law, step, before, after)
                 if law.speaks is not None and (not said or met[law.name] < MOST_MET):
                     try:
                         speaks = law.speaks(step, before, after)
                     except (KeyboardInterrupt, MemoryError):
                         raise
                     except BaseException as error:
-                        raise blamed(f"the precondition of {law.name}", error, step.name) from error
+                        raise blame(f"the precondition of {law.name}", error, step.name) from error
                     if speaks is not False or not said:
                         self._meet(law, truth(f"the precondition of {law.name}", speaks), said=said)
                 if not said:
-                    self.breaches.append(Breach(index, read_ids, number, place))
+                    self.breaches.append(StepViolation(index, read_ids, number, place))
                 for name, occurs in law.but_for:
                     pair = law.name, name
                     if pair not in self.occurred and call(name, occurs, step, before, after):
                         self.occurred.add(pair)
 
-    def _judge_together(
-        self, group: Together, index: int, read_ids: Row, arguments: Sequence[Hashable]
+    def _check_group(
+        self, group: InvariantGroup, index: int, read_ids: Row, arguments: Sequence[Hashable]
     ) -> None:
         step, places, met = self.model.steps[index], group.places, self.met
         try:
@@ -457,7 +458,7 @@ class Tables:
         except (KeyboardInterrupt, MemoryError):
             raise
         except BaseException as error:
-            raise blamed("the invariants", error, step.name) from error
+            raise blame("the invariants", error, step.name) from error
         group.outcomes += len(verdicts)
         for number, (broken, speaking, known) in enumerate(verdicts):
             if speaking not in group.saturated:
@@ -468,15 +469,15 @@ class Tables:
                     group.saturated.add(speaking)
             if broken:
                 found = sorted(places[each] for each in broken if each in places)
-                self.breaches += [Breach(index, read_ids, number, place) for place in found]
+                self.breaches += [StepViolation(index, read_ids, number, place) for place in found]
             if known:
                 pairs = [pair for pair in known if pair[0] in places]
                 self.occurred.update(pairs)
                 self.known.update({name for _, name in pairs})
 
-    def step_laws_of(self, index: int) -> Sequence[tuple[int, StepLaw]]:
+    def step_invariants(self, index: int) -> Sequence[tuple[int, StepLaw]]:
         """Return the step invariants that apply to a step, each with its index."""
-        return _laws_of(self.model.steps[index], self.model.step_laws)
+        return _invariants_of(self.model.steps[index], self.model.step_laws)
 
     def count(self, index: int, verdicts: Verdicts, times: int) -> None:
         """Record in the statistics that a step had `times` outcomes with these verdicts.
@@ -484,19 +485,19 @@ class Tables:
         A model's specialised search calls this, since it checks the invariants itself.
         """
         self.fired[index] = True
-        for place, law in self.step_laws_of(index):
+        for place, law in self.step_invariants(index):
             self._judged[place] += times
             if law.name in verdicts.met:
                 self.met[law.name] = min(MOST_MET, self.met[law.name] + times)
             if law.name in verdicts.broken:
-                self.breaches.append(Breach(index, (), 0, place))
+                self.breaches.append(StepViolation(index, (), 0, place))
         self.occurred.update(verdicts.known)
         self.known.update(
             dict.fromkeys((name for of, name in verdicts.known if of in self.together), times)
         )
 
     @property
-    def judged(self) -> list[int]:
+    def check_count(self) -> list[int]:
         """For each step invariant, the number of outcomes on which it was evaluated."""
         counts = self._judged.copy()
         for group in (each for groups in self._together for each in groups):
@@ -513,7 +514,7 @@ class Tables:
             )
 
 
-class Question:
+class StateTest:
     """A predicate on states that caches its result for each combination of values read."""
 
     def __init__(
@@ -542,7 +543,7 @@ def run_rule(step: Step, arguments: Sequence[Hashable]) -> Sequence[Outcome]:
     except (KeyboardInterrupt, MemoryError):
         raise
     except BaseException as error:
-        raise blamed(f"step {step.name}", error) from error
+        raise blame(f"step {step.name}", error) from error
     if not isinstance(outcomes, (list, tuple)):
         raise ModelError(
             f"step {step.name} returns a {type(outcomes).__name__}, not a list or a tuple"
@@ -563,18 +564,18 @@ def run_rule(step: Step, arguments: Sequence[Hashable]) -> Sequence[Outcome]:
     return outcomes
 
 
-def step_law_holds(law: StepLaw, step: Step, before: Parts, after: Parts) -> bool:
+def step_invariant_holds(law: StepLaw, step: Step, before: Parts, after: Parts) -> bool:
     """Return whether a step invariant holds for one outcome."""
     try:
         said = law.holds(step, before, after)
     except (KeyboardInterrupt, MemoryError):
         raise
     except BaseException as error:
-        raise blamed(f"the step invariant {law.name}", error, step.name) from error
+        raise blame(f"the step invariant {law.name}", error, step.name) from error
     return said is True or truth(f"the step invariant {law.name}", said)
 
 
-def judges_step(law: StepLaw, step: Step) -> bool:
+def applies_to_step(law: StepLaw, step: Step) -> bool:
     """Return whether a step invariant applies to a step."""
     return not law.rule_names or step.rule_name in law.rule_names
 
@@ -586,16 +587,16 @@ def truth(who: str, answer: object) -> bool:
     return answer
 
 
-def shut_out(name: str, outcomes: Sequence[Outcome]) -> str:
+def wrong_guard_text(name: str, outcomes: Sequence[Outcome]) -> str:
     """Return the error message for a guard that disables a step whose rule has outcomes."""
     return f"the guard of step {name} is false, but its rule has outcomes: {labels(outcomes)}"
 
 
-def _guard_of(step: Step) -> Known | None:
+def _guard_cache(step: Step) -> GuardCache | None:
     if step.guard is None:
         return None
-    return Known(key_getter([step.reads.index(part) for part in step.guard.reads]), {})
+    return GuardCache(key_getter([step.reads.index(part) for part in step.guard.reads]), {})
 
 
-def _laws_of(step: Step, laws: Sequence[StepLaw]) -> tuple[tuple[int, StepLaw], ...]:
-    return tuple((index, law) for index, law in enumerate(laws) if judges_step(law, step))
+def _invariants_of(step: Step, laws: Sequence[StepLaw]) -> tuple[tuple[int, StepLaw], ...]:
+    return tuple((index, law) for index, law in enumerate(laws) if applies_to_step(law, step))

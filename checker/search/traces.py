@@ -15,33 +15,33 @@ from malachi_model.checker.search.model import (
     StepLaw,
 )
 from malachi_model.checker.search.report import LawReport, Move, Trace
-from malachi_model.checker.search.state_graph import Recorded, record
+from malachi_model.checker.search.state_graph import StateGraph, build_graph
 from malachi_model.checker.search.tables import (
-    Breach,
     Choice,
     Row,
+    StepViolation,
     Tables,
     run_rule,
-    step_law_holds,
+    step_invariant_holds,
 )
 from malachi_model.checker.support.errors import InternalError
 
 
-def trace_along(
+def trace_through(
     tables: Tables, rows: Sequence[Row], broken: Law | StepLaw, last: tuple[int, int] | None
 ) -> Trace:
     """Build the trace through the states `rows`, and confirm it by replay without the caches.
 
     If a step invariant failed, `last` names the step and outcome of one further move.
     """
-    tables.watch.ask_again()
+    tables.watch.repeat_calls()
     path = [first_move(tables, before, after) for before, after in pairwise(rows)]
     states = [tables.parts_of(row) for row in rows]
     if last is not None:
         path.append(last)
-        states.append(_apply(tables, rows[-1], last))
+        states.append(_apply_move(tables, rows[-1], last))
     moves = tuple(
-        Move(tables.model.steps[step].name, _label(tables, before, step, outcome), after)
+        Move(tables.model.steps[step].name, _outcome_label(tables, before, step, outcome), after)
         for (step, outcome), before, after in zip(path, states, states[1:], strict=False)
     )
     law = LawReport(broken.name, broken.clause, broken.sentence, "broken")
@@ -50,7 +50,7 @@ def trace_along(
     return trace
 
 
-def trace_by(
+def trace_of_moves(
     model: Model,
     moves: Iterable[tuple[int, int]],
     law: LawReport,
@@ -109,7 +109,7 @@ def _holds_at_the_end(law: Law | StepLaw, trace: Trace, step: Step | None, befor
         return True
     read = {name: before[name] for name in step.reads}
     touched = {name: after[name] for name in (*step.reads, *step.writes)}
-    return step_law_holds(law, step, read, touched)
+    return step_invariant_holds(law, step, read, touched)
 
 
 def first_move(tables: Tables, before: Row, after: Row) -> tuple[int, int]:
@@ -125,19 +125,19 @@ def first_move(tables: Tables, before: Row, after: Row) -> tuple[int, int]:
 def moves_from(tables: Tables, before: Row) -> Iterator[tuple[tuple[int, int], Row]]:
     """Yield every step and outcome that is possible in a state, with the state it leads to."""
     for step, reads in enumerate(tables.step_reads):
-        for number, change in enumerate(tables.again(step, tuple(before[part] for part in reads))):
+        for number, change in enumerate(tables.rerun(step, tuple(before[part] for part in reads))):
             row = list(before)
             for position, value in zip(change.positions, change.ids, strict=True):
                 row[position] = value
             yield (step, number), tuple(row)
 
 
-def _label(tables: Tables, before: Parts, step: int, outcome: int) -> str:
+def _outcome_label(tables: Tables, before: Parts, step: int, outcome: int) -> str:
     reads = [before[name] for name in tables.model.steps[step].reads]
     return run_rule(tables.model.steps[step], reads)[outcome].label
 
 
-def _apply(tables: Tables, row: Row, move: tuple[int, int]) -> Parts:
+def _apply_move(tables: Tables, row: Row, move: tuple[int, int]) -> Parts:
     step, outcome = move
     before = tables.parts_of(row)
     chosen = tables.model.steps[step]
@@ -146,7 +146,7 @@ def _apply(tables: Tables, row: Row, move: tuple[int, int]) -> Parts:
 
 
 @dataclass(frozen=True, slots=True)
-class Marks:
+class PathLayers:
     """The states at each depth that lie on a shortest path to a broken invariant."""
 
     layers: Sequence[Callable[[], frozenset[Row]]]
@@ -155,7 +155,7 @@ class Marks:
     The states at the last depth break an invariant. Under symmetry reduction, this may be true only
     of a symmetric copy of the state.
     """
-    breaches: Sequence[Breach]
+    breaches: Sequence[StepViolation]
     """The step outcomes that break a step invariant in the last transition of the path."""
     blind: set[tuple[int, Row]] = field(default_factory=set)
     """The (depth, state) pairs from which rebuilding the trace found no path to the violation.
@@ -165,7 +165,7 @@ class Marks:
 
 
 @dataclass(frozen=True, slots=True)
-class Way:
+class BadPath:
     """A path of states from the initial state, and the invariant that fails at its end."""
 
     rows: tuple[Row, ...]
@@ -174,21 +174,21 @@ class Way:
     """The step and outcome after the path's last state, if they break a step invariant."""
 
 
-def first_trace(tables: Tables, marks: Marks) -> Trace:
+def first_trace(tables: Tables, marks: PathLayers) -> Trace:
     """Return the shortest counterexample. Ties are broken by the order of the steps."""
-    for way in _ways(tables, marks, (tables.initial,)):
-        return trace_along(tables, way.rows, way.law, way.last)
+    for way in _bad_paths(tables, marks, (tables.initial,)):
+        return trace_through(tables, way.rows, way.law, way.last)
     raise InternalError(
         f"{tables.model.name}: an invariant is broken, but no path to the violation was found"
     )
 
 
-def _ways(tables: Tables, marks: Marks, rows: tuple[Row, ...]) -> Iterator[Way]:
+def _bad_paths(tables: Tables, marks: PathLayers, rows: tuple[Row, ...]) -> Iterator[BadPath]:
     """Yield each shortest path to the violation that begins with the states `rows`."""
     if len(rows) == len(marks.layers):
-        law = _broken_law(tables, rows[-1])
+        law = _broken_invariant(tables, rows[-1])
         if law is not None:
-            yield Way(rows, law, None)
+            yield BadPath(rows, law, None)
         return
     following = marks.layers[len(rows)]()
     breaches = marks.breaches if len(rows) == len(marks.layers) - 1 else ()
@@ -196,9 +196,9 @@ def _ways(tables: Tables, marks: Marks, rows: tuple[Row, ...]) -> Iterator[Way]:
         read = tuple(rows[-1][part] for part in tables.step_reads[move[0]])
         for breach in breaches:
             if (breach.step, breach.outcome, breach.read_ids) == (*move, read):
-                yield Way(rows, tables.model.step_laws[breach.law], move)
-        if tables.standing_for(row) in following and (len(rows), row) not in marks.blind:
-            ways = _ways(tables, marks, (*rows, row))
+                yield BadPath(rows, tables.model.step_laws[breach.law], move)
+        if tables.canonical_state(row) in following and (len(rows), row) not in marks.blind:
+            ways = _bad_paths(tables, marks, (*rows, row))
             first = next(ways, None)
             if first is None:
                 marks.blind.add((len(rows), row))
@@ -207,7 +207,7 @@ def _ways(tables: Tables, marks: Marks, rows: tuple[Row, ...]) -> Iterator[Way]:
                 yield from ways
 
 
-def _broken_law(tables: Tables, row: Row) -> Law | None:
+def _broken_invariant(tables: Tables, row: Row) -> Law | None:
     for law in tables.model.laws:
         if not tables.holds(law, tuple(row[part] for part in tables.positions_of(law.reads))):
             return law
@@ -231,7 +231,7 @@ def confirm_dead_end(model: Model, trace: Trace, accepting: Accepting) -> None:
         )
 
 
-def confirm_lost(model: Model, trace: Trace, goal: ProgressGoal) -> None:
+def confirm_unreachable(model: Model, trace: Trace, goal: ProgressGoal) -> None:
     """Verify a counterexample which claims that a liveness goal can no longer be reached.
 
     Raises InternalError if the goal is not required in the trace's last state, or can be reached
@@ -248,7 +248,7 @@ def confirm_lost(model: Model, trace: Trace, goal: ProgressGoal) -> None:
             raise InternalError(
                 f"{model.name}: the goal {goal.name} can still be reached from the end of the trace"
             )
-        for after in _following(model, state):
+        for after in _successors(model, state):
             values = tuple(after.values())
             if values not in known and len(known) < STATES_LOOKED_AT:
                 known.add(values)
@@ -288,15 +288,15 @@ def confirm_lasso(model: Model, trace: Trace, goal: ProgressGoal) -> None:
 
 def can_change(step: Step, state: Parts) -> bool:
     """Return whether some outcome of a step leads to another state."""
-    return any(dict(after) != dict(state) for after in _outcomes(step, state))
+    return any(dict(after) != dict(state) for after in _states_after(step, state))
 
 
-def _following(model: Model, state: Parts) -> Iterator[Parts]:
+def _successors(model: Model, state: Parts) -> Iterator[Parts]:
     for step in model.steps:
-        yield from _outcomes(step, state)
+        yield from _states_after(step, state)
 
 
-def _outcomes(step: Step, state: Parts) -> Iterator[Parts]:
+def _states_after(step: Step, state: Parts) -> Iterator[Parts]:
     for outcome in run_rule(step, [state[name] for name in step.reads]):
         yield {**state, **dict(zip(step.writes, outcome.values, strict=True))}
 
@@ -315,7 +315,7 @@ Ways = Mapping[int, list[int]]
 """For each state, its outgoing edges that lie on a shortest path to the broken invariant."""
 
 
-def all_shortest(model: Model, trace: Trace, most: int) -> tuple[Trace, ...]:
+def all_shortest_traces(model: Model, trace: Trace, most: int) -> tuple[Trace, ...]:
     """Return up to `most` shortest counterexamples to the invariant that `trace` breaks.
 
     They differ in their labels, and come in the order of the steps; `trace` is among them unless
@@ -326,11 +326,11 @@ def all_shortest(model: Model, trace: Trace, most: int) -> tuple[Trace, ...]:
     depth = len(trace.moves)
     if law is None or not depth:
         return (trace,)
-    graph = record(model, max_depth=depth)
+    graph = build_graph(model, max_depth=depth)
     ways = _edges_towards(graph, depth, _last_edges(graph, depth, law))
     found: dict[tuple[tuple[str, str], ...], Trace] = {}
-    for way in _walk(graph, ways, depth):
-        told = trace_by(model, [(graph.steps[e], graph.outcomes[e]) for e in way], trace.law)
+    for way in _paths_along(graph, ways, depth):
+        told = trace_of_moves(model, [(graph.steps[e], graph.outcomes[e]) for e in way], trace.law)
         phrases = tuple((move.step, move.label) for move in told.moves)
         if phrases not in found:
             replay(model, told, law)
@@ -340,16 +340,16 @@ def all_shortest(model: Model, trace: Trace, most: int) -> tuple[Trace, ...]:
     return tuple(found.values())
 
 
-def _layer(graph: Recorded, depth: int) -> range:
+def _states_at_depth(graph: StateGraph, depth: int) -> range:
     ends = [*graph.layers[1:], len(graph.rows)]
     return range(graph.layers[depth], ends[depth])
 
 
-def _last_edges(graph: Recorded, depth: int, law: Law | StepLaw) -> dict[int, list[int]]:
+def _last_edges(graph: StateGraph, depth: int, law: Law | StepLaw) -> dict[int, list[int]]:
     """Return the edges that break the invariant in the last step, by their source state."""
     if isinstance(law, Law):
-        holds = graph.where(f"the invariant {law.name}", law.holds, law.reads)
-        ends = {state for state in _layer(graph, depth) if not holds[state]}
+        holds = graph.flags(f"the invariant {law.name}", law.holds, law.reads)
+        ends = {state for state in _states_at_depth(graph, depth) if not holds[state]}
         return _edges_into(graph, depth - 1, ends)
     tables = graph.tables
     breaches = {
@@ -365,20 +365,20 @@ def _last_edges(graph: Recorded, depth: int, law: Law | StepLaw) -> dict[int, li
 
     return {
         state: edges
-        for state in _layer(graph, depth - 1)
+        for state in _states_at_depth(graph, depth - 1)
         if (edges := [edge for edge in graph.edges_from(state) if breaks(state, edge)])
     }
 
 
-def _edges_into(graph: Recorded, depth: int, ends: set[int]) -> dict[int, list[int]]:
+def _edges_into(graph: StateGraph, depth: int, ends: set[int]) -> dict[int, list[int]]:
     return {
         state: edges
-        for state in _layer(graph, depth)
+        for state in _states_at_depth(graph, depth)
         if (edges := [edge for edge in graph.edges_from(state) if graph.targets[edge] in ends])
     }
 
 
-def _edges_towards(graph: Recorded, depth: int, last: dict[int, list[int]]) -> Ways:
+def _edges_towards(graph: StateGraph, depth: int, last: dict[int, list[int]]) -> Ways:
     ways, ends = dict(last), set(last)
     for layer in range(depth - 2, -1, -1):
         before = _edges_into(graph, layer, ends)
@@ -387,7 +387,7 @@ def _edges_towards(graph: Recorded, depth: int, last: dict[int, list[int]]) -> W
     return ways
 
 
-def _walk(graph: Recorded, ways: Ways, depth: int) -> Iterator[list[int]]:
+def _paths_along(graph: StateGraph, ways: Ways, depth: int) -> Iterator[list[int]]:
     """Yield each path of `depth` edges from the initial state, in the order of the edges.
 
     `ways` has, for each state, the outgoing edges that may be used.

@@ -20,7 +20,7 @@ from pathlib import Path
 from types import FunctionType
 from typing import Any
 
-from malachi_model.checker.search.cache import cache_folder, read_file, why_not_kept, write_file
+from malachi_model.checker.search.cache import cache_folder, read_file, why_not_cached, write_file
 from malachi_model.checker.search.fingerprints import (
     PROJECT,
     Fingerprints,
@@ -37,7 +37,7 @@ LIBRARIES = ("immutables", "llvmlite", "networkx", "numpy", "orjson", "tomli", "
 """The packages that searches and proofs use. No other installed package can change a result."""
 
 
-class Verdicts:
+class VerdictCache:
     """A disk cache of results that depend on `root` and on all the code that it can reach.
 
     Raises UnknownValueError if that code cannot be hashed.
@@ -48,7 +48,7 @@ class Verdicts:
         self._bodies = frozenset(self._found.bodies.values())
         self._ran: set[str] = set()
         self._sources = sorted(str(path) for path in CHECKER.rglob("[!.]*.py"))
-        self._tools = _tools(self._sources)
+        self._tools = _environment_key(self._sources)
         self._doubt: str | None = None
 
     def key(self, value: object) -> str:
@@ -64,28 +64,28 @@ class Verdicts:
 
     def write(self, key: str, result: object) -> str | None:
         """Store a result, and return None; if it cannot be stored, return the reason."""
-        if (doubt := self.doubt()) is not None:
+        if (doubt := self.why_uncacheable()) is not None:
             return doubt
         try:
             if any(os.stat(path).st_ctime >= STARTED for path in self._sources):  # noqa: PTH116
                 return "a source file of the checker was saved during this run"
             write_verdict(key, frozenset(self._ran), result)
         except OSError as error:
-            return why_not_kept(error)
+            return why_not_cached(error)
         return None
 
-    def doubt(self) -> str | None:
+    def why_uncacheable(self) -> str | None:
         """Return why results must not be cached, or None if they may be.
 
         The only reason is that a global variable has changed since it was hashed. Results may then
         depend on earlier work in this process.
         """
-        if self._doubt is None and (place := self._found.changed()) is not None:
+        if self._doubt is None and (place := self._found.changed_global()) is not None:
             self._doubt = f"{place} changes while rules run (use functools.cache for a memo)"
         return self._doubt
 
     @contextmanager
-    def watching(self) -> Iterator[None]:
+    def recording_calls(self) -> Iterator[None]:
         """Record which functions of the `watched` packages run inside the block.
 
         A cached result depends only on those. Only a function's first call is slower. Memoised
@@ -93,14 +93,14 @@ class Verdicts:
         """
         for memo in self._found.memos:
             memo.cache_clear()
-        undo = [watch(each, body, self._ran) for each, body in self._found.bodies.items()]
+        undo = [track_call(each, body, self._ran) for each, body in self._found.bodies.items()]
         try:
             yield
         finally:
             for restore in undo:
                 restore()
 
-    def forget(self) -> None:
+    def clear_memos(self) -> None:
         """Clear the rules' memoised results, so that a computation does not depend on the last.
 
         The checker's own memoised results stay: they describe invariants and scopes, and are slow
@@ -111,7 +111,7 @@ class Verdicts:
                 memo.cache_clear()
 
 
-def _tools(sources: list[str]) -> str:
+def _environment_key(sources: list[str]) -> str:
     """Return a string that identifies the checker's source, Python and `LIBRARIES`."""
     found = sha256()
     try:
@@ -128,19 +128,19 @@ def _tools(sources: list[str]) -> str:
     return f"{found.hexdigest()} {python} {used}"
 
 
-def _stand_in(*values: object, **named: object) -> object:
+def _call_stub(*values: object, **named: object) -> object:
     first_call: Any = "replaced by watch"
     return first_call(*values, **named)
 
 
-def watch(function: FunctionType, body: str, ran: set[str]) -> Callable[[], None]:
+def track_call(function: FunctionType, body: str, ran: set[str]) -> Callable[[], None]:
     """Patch a function so that its first call adds its hash, `body`, to the set `ran`.
 
     That call also restores the original code. Returns a function that undoes the patch. The
     function stays the same object, so every reference to it sees the patch. The only other way in
     Python 3.11 is a profiler, which doubles the time of a search.
     """
-    code, stand_in = function.__code__, _stand_in.__code__
+    code, stand_in = function.__code__, _call_stub.__code__
 
     def restore() -> None:
         function.__code__ = code
@@ -157,7 +157,7 @@ def watch(function: FunctionType, body: str, ran: set[str]) -> Callable[[], None
     return restore
 
 
-def _versions(key: str) -> list[tuple[frozenset[str], bytes]]:
+def _stored_versions(key: str) -> list[tuple[frozenset[str], bytes]]:
     check, _, content = (read_file(f"{FOLDER}/{key}") or "").partition("\n")
     if check != digest(key + content):
         return []
@@ -170,7 +170,7 @@ def read_verdict(key: str, bodies: frozenset[str]) -> Any:  # noqa: ANN401 - wha
     It is valid if each function that ran to compute it is unchanged, that is, has its hash in
     `bodies`.
     """
-    for ran, result in _versions(key):
+    for ran, result in _stored_versions(key):
         if ran <= bodies:
             with suppress(OSError):
                 os.utime(cache_folder() / FOLDER / key)
@@ -183,7 +183,7 @@ def write_verdict(key: str, ran: frozenset[str], result: object) -> None:
 
     If two processes write at once, the later one wins.
     """
-    versions = [(ran, pickle.dumps(result)), *_versions(key)][:MOST_VERSIONS]
+    versions = [(ran, pickle.dumps(result)), *_stored_versions(key)][:MOST_VERSIONS]
     content = b64encode(zlib.compress(pickle.dumps(versions), 1)).decode()
     write_file(f"{FOLDER}/{key}", f"{digest(key + content)}\n{content}")
 

@@ -9,23 +9,23 @@ ROOT = Path("/")
 
 def memory_limits(root: Path = ROOT) -> Iterator[int]:
     """Yield the memory limit, in bytes, of each control group of this process."""
-    for group in _groups("memory", root):
+    for group in _group_folders("memory", root):
         for name in ("memory.max", "memory.limit_in_bytes"):
-            yield from _numbers(group / name)
+            yield from _read_integers(group / name)
 
 
 def cpu_quotas(root: Path = ROOT) -> Iterator[float]:
     """Yield the CPU quota, in cores, of each control group of this process."""
-    for group in _groups("cpu", root):
+    for group in _group_folders("cpu", root):
         for names in (("cpu.max",), ("cpu.cfs_quota_us", "cpu.cfs_period_us")):
-            match [number for name in names for number in _numbers(group / name)]:
+            match [number for name in names for number in _read_integers(group / name)]:
                 case [quota, period] if quota > 0 and period > 0:
                     yield quota / period
                 case _:
                     pass
 
 
-def _groups(controller: str, root: Path) -> Iterator[Path]:
+def _group_folders(controller: str, root: Path) -> Iterator[Path]:
     """Yield the folders of this process's control groups and of their ancestors."""
     with suppress(OSError, ValueError):
         for line in (root / "proc/self/cgroup").read_text("utf-8").splitlines():
@@ -37,7 +37,7 @@ def _groups(controller: str, root: Path) -> Iterator[Path]:
                     yield from (folder / each for each in (group, *group.parents))
 
 
-def _numbers(file: Path) -> list[int]:
+def _read_integers(file: Path) -> list[int]:
     """Return the integers in a file, or an empty list if it is missing or contains `max`."""
     try:
         return [int(word) for word in file.read_text("ascii").split()]

@@ -11,7 +11,7 @@ MODELLED = ("spec", "reference", *SCOPED)
 INSTALLED = Path(__file__).resolve().parents[2]
 
 
-def is_version(folder: Path) -> bool:
+def holds_sources(folder: Path) -> bool:
     """Return whether a folder holds the model's sources: a checkout or the installed package."""
     with suppress(OSError):
         return all((folder / each / "__init__.py").is_file() for each in FOLDERS)
@@ -20,7 +20,7 @@ def is_version(folder: Path) -> bool:
 
 def working_copy() -> Path:
     """Return the checkout that contains the current folder, or else the installed package."""
-    return next(filter(is_version, (Path.cwd(), *Path.cwd().parents)), INSTALLED)
+    return next(filter(holds_sources, (Path.cwd(), *Path.cwd().parents)), INSTALLED)
 
 
 def unused_edit() -> Path | None:
@@ -39,7 +39,7 @@ def unused_edit() -> Path | None:
     return None
 
 
-def in_model(file: str) -> str | None:
+def path_in_model(file: str) -> str | None:
     """Return a file's path relative to the installed sources, if it is part of the model.
 
     Returns None for a file outside the folders in `MODELLED`.

@@ -16,7 +16,7 @@ class Absent:
 ABSENT = Absent()
 
 
-class Difference(NamedTuple):
+class PathChange(NamedTuple):
     """One place where two values differ."""
 
     path: str
@@ -25,7 +25,7 @@ class Difference(NamedTuple):
     after: object
 
 
-class Content(NamedTuple):
+class Compound(NamedTuple):
     """The members of a list, dict or object, and the information needed to print them."""
 
     members: dict[str, object]
@@ -37,16 +37,16 @@ class Content(NamedTuple):
     """Whether the members are printed with their names."""
 
 
-def differences(before: object, after: object, path: str = "") -> tuple[Difference, ...]:
+def differences(before: object, after: object, path: str = "") -> tuple[PathChange, ...]:
     """Return the innermost paths at which two values differ, in a stable order.
 
     Recurses into dataclasses, named tuples, tuples, lists, mappings and sets. Equal values of the
     same kind do not differ; values of different kinds differ as a whole.
     """
-    return tuple(_walk(before, after, path))
+    return tuple(_differences_at(before, after, path))
 
 
-def changes(before: Mapping[str, object], after: Mapping[str, object]) -> tuple[str, ...]:
+def diff_lines(before: Mapping[str, object], after: Mapping[str, object]) -> tuple[str, ...]:
     """Return one line `path: old -> new` for each difference between two states."""
     return tuple(
         f"{each.path}: {shown(each.before)} -> {shown(each.after)}"
@@ -55,7 +55,7 @@ def changes(before: Mapping[str, object], after: Mapping[str, object]) -> tuple[
     )
 
 
-def single(value: object) -> str:
+def scalar(value: object) -> str:
     """Format a value that has no members, such as a number or a function."""
     if callable(value):
         # A function's own text names where it lies in memory, which no two processes share.
@@ -63,12 +63,12 @@ def single(value: object) -> str:
     return value if isinstance(value, str) else "none" if value is None else repr(value)
 
 
-def shown(value: object, leaf: Callable[[object], str] = single) -> str:
+def shown(value: object, leaf: Callable[[object], str] = scalar) -> str:
     """Format a value as a short string that is the same in every process.
 
     `leaf` formats the values that have no members.
     """
-    content = content_of(value)
+    content = as_compound(value)
     if content is None:
         return leaf(value)
     if content.has_names:
@@ -81,37 +81,37 @@ def shown(value: object, leaf: Callable[[object], str] = single) -> str:
     return content.opening + ", ".join(inside) + content.closing
 
 
-def content_of(value: object) -> Content | None:
+def as_compound(value: object) -> Compound | None:
     """Return the members of a compound value, or None for a scalar."""
     if is_dataclass(value) and not isinstance(value, type):
         named = {f".{each.name}": getattr(value, each.name) for each in fields(value)}
-        return Content(named, f"{type(value).__name__}(", ")", has_names=True)
+        return Compound(named, f"{type(value).__name__}(", ")", has_names=True)
     if isinstance(value, tuple) and hasattr(value, "_fields"):
         named = {f".{name}": each for name, each in zip(value._fields, value, strict=True)}
-        return Content(named, f"{type(value).__name__}(", ")", has_names=True)
+        return Compound(named, f"{type(value).__name__}(", ")", has_names=True)
     if isinstance(value, tuple | list):
         placed = {f"[{index}]": each for index, each in enumerate(value)}
         opening, closing = "()" if isinstance(value, tuple) else "[]"
-        return Content(placed, opening, closing, has_names=False)
+        return Compound(placed, opening, closing, has_names=False)
     if isinstance(value, Mapping):
         keyed = {f"[{shown(key)}]": each for key, each in value.items()}
-        return Content(dict(sorted(keyed.items())), "{", "}", has_names=True)
+        return Compound(dict(sorted(keyed.items())), "{", "}", has_names=True)
     if isinstance(value, AbstractSet):
         held = {f"[{shown(each)}]": each for each in value}
-        return Content(dict(sorted(held.items())), "{", "}", has_names=False)
+        return Compound(dict(sorted(held.items())), "{", "}", has_names=False)
     return None
 
 
-def _walk(before: object, after: object, path: str) -> Iterator[Difference]:
+def _differences_at(before: object, after: object, path: str) -> Iterator[PathChange]:
     if type(before) is not type(after):
-        yield Difference(path, before, after)
+        yield PathChange(path, before, after)
         return
     if before == after:
         return
-    left, right = content_of(before), content_of(after)
+    left, right = as_compound(before), as_compound(after)
     if left is None or right is None:
-        yield Difference(path, before, after)
+        yield PathChange(path, before, after)
         return
     for name in left.members | right.members:
         inside = left.members.get(name, ABSENT), right.members.get(name, ABSENT)
-        yield from _walk(*inside, (path + name).removeprefix("."))
+        yield from _differences_at(*inside, (path + name).removeprefix("."))

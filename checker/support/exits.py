@@ -6,15 +6,11 @@ from enum import IntEnum
 
 import click
 
-from malachi_model.checker.support.checkouts import in_model
-from malachi_model.checker.support.errors import (
-    CheckpointError,
-    InternalError,
-    ModelError,
-    NoMachineCodeError,
-)
-from malachi_model.checker.support.processes import INTERRUPTED, EndedError
-from malachi_model.checker.support.wording import MistakeError, unknown
+from malachi_model.checker.support import errors
+from malachi_model.checker.support.checkouts import path_in_model
+from malachi_model.checker.support.errors import CheckpointError, InternalError, ModelError
+from malachi_model.checker.support.processes import INTERRUPTED, WorkerDiedError
+from malachi_model.checker.support.wording import DataFileError, unknown
 
 
 class Exit(IntEnum):
@@ -77,14 +73,14 @@ NO_NUMBER = re.compile(r"is not a valid integer(?: range)?$")
 """Matches click's error message for an argument that is not an integer."""
 
 
-def explained(error: BaseException) -> tuple[str, Exit]:
+def error_line(error: BaseException) -> tuple[str, Exit]:
     """Return a one-line message for an exception, and the matching exit code."""
     match error:
         case click.ClickException():
-            return usage_line(error), Exit.USAGE
-        case CommandError() | MistakeError() | CheckpointError() | NoMachineCodeError():
+            return usage_error_line(error), Exit.USAGE
+        case CommandError() | DataFileError() | CheckpointError() | errors.NoMachineCodeError():
             return str(error), getattr(error, "code", Exit.USAGE)
-        case EndedError():
+        case WorkerDiedError():
             return str(error), Exit.UNFINISHED
         case KeyboardInterrupt() | click.Abort():
             return INTERRUPTED, Exit.UNFINISHED
@@ -92,7 +88,7 @@ def explained(error: BaseException) -> tuple[str, Exit]:
             return "out of memory: give it more, or a smaller scope", Exit.UNFINISHED
         case _:
             said = mistake_in_model(error)
-            return (said, Exit.USAGE) if said else (internal_line(error), Exit.INTERNAL)
+            return (said, Exit.USAGE) if said else (internal_error_line(error), Exit.INTERNAL)
 
 
 def mistake_in_model(error: BaseException) -> str | None:
@@ -109,15 +105,15 @@ def mistake_in_model(error: BaseException) -> str | None:
     elif isinstance(error, SyntaxError):
         places, said = [(error.filename or "", error.lineno)], f"no valid Python: {error.msg}"
     elif not isinstance(error, ModuleNotFoundError) and any(
-        at.name == "<module>" and in_model(at.filename) for at in frames
+        at.name == "<module>" and path_in_model(at.filename) for at in frames
     ):
         places = [(at.filename, at.lineno) for at in frames]
         said = f"the import raises {type(error).__name__}: {error}"
-    own = [f"{path}:{line}: {said}" for file, line in places if (path := in_model(file))]
+    own = [f"{path}:{line}: {said}" for file, line in places if (path := path_in_model(file))]
     return " ".join(own[-1].split()) if own else None
 
 
-def internal_line(error: BaseException) -> str:
+def internal_error_line(error: BaseException) -> str:
     """Return a one-line message for a bug in this program or a broken installation."""
     if isinstance(error, InternalError | ModelError):
         return f"internal error: {error}"
@@ -129,7 +125,7 @@ def internal_line(error: BaseException) -> str:
     return f"{said} (MALACHI_MODEL_DEBUG=1 shows where)"
 
 
-def usage_line(error: click.ClickException) -> str:
+def usage_error_line(error: click.ClickException) -> str:
     """Return a one-line message for wrong arguments, with a pointer to `--help`."""
     said = error.format_message().replace("\n", " ").rstrip(".")
     said = NO_NUMBER.sub("is not an integer", said)

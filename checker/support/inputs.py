@@ -52,7 +52,7 @@ class UnreadableError(Exception):
         self.is_cut_off = is_cut_off
         """Whether the file ends in the middle of a line."""
 
-    def located(self, path: Path) -> str:
+    def with_location(self, path: Path) -> str:
         """Return the error message, prefixed with the file's path and the line number."""
         if self.line is None:
             return f"{path} cannot be read: {self}"
@@ -100,16 +100,16 @@ def read_text(path: Path, longest: int = FILE_BYTES) -> str:
         raise UnreadableError(error.strerror or str(error)) from None
     if len(found) > longest:
         raise UnreadableError(f"longer than {longest >> 20} MiB")
-    return text_of(found)
+    return decode_text(found)
 
 
-def text_of(found: bytes) -> str:
+def decode_text(found: bytes) -> str:
     """Decode bytes and normalise the line ends to line feeds. Raises UnreadableError."""
     encoding = encoding_of(found)
     try:
         text = found.decode(encoding)
     except UnicodeDecodeError as error:
-        raise undecodable(encoding, error, found.count(b"\n", 0, error.start) + 1) from None
+        raise decoding_error(encoding, error, found.count(b"\n", 0, error.start) + 1) from None
     return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
 
 
@@ -120,7 +120,7 @@ def encoding_of(begin: bytes) -> str:
     return "utf-16-be" if begin[0] in {0xFE, 0} else "utf-16-le"
 
 
-def undecodable(encoding: str, error: UnicodeDecodeError, line: int | None) -> UnreadableError:
+def decoding_error(encoding: str, error: UnicodeDecodeError, line: int | None) -> UnreadableError:
     """Return the error to raise for bytes that are not valid in the file's encoding."""
     name = encoding[:6].upper().rstrip("-")
     advice = "save the file as UTF-8"
@@ -149,7 +149,7 @@ def read_batches(
     try:
         raw = path.open("rb", buffering=0) if isinstance(path, Path) else path
         with io.BufferedReader(raw, size) as file:
-            source, first = opened(cast("io.BufferedReader", file), longest)
+            source, first = open_as_utf8(cast("io.BufferedReader", file), longest)
             lines = [first]
             while lines[0]:
                 if len(lines[0]) > longest:
@@ -161,22 +161,22 @@ def read_batches(
     except OSError as error:
         raise UnreadableError(error.strerror or str(error)) from None
     except UnicodeDecodeError as error:
-        raise undecodable("utf-16", error, number) from None
+        raise decoding_error("utf-16", error, number) from None
 
 
-def opened(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, bytes]:
+def open_as_utf8(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, bytes]:
     """Return a reader of the file as UTF-8 with line feeds, and the file's first line."""
     # Lines that end in carriage returns may never bring the line feed that `readline` waits for.
     lone = LONE_RETURN.search(file.peek(), 0, longest)
     line = file.readline(lone.end() if lone else longest + 1)
     encoding = encoding_of(line)
     if encoding != "utf-8" or LONE_RETURN.search(line):
-        file = io.BufferedReader(Recoded(line, file, encoding))
+        file = io.BufferedReader(Utf8Stream(line, file, encoding))
         line = file.readline(longest + 1)
     return file, line.removeprefix(codecs.BOM_UTF8)
 
 
-class Recoded(io.RawIOBase):
+class Utf8Stream(io.RawIOBase):
     """A stream that converts UTF-16 to UTF-8, and carriage returns to line feeds."""
 
     def __init__(self, begin: bytes, file: io.BufferedReader, encoding: str) -> None:
@@ -188,7 +188,7 @@ class Recoded(io.RawIOBase):
         self._is_behind_return = False
         self._error: UnicodeDecodeError | None = None
         """A decoding error, to be raised once all the data before it has been read."""
-        self._ready = begin and self._recoded(begin)
+        self._ready = begin and self._convert(begin)
 
     def readable(self) -> bool:
         """Return True: the stream supports reading."""
@@ -200,14 +200,14 @@ class Recoded(io.RawIOBase):
             if self._error:
                 raise self._error
             chunk = self._file.read1(CHUNK)
-            self._ready = self._recoded(chunk)
+            self._ready = self._convert(chunk)
             if not chunk and not self._error:
                 break
         size = min(len(buffer), len(self._ready))
         buffer[:size], self._ready = self._ready[:size], self._ready[size:]
         return size
 
-    def _recoded(self, chunk: bytes) -> bytes:
+    def _convert(self, chunk: bytes) -> bytes:
         """Convert the next chunk of the file. An empty chunk marks the end of the file."""
         self._taken += len(chunk)
         try:
@@ -226,10 +226,10 @@ PLACE = re.compile(r" \(at line (\d+), column (\d+)\)$")
 
 def read_toml(path: Path) -> dict[str, Any]:
     """Read and parse a TOML file. Raises UnreadableError."""
-    return toml_of(read_text(path))
+    return parse_toml(read_text(path))
 
 
-def toml_of(text: str) -> dict[str, Any]:
+def parse_toml(text: str) -> dict[str, Any]:
     """Parse a TOML string. Raises UnreadableError, which names the line."""
     try:
         content = tomllib.loads(text)
@@ -254,7 +254,7 @@ def toml_of(text: str) -> dict[str, Any]:
 
 def shipped_toml(package: str, name: str) -> dict[str, Any]:
     """Read and parse a TOML file that is shipped in one of the checker's packages."""
-    return toml_of(files(package).joinpath(name).read_text("utf-8"))
+    return parse_toml(files(package).joinpath(name).read_text("utf-8"))
 
 
 DEPTH = 64
@@ -271,7 +271,7 @@ SPACES = b" \t\r\n"
 TO_ZERO = bytes.maketrans(b"123456789E", b"000000000e")
 
 
-def has_point(line: bytes, decoder: json.JSONDecoder) -> bool:
+def may_have_float(line: bytes, decoder: json.JSONDecoder) -> bool:
     """Return whether a JSON line may contain a number with a decimal point or an exponent.
 
     Only numbers that `decoder` treats specially count: `STRICT` refuses every float, and `WHOLE`
@@ -281,7 +281,7 @@ def has_point(line: bytes, decoder: json.JSONDecoder) -> bool:
     return b"0e" in digits or (b"0." in digits if decoder is STRICT else b".0" in line)
 
 
-def is_complete(value: object, line: bytes) -> bool:
+def round_trips(value: object, line: bytes) -> bool:
     """Return whether a parsed value serialises back to its JSON line, ignoring spaces.
 
     If it does, the fast parser dropped no duplicate key and rounded no large number. Checking for
@@ -293,7 +293,7 @@ def is_complete(value: object, line: bytes) -> bool:
     )
 
 
-def patient_value_of(line: bytes, decoder: json.JSONDecoder) -> Any:  # noqa: ANN401 # see above
+def parse_strictly(line: bytes, decoder: json.JSONDecoder) -> Any:  # noqa: ANN401 # see above
     """Parse a JSON line with the slow decoder, which checks every object for duplicate keys."""
     text = line.decode()
     try:
@@ -307,7 +307,7 @@ def patient_value_of(line: bytes, decoder: json.JSONDecoder) -> Any:  # noqa: AN
         raise UnreadableError("a number has too many digits") from None
 
 
-def is_deep(line: bytes) -> bool:
+def is_too_deep(line: bytes) -> bool:
     """Return whether a JSON line is nested more than `DEPTH` levels deep.
 
     A bracket inside a string can mislead the quick test, so a positive result is checked again with
@@ -316,14 +316,14 @@ def is_deep(line: bytes) -> bool:
     if line.count(b"[") + line.count(b"{") <= DEPTH:
         return False
     brackets = line.translate(TO_SQUARE, NOT_BRACKETS)
-    if STEEP not in brackets and not left_over(brackets):
+    if STEEP not in brackets and not strip_bracket_pairs(brackets):
         return False
     bare = STRING.sub(b"", line.replace(rb"\\", b"").replace(rb"\"", b""))
     brackets = bare.translate(TO_SQUARE, NOT_BRACKETS)
-    return STEEP in brackets or b"[]" in left_over(brackets)
+    return STEEP in brackets or b"[]" in strip_bracket_pairs(brackets)
 
 
-def left_over(brackets: bytes) -> bytes:
+def strip_bracket_pairs(brackets: bytes) -> bytes:
     """Remove the innermost pairs of brackets `DEPTH` times, and return what remains.
 
     Each round is one `replace`, which is as fast as copying.
@@ -336,7 +336,7 @@ def left_over(brackets: bytes) -> bytes:
     return brackets
 
 
-def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def unique_dict(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """Build a dict from a JSON object's pairs. Raises UnreadableError for a duplicate key."""
     found = dict(pairs)
     if len(found) != len(pairs):
@@ -355,7 +355,7 @@ def refuse_constant(literal: str) -> NoReturn:
     raise UnreadableError(f"{literal} is not a valid JSON number")
 
 
-def without_point(literal: str) -> float:
+def parse_float(literal: str) -> float:
     """Parse a JSON float, and return it as an integer if it has no fraction, like `1.0`."""
     number = float(literal)
     if isinf(number):
@@ -364,34 +364,34 @@ def without_point(literal: str) -> float:
 
 
 WHOLE = json.JSONDecoder(
-    object_pairs_hook=unique, parse_float=without_point, parse_constant=refuse_constant
+    object_pairs_hook=unique_dict, parse_float=parse_float, parse_constant=refuse_constant
 )
 """A JSON decoder that reads 1.0 as the integer 1."""
 STRICT = json.JSONDecoder(
-    object_pairs_hook=unique, parse_float=refuse_fraction, parse_constant=refuse_fraction
+    object_pairs_hook=unique_dict, parse_float=refuse_fraction, parse_constant=refuse_fraction
 )
 """A JSON decoder that refuses every number with a decimal point or an exponent."""
 
 
-def read_values(
+def read_json_lines(
     path: Path, decoder: json.JSONDecoder = WHOLE, *, longest: int = LINE_BYTES
 ) -> Iterator[tuple[int, Any, bytes]]:
     """Yield (line number, parsed value, raw line) for each non-blank line of a JSON lines file.
 
     Raises UnreadableError, which names the line.
     """
-    return values_in(read_lines(path, longest), decoder)
+    return parse_json_lines(read_lines(path, longest), decoder)
 
 
-def values_in(
+def parse_json_lines(
     lines: Iterator[tuple[int, bytes]], decoder: json.JSONDecoder = WHOLE
 ) -> Iterator[tuple[int, Any, bytes]]:
     """Yield (line number, parsed value, raw line) for each JSON line. Raises UnreadableError."""
     for number, line in lines:
         try:
-            value = value_of(line, decoder)
+            value = parse_line(line, decoder)
         except UnicodeDecodeError as error:
-            raise undecodable("utf-8", error, number) from None
+            raise decoding_error("utf-8", error, number) from None
         except UnreadableError as error:
             is_cut_off = error.is_cut_off
             reason = f"{error}: the file ends in this line" if is_cut_off else str(error)
@@ -399,19 +399,19 @@ def values_in(
         yield number, value, line
 
 
-def value_of(line: bytes, decoder: json.JSONDecoder = WHOLE) -> Any:  # noqa: ANN401 # any value of JSON
+def parse_line(line: bytes, decoder: json.JSONDecoder = WHOLE) -> Any:  # noqa: ANN401 # any value of JSON
     """Parse one JSON line.
 
     `decoder` decides how numbers with a decimal point are read. Raises UnreadableError or
     UnicodeDecodeError.
     """
-    if is_deep(line):
+    if is_too_deep(line):
         raise UnreadableError(f"nested more than {DEPTH} deep")
     try:
         value = orjson.loads(line)
-        if not has_point(line, decoder) and is_complete(value, line):
+        if not may_have_float(line, decoder) and round_trips(value, line):
             return value
     except (TypeError, ValueError):
         # The patient decoder says what is wrong, if anything is.
         pass
-    return patient_value_of(line, decoder)
+    return parse_strictly(line, decoder)

@@ -14,7 +14,7 @@ from time import monotonic
 from typing import TypeVar
 
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.processes import REQUEST, cores, side_by_side
+from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
 from malachi_model.checker.support.wording import counted, printable
 
 Task = TypeVar("Task")
@@ -23,7 +23,7 @@ Show = Callable[[str], None]
 """The type of a function that shows a line of progress."""
 
 
-class Trouble:
+class OutputFailure:
     """Holds the first error that occurred while writing to standard output, if any."""
 
     error: OSError | None = None
@@ -32,30 +32,30 @@ class Trouble:
 def say(text: str, *, nl: bool = True) -> None:
     """Write to standard output. A write error is saved, and reported when the command ends."""
     if sys.stdout is None:
-        Trouble.error = OSError(errno.EBADF, "it is closed")
-    if Trouble.error is not None:
+        OutputFailure.error = OSError(errno.EBADF, "it is closed")
+    if OutputFailure.error is not None:
         return
     try:
         sys.stdout.write(text + "\n" * nl)
     except OSError as error:
-        Trouble.error = error
+        OutputFailure.error = error
 
 
-def deliver() -> None:
+def flush_stdout() -> None:
     """Flush standard output. Call this before slow work, so that the user sees the output."""
-    if sys.stdout is None or Trouble.error is not None:
+    if sys.stdout is None or OutputFailure.error is not None:
         return
     try:
         sys.stdout.flush()
     except OSError as error:
-        Trouble.error = error
+        OutputFailure.error = error
 
 
 LONG = re.compile(r"\S{400,}")
 """Matches a word of 400 or more characters, which is shortened in messages."""
 
 
-def shortened(word: re.Match[str]) -> str:
+def shorten_word(word: re.Match[str]) -> str:
     """Return a long word with its middle replaced by `...`."""
     return f"{word[0][:100]}...{word[0][-20:]}"
 
@@ -65,7 +65,7 @@ def complain(line: str, details: Iterable[str] = ()) -> None:
     if sys.stderr is None:
         return
     with suppress(OSError):
-        sys.stderr.write(f"malachi-model: {printable(LONG.sub(shortened, line))}\n")
+        sys.stderr.write(f"malachi-model: {printable(LONG.sub(shorten_word, line))}\n")
         sys.stderr.writelines(f"  {printable(each)}\n" for each in details)
         sys.stderr.flush()
 
@@ -75,12 +75,12 @@ def write_json(schema: str, content: Mapping[str, object]) -> None:
     say(json.dumps({"schema": f"malachi-model/{schema}/1", **content}, indent=2))
 
 
-def is_watched() -> bool:
+def is_terminal() -> bool:
     """Return whether standard output is a terminal."""
     return sys.stdout is not None and sys.stdout.isatty()
 
 
-def settle() -> OSError | None:
+def flush_streams() -> OSError | None:
     """Flush both output streams; return the first error in writing standard output, or None.
 
     Nothing is left for the interpreter to flush at exit, where it would fail again.
@@ -90,10 +90,10 @@ def settle() -> OSError | None:
             if stream is not None:
                 stream.flush()
         except OSError as error:
-            if number == 1 and Trouble.error is None:
-                Trouble.error = error
+            if number == 1 and OutputFailure.error is None:
+                OutputFailure.error = error
             os.dup2(os.open(os.devnull, os.O_WRONLY), number)
-    trouble, Trouble.error = Trouble.error, None
+    trouble, OutputFailure.error = OutputFailure.error, None
     return trouble
 
 
@@ -111,7 +111,7 @@ def progress_line() -> Iterator[Callable[[str], None] | None]:
         yield None
         return
     if not sys.stderr.isatty():
-        yield _now_and_then()
+        yield _throttled_printer()
         return
     from rich.console import Console  # noqa: PLC0415 - not needed in a pipe, and slow to import
     from rich.live import Live  # noqa: PLC0415 - as above
@@ -122,7 +122,7 @@ def progress_line() -> Iterator[Callable[[str], None] | None]:
         yield lambda text: line.update(printable(text), refresh=True)
 
 
-def _now_and_then() -> Callable[[str], None]:
+def _throttled_printer() -> Callable[[str], None]:
     """Return a function that prints to standard error at most once every `QUIET_SECONDS`."""
     last = monotonic()
 
@@ -152,7 +152,7 @@ def write_file(path: Path, text: str, *, parents: bool = False) -> None:
         raise CommandError(f"{path} cannot be written: {error.strerror or error}") from None
 
 
-def writable(path: Path) -> Path:
+def make_folder(path: Path) -> Path:
     """Create a folder if it is missing, and return it.
 
     Raises CommandError if it is not writable.
@@ -168,12 +168,12 @@ def writable(path: Path) -> Path:
         raise CommandError(f"{path} cannot be written into: {error.strerror}") from None
 
 
-def own(path: Path, word: str) -> Path:
+def claim(path: Path, word: str) -> Path:
     """Mark a folder as the output folder of the command named `word`, and return it.
 
     Raises CommandError unless the folder is empty or was written by an earlier run of that command.
     """
-    mark = writable(path) / MARK
+    mark = make_folder(path) / MARK
     try:
         if any(path.iterdir()) and not (mark.is_file() and mark.read_text("utf-8") == word):
             raise CommandError(f"{path} holds other files: name an empty or a new folder")
@@ -183,7 +183,7 @@ def own(path: Path, word: str) -> Path:
     return path
 
 
-class Tally:
+class TaskCounts:
     """Counts the finished tasks of each kind, for a progress line.
 
     `kinds` has a noun for each task, such as `scope`, in the order of the tasks.
@@ -211,7 +211,7 @@ def watched(
 
     `kinds` has a noun for each task, such as `scope`.
     """
-    tally = Tally(kinds)
+    tally = TaskCounts(kinds)
     with progress_line() as show:
         if show is not None:
             show(str(tally))
@@ -222,7 +222,7 @@ def watched(
             yield index, answer
 
 
-def on_two_cores(
+def run_in_parallel(
     work: Callable[[Task], Answer | None], tasks: Sequence[Task], name_of: Callable[[Task], str]
 ) -> tuple[dict[int, Answer], tuple[str, ...]]:
     """Run `work` on the tasks in parallel, and return the results by task index.
@@ -230,7 +230,7 @@ def on_two_cores(
     Also returns the names of the tasks that an interrupt left undone.
     """
     with REQUEST:
-        answers = watched(side_by_side(work, tasks, cores()), ["model"] * len(tasks))
+        answers = watched(map_in_workers(work, tasks, cores()), ["model"] * len(tasks))
         found = {index: answer for index, answer in answers if answer is not None}
     left = tuple(name_of(task) for index, task in enumerate(tasks) if index not in found)
     if left:

@@ -25,7 +25,7 @@ SIGNALS = tuple(
 )
 
 
-def interrupt(_number: int, _frame: FrameType | None) -> None:
+def handle_signal(_number: int, _frame: FrameType | None) -> None:
     """Handle a signal: ask the running search to stop, or else raise KeyboardInterrupt.
 
     A second signal is ignored, because the command is then busy writing what it found.
@@ -37,11 +37,11 @@ def interrupt(_number: int, _frame: FrameType | None) -> None:
         raise KeyboardInterrupt
 
 
-def listen() -> None:
-    """Install `interrupt` as the handler of each termination signal that is not ignored."""
+def install_handlers() -> None:
+    """Install `handle_signal` as the handler of each termination signal that is not ignored."""
     for number in SIGNALS:
         if signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, interrupt)
+            signal.signal(number, handle_signal)
 
 
 Task = TypeVar("Task")
@@ -50,7 +50,7 @@ Answer = TypeVar("Answer")
 ENDED = "a process that searched was ended from outside (was memory short?): search again"
 
 
-class EndedError(Exception):
+class WorkerDiedError(Exception):
     """A worker process exited before it finished its tasks."""
 
 
@@ -64,7 +64,7 @@ def cores() -> int:
     return min([count or 1, *map(math.ceil, cpu_quotas())])
 
 
-def side_by_side(
+def map_in_workers(
     work: Callable[[Task], Answer],
     tasks: Sequence[Task],
     workers: int,
@@ -82,7 +82,7 @@ def side_by_side(
         batches = [range(share, len(tasks), workers) for share in range(min(workers, len(tasks)))]
     if min(workers, len(batches)) <= 1 or threading.active_count() > 1 or not hasattr(os, "fork"):
         return ((index, work(tasks[index])) for batch in batches for index in batch)
-    return _gathered((_Worker(work, tasks, batch) for batch in batches), workers)
+    return _collect((_Worker(work, tasks, batch) for batch in batches), workers)
 
 
 class _Worker(Generic[Task, Answer]):
@@ -99,7 +99,7 @@ class _Worker(Generic[Task, Answer]):
         self.pid = os.fork()
         if self.pid == 0:
             os.close(self.pipe)
-            _serve(work, [tasks[index] for index in batch], batch, ours, before)
+            _run_worker(work, [tasks[index] for index in batch], batch, ours, before)
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
         os.close(ours)
         self.stream = os.fdopen(self.pipe, "rb")
@@ -109,13 +109,13 @@ class _Worker(Generic[Task, Answer]):
     def answers(self) -> Iterator[tuple[int, Answer]]:
         """Yield the worker's next (index, result), or nothing if it has exited.
 
-        Raises EndedError if it exited before it sent all its results.
+        Raises WorkerDiedError if it exited before it sent all its results.
         """
         try:
             index, answer = pickle.load(self.stream)  # noqa: S301 - written by this program's fork
         except (EOFError, pickle.UnpicklingError):
             if self.owed and not REQUEST.is_made:
-                raise EndedError(ENDED) from None
+                raise WorkerDiedError(ENDED) from None
             return
         self.owed -= 1
         if isinstance(answer, BaseException):
@@ -131,7 +131,7 @@ class _Worker(Generic[Task, Answer]):
             os.waitpid(self.pid, 0)
 
 
-def _serve(
+def _run_worker(
     work: Callable[[Task], Answer],
     tasks: Sequence[Task],
     places: Sequence[int],
@@ -151,7 +151,7 @@ def _serve(
     os._exit(0)
 
 
-def _gathered(waiting: Iterator[_Worker[Task, Answer]], most: int) -> Iterator[tuple[int, Answer]]:
+def _collect(waiting: Iterator[_Worker[Task, Answer]], most: int) -> Iterator[tuple[int, Answer]]:
     with DefaultSelector() as ready:
         try:
             while not REQUEST.is_made:
@@ -170,7 +170,7 @@ def _gathered(waiting: Iterator[_Worker[Task, Answer]], most: int) -> Iterator[t
 
 
 @dataclass(slots=True)
-class Request:
+class StopFlag:
     """A flag that asks running searches to stop, with a count of the searches that poll it."""
 
     is_made: bool = False
@@ -186,5 +186,5 @@ class Request:
         self.listeners -= 1
 
 
-REQUEST = Request()
+REQUEST = StopFlag()
 """The stop request of this process: a signal handler sets it, and searches poll it."""

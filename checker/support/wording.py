@@ -16,11 +16,11 @@ LONGEST = 80
 """The maximum number of characters of an unknown name that a message quotes."""
 
 
-class MistakeError(Exception):
+class DataFileError(Exception):
     """A mistake in a data file of the checkout. The message says where, and what to do."""
 
 
-def nearest(name: str, words: Sequence[str]) -> list[str]:
+def suggestions(name: str, words: Sequence[str]) -> list[str]:
     """Return suggestions for a misspelt name: words that begin with it, then similar words.
 
     Case is ignored.
@@ -34,10 +34,10 @@ def nearest(name: str, words: Sequence[str]) -> list[str]:
 def same_but_for_zeros(name: str, known: Iterable[str]) -> list[str]:
     """Return the known names that differ from `name` only in leading zeros and letter case."""
 
-    def bare(word: str) -> str:
+    def normalise(word: str) -> str:
         return re.sub(r"(?<!\d)0+(?=\d)", "", word.lower())
 
-    return [each for each in known if bare(each) == bare(name)]
+    return [each for each in known if normalise(each) == normalise(name)]
 
 
 def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = None) -> str:
@@ -47,7 +47,7 @@ def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = No
     few.
     """
     words = list(known)
-    near = [it for it in same_but_for_zeros(name, words) if it != name] or nearest(name, words)
+    near = [it for it in same_but_for_zeros(name, words) if it != name] or suggestions(name, words)
     said = f"{name[:LONGEST]}..." if len(name) > LONGEST else name
     if near:
         return f"there is no {kind} {said!r}: did you mean {' or '.join(near)}?"
@@ -61,7 +61,7 @@ def counted(number: int, noun: str) -> str:
     return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
-def shortened(line: str, longest: int = 2_000) -> str:
+def cut_middle(line: str, longest: int = 2_000) -> str:
     """Return a line of a report, with its middle cut out if it is too long."""
     if len(line) <= longest:
         return line
@@ -75,48 +75,48 @@ def in_brief(term: object, longest: int = 400) -> str:
     Empty parts are omitted, and a long phrase is truncated. An id is one word: `t.0` for a range,
     `t.0.1` for a segment.
     """
-    text = _phrase(term) or "empty"
+    text = _format_term(term) or "empty"
     return text if len(text) <= longest else f"{text[:longest]}... ({len(text)} characters)"
 
 
-def _phrase(term: object) -> str:
+def _format_term(term: object) -> str:
     match term:
         case None | bool():
             said = {None: "none", True: "yes", False: "no"}[term]
         case [str() as topic, int(number)]:
             said = f"{topic}.{number}"
         case [[str(), int()] as parent, int(number)]:
-            said = f"{_phrase(parent)}.{number}"
+            said = f"{_format_term(parent)}.{number}"
         case [([str(), int()] | [[str(), int()], int()]) as key, value]:
-            said = f"{_phrase(key)}: {_phrase(value)}"
+            said = f"{_format_term(key)}: {_format_term(value)}"
         case [str() as name, *given] if COMMAND.fullmatch(name):
-            said = f"{name}({', '.join(map(_phrase, given))})"
+            said = f"{name}({', '.join(map(_format_term, given))})"
         case {"ok": value, **rest} if not rest:
-            said = f"ok, {_phrase(value)}"
+            said = f"ok, {_format_term(value)}"
         case {"error": value, **rest} if not rest:
-            said = f"error {_reason(value)}"
+            said = f"error {_format_reason(value)}"
         case Mapping():
-            parts = ((name, _inner(each)) for name, each in term.items() if each is not None)
+            parts = ((name, _nested_text(each)) for name, each in term.items() if each is not None)
             said = ", ".join(f"{name.replace('_', ' ')} {part}" for name, part in parts if part)
         case list() | tuple():
-            said = ", ".join(filter(None, map(_inner, term)))
+            said = ", ".join(filter(None, map(_nested_text, term)))
         case _:
             said = "nothing" if term == "(absent)" else str(term)
     return said
 
 
-def _reason(term: object) -> str:
+def _format_reason(term: object) -> str:
     """Format the reason of an error reply, so that `["sealed", 4]` does not look like an id."""
     match term:
         case [str(word), int(number)]:
             return f"{word}({number})"
         case _:
-            return _phrase(term)
+            return _format_term(term)
 
 
-def _inner(term: object) -> str:
+def _nested_text(term: object) -> str:
     """Format a value inside a recorded value, in parentheses if it contains commas."""
-    said = _phrase(term)
+    said = _format_term(term)
     return f"({said})" if ", " in said else said
 
 

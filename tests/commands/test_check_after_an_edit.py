@@ -126,9 +126,9 @@ with Searches() as searches:
 
 def test_a_proof_is_cached_until_anything_that_its_rules_read_changes(copy):
     program = (
-        "from malachi_model.checker.prove.proof_run import *; asked, name = Asked(1), 'initially'\n"
-        "print(Proofs(asked, REFERENCE).kept(name) is not None)\n"
-        "run_all([name], asked, None, 1, lambda result: print(result.get(UNCACHED)))"
+        "from malachi_model.checker.prove.proof_run import *; asked = ProofSetup(1)\n"
+        "print(Proofs(asked, REFERENCE).kept('initially') is not None)\n"
+        "run_all(['initially'], asked, None, 1, lambda result: print(result.get(UNCACHED)))"
     )
 
     def proved(**variables):
@@ -201,10 +201,10 @@ def test_without_shows_the_invariant_that_another_one_hides(monkeypatch, capsys)
 def test_a_rule_that_allows_less_only_loses_states(golden):
     old, new = (Reachable(Scope("", "", partial(counters, most))) for most in (3, 2))
 
-    count, trace = old.beyond(new)
+    count, trace = old.missing_from(new)
 
     assert (count, len(trace.moves)) == (4 * 4 - 3 * 3, 3)
-    golden("check", list(new.lines("new", *new.beyond(old))))
+    golden("check", list(new.lines("new", *new.missing_from(old))))
 
 
 def default_check(monkeypatch, *options, **worlds):
@@ -216,7 +216,7 @@ def default_check(monkeypatch, *options, **worlds):
     monkeypatch.setattr(check_run, "SCOPES", scopes)
     monkeypatch.setattr("malachi_model.checker.report.expectations.expected_records", list)
     monkeypatch.setattr(REQUEST, "is_made", False)
-    monkeypatch.setattr(changed_sizes, "_commits", list)
+    monkeypatch.setattr(changed_sizes, "_baseline_commits", list)
     return run(["check", "--workers", "1", *options])
 
 

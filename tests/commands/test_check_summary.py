@@ -12,8 +12,8 @@ from functools import partial
 import pytest
 
 from malachi_model.checker.commands.core import check_run
-from malachi_model.checker.commands.core.check_report import WIDTH, listed
-from malachi_model.checker.commands.core.check_summary import passed
+from malachi_model.checker.commands.core.check_report import WIDTH, names_line
+from malachi_model.checker.commands.core.check_summary import passed_lines
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import defect_named
 from malachi_model.checker.model.findings.findings import finding_named
@@ -23,7 +23,7 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import expectations
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import Tally
+from malachi_model.checker.support.output import TaskCounts
 from malachi_model.spec.clauses import sentence_of
 from tests.commands.test_commands_audit_and_simulate import counting_model
 from tests.support.search_models import below, counters
@@ -116,7 +116,9 @@ def test_a_named_scope_gets_one_row_and_no_claim_that_its_search_did_not_show(ch
 def test_the_repaired_protocol_is_not_said_to_hold_if_a_hole_occurs_in_it():
     scope = scope_named("client-split")
 
-    said = "\n".join(passed([(replace(scope, name="toy-repaired"), search(scope.build()))], None))
+    said = "\n".join(
+        passed_lines([(replace(scope, name="toy-repaired"), search(scope.build()))], None)
+    )
 
     assert "protocol holds" not in said
     assert line_with("repaired protocol", said).endswith("closed-head")
@@ -182,7 +184,7 @@ def test_a_failing_shard_says_that_it_is_a_part_and_still_ends_with_the_command(
 
 @pytest.mark.slow
 def test_changed_sizes_are_counted_and_verbose_gives_each(check, monkeypatch, golden):
-    monkeypatch.setattr("malachi_model.checker.tools.compare.changed_sizes._commits", list)
+    monkeypatch.setattr("malachi_model.checker.tools.compare.changed_sizes._baseline_commits", list)
     scopes = toys(30, Size(8, 12, 4))
 
     (code, said), (_, whole) = check(scopes), check(scopes, "-v")
@@ -241,7 +243,7 @@ def test_a_search_in_parts_says_so_though_no_scope_is_named(check, golden):
 
 @pytest.mark.parametrize("count", [1, 2, 11, 12, 13, 200])
 def test_a_list_of_names_fits_its_line_and_accounts_for_each(count):
-    line = listed("in: ", [f"name-{at}" for at in range(count)])
+    line = names_line("in: ", [f"name-{at}" for at in range(count)])
 
     rest = re.search(r" and (\d+) more$", line)
     assert len(line) <= WIDTH
@@ -276,7 +278,7 @@ def test_the_script_of_a_finding_names_that_finding_alone(capsys):
 
 
 def test_progress_counts_each_kind_of_search_apart():
-    tally = Tally(["scope", "scope", "defect", "finding"])
+    tally = TaskCounts(["scope", "scope", "defect", "finding"])
 
     tally.add(1)
     tally.add(3)

@@ -31,7 +31,7 @@ from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.checkpoints import VERSION
 from malachi_model.checker.support import output
 from malachi_model.checker.support.errors import InternalError
-from malachi_model.checker.support.exits import Exit, explained, worst
+from malachi_model.checker.support.exits import Exit, error_line, worst
 from tests.support.schemas import validator
 
 SMALL = "fencecore-2-1-1"
@@ -498,7 +498,7 @@ def test_in_a_log_long_work_says_now_and_then_how_far_it_is(
 def test_a_missing_package_of_others_is_told_from_a_fault_of_our_own(
     missing: str, said: str
 ) -> None:
-    line, code = explained(ModuleNotFoundError(f"No module named {missing!r}", name=missing))
+    line, code = error_line(ModuleNotFoundError(f"No module named {missing!r}", name=missing))
 
     assert said in line
     assert code == Exit.INTERNAL

@@ -12,7 +12,7 @@ from malachi_model.checker.commands.proofs import prove as proving
 from malachi_model.checker.model.defects.defects import defect_named
 from malachi_model.checker.model.scopes.parallel_searches import Job
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
-from malachi_model.checker.prove.proving import work
+from malachi_model.checker.prove.proving import prove_obligation
 from malachi_model.checker.prove.start_states import TAKEN_OUT
 from malachi_model.checker.report import expectations
 from malachi_model.checker.support.exits import Exit
@@ -63,11 +63,11 @@ def test_every_report_names_what_an_interrupt_left_unsearched(
         monkeypatch.setattr(REQUEST, "is_made", scope.name == f"s{scopes - 1}")
         return go(self, scope)
 
-    go, record = check_run.Run.go, expectations.record_of(defect_named("D01"))
+    go, record = check_run.CheckRun.check_scope, expectations.record_of(defect_named("D01"))
     offer(monkeypatch, *[counters(2, laws=(below(9),))] * scopes)
     monkeypatch.setattr(expectations, "expected_records", lambda: [record])
-    monkeypatch.setattr(check_run.Run, "look_ahead", lambda *_: None)
-    monkeypatch.setattr(check_run.Run, "go", stopped)
+    monkeypatch.setattr(check_run.CheckRun, "search_in_parallel", lambda *_: None)
+    monkeypatch.setattr(check_run.CheckRun, "check_scope", stopped)
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     files = ["--junit", str(tmp_path / "junit"), "--markdown", str(tmp_path / "page")]
     lines = [f"scopes not searched: s{scopes - 1}", "defects not searched: D01"]
@@ -142,14 +142,14 @@ def test_defects_count_though_a_scope_had_to_be_searched_a_second_time(monkeypat
 
 
 def test_a_step_that_no_state_takes_is_not_proved(golden):
-    golden("check", work("it", lambda _: ()).unknown)
+    golden("check", prove_obligation("it", lambda _: ()).unknown)
 
 
 def test_an_invariant_that_judged_no_step_is_not_proved(monkeypatch, capsys):
     law = {"law": "a_requested_roll_is_owed", "clause": "ROL-15", "verdict": "proved"}
     laws = [law | {"paths": 1, "seconds": 0, "unknown": None, "refuted": None}]
     result = {"step": "it", "shapes": 1, "drawing": 0, "unknown": None, "laws": laws}
-    monkeypatch.setattr(proving, "worked", lambda *_, **__: [result])
+    monkeypatch.setattr(proving, "prove_all", lambda *_, **__: [result])
 
     assert run(["prove", law["law"]]) == Exit.OK
     assert run(["prove"]) == Exit.UNDETERMINED
@@ -163,7 +163,7 @@ def test_an_invariant_is_not_proved_while_one_that_it_assumes_is_not(monkeypatch
     law = {"clause": "ROL-3", "paths": 1, "seconds": 0, "unknown": None, "refuted": None}
     laws = [law | {"law": asked, "verdict": "proved"}, law | {"law": assumed, "verdict": verdict}]
     result = {"step": "it", "shapes": 1, "drawing": 0, "unknown": None, "laws": laws}
-    monkeypatch.setattr(proving, "worked", lambda *_, **__: [result])
+    monkeypatch.setattr(proving, "prove_all", lambda *_, **__: [result])
 
     assert run(["prove", asked]) == Exit.UNDETERMINED
     assert f"{assumed} is {verdict}" in capsys.readouterr().out

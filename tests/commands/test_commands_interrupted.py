@@ -164,7 +164,7 @@ def test_an_interrupt_while_the_program_is_loaded_is_told_in_one_line(
     def interrupted() -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(processes, "listen", interrupted)
+    monkeypatch.setattr(processes, "install_handlers", interrupted)
 
     with pytest.raises(SystemExit) as end:
         entry.main()

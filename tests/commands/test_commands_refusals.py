@@ -159,7 +159,7 @@ def test_what_is_no_number_is_refused_in_one_line(
 def test_the_solver_takes_any_time(seconds: float) -> None:
     asked = Solver(seconds)
 
-    assert asked.fulfilled() == {}
+    assert asked.satisfying_values() == {}
 
 
 def test_a_folder_for_checkpoints_that_cannot_be_made_is_refused_before_the_search(

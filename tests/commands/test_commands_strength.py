@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.proofs.strength import Compared
+from malachi_model.checker.commands.proofs.strength import DefectComparison
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.prove import refuting as strength
 from malachi_model.checker.prove.refuting import REFUTED
-from malachi_model.checker.report.expectations import Caught, record_of
+from malachi_model.checker.report.expectations import RecordResult, record_of
 from malachi_model.checker.search.report import LawReport, Trace
 from malachi_model.checker.support.exits import Exit
 from tests.support.schemas import validator
@@ -59,7 +59,7 @@ def test_the_same_is_told_to_machines(capsys: pytest.CaptureFixture[str]) -> Non
 
 @pytest.mark.slow
 def test_a_defect_of_pages_is_refuted_in_the_obligation_that_is_named() -> None:
-    assert strength.refuted("D59") == strength.KNOWN["D59"]
+    assert strength.confirm_refutation("D59") == strength.KNOWN["D59"]
 
 
 @pytest.mark.slow
@@ -88,10 +88,10 @@ def test_who_catches_a_defect_is_one_of_four(
     defect: Defect, is_caught: bool, is_refuted: bool, expected: str
 ) -> None:
     trace = Trace({}, (), LawReport(defect.caught_by, "", "", "broken"))
-    caught = Caught(record_of(defect), trace if is_caught else None, 1)
+    caught = RecordResult(record_of(defect), trace if is_caught else None, 1)
 
-    found = Compared(caught, REFUTED["D09"] if is_refuted else None)
+    found = DefectComparison(caught, REFUTED["D09"] if is_refuted else None)
 
     assert found.strength == expected
-    assert found.words
+    assert found.prover_phrase
     assert replace(found, refutation=None).as_json()["step"] is None

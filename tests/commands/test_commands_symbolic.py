@@ -8,7 +8,7 @@ import pytest
 from malachi_model.checker.commands.core import check_run as check_command
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import FAULTS
-from malachi_model.checker.model.mechanisms.formatting import of_one_range
+from malachi_model.checker.model.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
@@ -81,7 +81,7 @@ def test_a_broken_law_comes_with_numbers_and_a_story(
 ) -> None:
     """[PRD-23] The defect D19, told with the least numbers that show it."""
     build = FAULTS["D19"].build
-    scope = Scope("batches", "with a defect", build, show=of_one_range)
+    scope = Scope("batches", "with a defect", build, show=format_one_range)
     monkeypatch.setattr(check_command, "scope_named", lambda _: scope)
 
     code = run([*SYMBOLIC, "batches", "--format", "text"])

@@ -10,7 +10,7 @@ import click
 import pytest
 
 from malachi_model.checker.commands.main import cli, run
-from malachi_model.checker.report.diagrams import lineage
+from malachi_model.checker.report.diagrams import draw_lineage
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explain.by_name import explanation_of
 from malachi_model.checker.tools.mutants import mutation_run
@@ -104,19 +104,19 @@ def names_in(group):
 def shorten_draw(monkeypatch):
     """Draw one graph and one counterexample."""
     site = import_module(f"{COMMANDS}.tools.site")
-    monkeypatch.setattr(site, "drawings", lambda: [lineage()])
-    monkeypatch.setattr(site, "everything", lambda: [explanation_of("D02")])
+    monkeypatch.setattr(site, "drawings", lambda: [draw_lineage()])
+    monkeypatch.setattr(site, "all_explanations", lambda: [explanation_of("D02")])
 
 
 def shorten_mutants(monkeypatch):
     """Try one mutant with one file of tests, without asking mypy about it."""
     mutants = import_module(f"{COMMANDS}.tools.mutants")
-    chosen = tuple(each for each in mutants.found(mutants.Plan()) if each.name == MUTANT)
+    chosen = tuple(each for each in mutants.all_mutants(mutants.Plan()) if each.name == MUTANT)
     monkeypatch.setattr(mutants, "mutants_of", lambda _: chosen)
     monkeypatch.setattr(mutants, "survivors", tuple)
     monkeypatch.setattr(mutation_run, "well_typed", lambda *_: {MUTANT})
     monkeypatch.setattr(
-        mutation_run, "judging_files", lambda _: ["tests/reference/test_rolling_fences.py"]
+        mutation_run, "relevant_test_files", lambda _: ["tests/reference/test_rolling_fences.py"]
     )
 
 

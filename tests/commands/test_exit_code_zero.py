@@ -16,8 +16,8 @@ from malachi_model.checker.commands.tools.mutants import exit_of
 from malachi_model.checker.conform.plugin import items
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.observe.logs.log_format import KINDS
-from malachi_model.checker.observe.simulation.event_log import log_of
-from malachi_model.checker.tools.mutants.mutation_run import Sites
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
+from malachi_model.checker.tools.mutants.mutation_run import MutantSets
 from tests.conform.test_conform_plugin import CONFIG, KNOWN, ONE, ROOT, WRONG, asked, configured
 from tests.model.cases.test_cases_invariants import HEAD, call
 from tests.model.cases.test_cases_invariants import produce as produce_step
@@ -40,7 +40,7 @@ def case(*steps, name="a story"):
 
 def refused_log():
     """A whole log of all kinds, whose produces all fail since their topic does not exist."""
-    header, *events, _ = log_of(run_of(2, actions=0, frontends=1, faults=()))
+    header, *events, _ = event_log_lines(run_of(2, actions=0, frontends=1, faults=()))
     failing = {"event": "produce", "args": {"topic": "nowhere", "records": []}, "effects": []}
     opened = next(each for each in events if each["event"] == "open")
     failing |= {key: opened[key] for key in ("node", "incarnation")}
@@ -182,7 +182,7 @@ def test_a_simulation_that_takes_no_step_is_undecided(monkeypatch, capsys, golde
 
 
 def test_remedies_that_are_tried_nowhere_do_not_pass(monkeypatch, capsys):
-    monkeypatch.setattr(findings, "worlds_of", lambda _: ())
+    monkeypatch.setattr(findings, "remedy_scopes", lambda _: ())
 
     assert run(["findings", "--remedies", "F14"]) == 5
     assert "0 worlds searched" in capsys.readouterr().out
@@ -201,7 +201,7 @@ def test_remedies_that_are_tried_nowhere_do_not_pass(monkeypatch, capsys):
     ],
 )
 def test_mutants_pass_only_if_one_is_killed_or_all_survive_as_listed(chosen, change, code):
-    sites = Sites(RESULT.sites.mutants, frozenset(), chosen)
+    sites = MutantSets(RESULT.sites.mutants, frozenset(), chosen)
 
     assert exit_of(replace(RESULT, sites=sites, has_share=False, **change)) == code
 
@@ -243,7 +243,7 @@ def test_pytest_passes_only_if_a_scenario_did(
     if "skipped" in situation:
         pytester.makeconftest(SKIPPING)
     if situation == "out of reach":
-        monkeypatch.setattr(items, "is_out_of_reach", lambda *_: True)
+        monkeypatch.setattr(items, "needs_missing_hash", lambda *_: True)
     if situation == "known":
         signature = "fail/state record_seal state.offsets"
         known = KNOWN.format(id=ONE, signature=signature, until="2999-01-01")

@@ -98,7 +98,7 @@ def test_each_line_of_a_stream_of_events_keeps_to_its_schema(
     run(["conform", "run", *only, "--events", str(path), "--reference"])
     capsys.readouterr()
     transition = SimpleNamespace(op="produce", name="f1 produces")
-    left_out = event_stream.left_out(
+    left_out = event_stream.left_out_event(
         "roll", SimpleNamespace(transition=transition, reason="it is late")
     )  # type: ignore[arg-type]
 

@@ -13,9 +13,14 @@ import malachi_model.checker.conform.adapters
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.messages import Limits, Message
 from malachi_model.checker.conform.pipes_and_sockets import start
-from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.conform.skeletons import SKELETONS
-from malachi_model.checker.conform.suite_run import Bench, Result, is_out_of_reach, run_one
+from malachi_model.checker.conform.suite_run import (
+    Bench,
+    ScenarioResult,
+    needs_missing_hash,
+    run_one,
+)
 from malachi_model.checker.conform.walks import walks
 from malachi_model.checker.model.calls.calls import Profile
 from malachi_model.checker.model.calls.terms import write_line
@@ -35,8 +40,8 @@ def test_the_sample_broker_conforms_with_its_own_hash_in_four_profiles() -> None
     bench = Bench(lambda: start([sys.executable, str(SAMPLE)], limits), limits)
     scenarios = [
         one
-        for one in (*shipped(), *walks(PROFILES, 2, 0))
-        if set(one.spoken_for) <= set(PROFILES) and not is_out_of_reach(bench.welcome(), one)
+        for one in (*shipped_scenarios(), *walks(PROFILES, 2, 0))
+        if set(one.spoken_for) <= set(PROFILES) and not needs_missing_hash(bench.welcome(), one)
     ]
 
     results = list(run_all(bench, scenarios, "L3", shrink=False))
@@ -52,13 +57,15 @@ def changed(text: str, before: str, after: str) -> str:
     return text.replace(before, after)
 
 
-def played(sample: str, name: str, folder: Path) -> Result:
+def played(sample: str, name: str, folder: Path) -> ScenarioResult:
     """What becomes of a scenario that ships before a changed sample."""
     adapter = folder / "adapter.py"
     adapter.write_text(sample, "utf-8")
     limits = Limits(start_ms=120_000, turn_ms=60_000)
     bench = Bench(lambda: start([sys.executable, str(adapter)], limits), limits)
-    result = run_one(bench, next(each for each in shipped() if each.id == name), "L3", shrink=False)
+    result = run_one(
+        bench, next(each for each in shipped_scenarios() if each.id == name), "L3", shrink=False
+    )
     bench.close()
     return result
 

@@ -10,27 +10,27 @@ import pytest
 from bench.causes import TODAY, clauses_of, first_clause, passes, results_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import InProcess
-from malachi_model.checker.conform.defensive import tamed
+from malachi_model.checker.conform.defensive import realistic_scenario
 from malachi_model.checker.conform.faulty import faulty_broker_named
-from malachi_model.checker.conform.hashes import PLACEMENT, POSITION, foreign_hashes
+from malachi_model.checker.conform.hashes import PLACEMENT, POSITION, hash_defects
 from malachi_model.checker.conform.known_failures import (
-    Known,
     KnownError,
-    known_failures_of,
-    listed,
+    KnownFailure,
+    compare_with_known,
+    index_entries,
+    known_failures_toml,
     read_known,
-    weigh,
 )
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.mismatches import suffering_of, sufferings
+from malachi_model.checker.conform.mismatches import harm_sentence, harm_sentences
 from malachi_model.checker.conform.reported_state import BLANK
 from malachi_model.checker.conform.reports import terminal
 from malachi_model.checker.conform.reports.summary import Rerun, Summary
-from malachi_model.checker.conform.scenarios import of_paths, shipped, shipped_named
+from malachi_model.checker.conform.scenarios import read_scenarios, shipped_named, shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.suite_run import Bench, run_one
 from malachi_model.checker.conform.walks import walk
-from malachi_model.checker.observe.simulation.known_failures import departures_of
+from malachi_model.checker.observe.simulation.known_failures import known_mismatches
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.clauses import clauses
 from tests.support.conformance import SERVE
@@ -45,7 +45,7 @@ def wrong(name):
 
 
 def report_of(results, **more):
-    weighed = tuple(weigh(each, {}, TODAY) for each in results)
+    weighed = tuple(compare_with_known(each, {}, TODAY) for each in results)
     return "\n".join(terminal.lines(Summary("it", "L3", Rerun(), weighed, **more)))
 
 
@@ -81,8 +81,8 @@ def test_a_reply_that_was_due_is_not_printed_as_a_python_value():
 def test_every_clause_has_a_harm_and_every_harm_a_clause():
     names = {each.id for each in clauses()}
 
-    assert {each for each in sufferings() if "-" in each} <= names
-    assert all(suffering_of(each).startswith("A user may see: ") for each in names)
+    assert {each for each in harm_sentences() if "-" in each} <= names
+    assert all(harm_sentence(each).startswith("A user may see: ") for each in names)
 
 
 @pytest.mark.slow
@@ -97,10 +97,10 @@ def test_a_broker_with_another_hash_is_told_so_with_the_cure(own, mistake):
     adapter = reference_adapter()
     adapter.blank = replace(BLANK, options=replace(BLANK.options, **own))
     bench = bench_of(adapter)
-    core = [each for each in shipped() if each.id.startswith("core-")]
+    core = [each for each in shipped_scenarios() if each.id.startswith("core-")]
     results = [run_one(bench, each, "L3", shrink=False) for each in core]
 
-    hashes = tuple(foreign_hashes(bench, results, "L3"))
+    hashes = tuple(hash_defects(bench, results, "L3"))
 
     assert hashes == (mistake,)
     said = report_of(results, hashes=hashes)
@@ -113,14 +113,14 @@ def test_a_wrong_replica_set_is_not_blamed_on_the_hash():
     results = [run_one(bench, shipped_named("policy-members-change"), "L3")]
 
     assert "replica_set" in results[0].finding.signature
-    assert list(foreign_hashes(bench, results, "L3")) == []
+    assert list(hash_defects(bench, results, "L3")) == []
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["D03", "D09"])
 def test_shrinking_keeps_the_failure_that_it_began_with(name):
     bench = wrong(name)
-    rolls = [each for each in shipped() if each.id.startswith("roll-a")]
+    rolls = [each for each in shipped_scenarios() if each.id.startswith("roll-a")]
     first = {each.id: bench.play(each, each.steps, "L3").finding for each in rolls}
 
     small = {each.id: run_one(bench, each, "L3").finding for each in rolls if first[each.id]}
@@ -148,16 +148,16 @@ def test_impossible_inputs_are_left_out_only_for_an_adapter_that_opts_out(golden
     golden("conform run", report_of([result]), "--profile")
     assert run_one(bench_of(Careless()), asked, "L3").outcome == "fail/crash"
     assert run_one(wrong("P6"), default, "L3").outcome == "fail/crash"
-    older = Known(asked.id, "fail/crash read", "why", "none", TODAY, "RDG-36", "a rule")
-    assert weigh(result, listed([older]), TODAY).is_expected
+    older = KnownFailure(asked.id, "fail/crash read", "why", "none", TODAY, "RDG-36", "a rule")
+    assert compare_with_known(result, index_entries([older]), TODAY).is_expected
 
 
 def test_no_random_run_keeps_an_impossible_reply():
     whole = walk("reshape", 0)
 
     assert "later" in str(whole.steps)
-    assert "later" not in str(tamed(whole).steps)
-    assert len(tamed(whole).steps) == len(whole.steps)
+    assert "later" not in str(realistic_scenario(whole).steps)
+    assert len(realistic_scenario(whole).steps) == len(whole.steps)
 
 
 @pytest.mark.slow
@@ -209,14 +209,18 @@ def test_a_list_without_scenarios_keeps_its_meaning_and_is_tightened(tmp_path, c
 
 
 def test_a_list_that_is_written_again_keeps_the_scenarios_that_were_not_played(tmp_path):
-    results = [weigh(each, {}, TODAY) for each in results_of(faulty_broker_named("D10"))]
+    results = [
+        compare_with_known(each, {}, TODAY) for each in results_of(faulty_broker_named("D10"))
+    ]
     path = tmp_path / "known.toml"
-    path.write_text(known_failures_of(results, {}, (), TODAY))
+    path.write_text(known_failures_toml(results, {}, (), TODAY))
     (before,) = read_known(path)
     fixed = run_one(bench_of(reference_adapter()), shipped_named(before.id), "L3")
 
-    assert not weigh(fixed, listed([before]), TODAY).is_expected
-    path.write_text(known_failures_of([weigh(fixed, {}, TODAY)], {}, [before], TODAY))
+    assert not compare_with_known(fixed, index_entries([before]), TODAY).is_expected
+    path.write_text(
+        known_failures_toml([compare_with_known(fixed, {}, TODAY)], {}, [before], TODAY)
+    )
     (after,) = read_known(path)
     assert after.scenarios == before.scenarios - {before.id} != set()
 
@@ -236,15 +240,17 @@ def test_scenarios_in_a_list_are_names_beside_a_cause(more, tmp_path, golden):
 @pytest.mark.slow
 def test_a_cluster_puts_up_with_a_known_failure_and_judges_on(tmp_path, capsys, golden):
     path = tmp_path / "known.toml"
-    results = [weigh(each, {}, TODAY) for each in results_of(faulty_broker_named("D43"))]
-    path.write_text(known_failures_of(results, {}, (), date(2999, 1, 1)))
+    results = [
+        compare_with_known(each, {}, TODAY) for each in results_of(faulty_broker_named("D43"))
+    ]
+    path.write_text(known_failures_toml(results, {}, (), date(2999, 1, 1)))
     command = ["cluster", "--runs", "2", "--actions", "30", "--known", str(path), "--frontends"]
 
     assert run([*command, "D43,reference"]) == Exit.OK
     golden("cluster", capsys.readouterr().out, "fences_to_send")
     assert run([*command, "D43,D58"]) == Exit.BROKEN
     golden("cluster", capsys.readouterr().out, "read_consume")
-    assert departures_of(read_known(path), date(3000, 1, 1)) == set()
+    assert known_mismatches(read_known(path), date(3000, 1, 1)) == set()
 
 
 @pytest.mark.slow
@@ -252,7 +258,7 @@ def test_saved_findings_are_scenarios_that_fail_once_their_repair_is_demanded(tm
     assert run(["findings", "F60", "F49", "--out", str(tmp_path)]) == Exit.OK
     command = ["conform", "run", "--scenarios", str(tmp_path / "F60.toml")]
 
-    assert [each.id for each in of_paths([tmp_path])] == ["F49", "F60"]
+    assert [each.id for each in read_scenarios([tmp_path])] == ["F49", "F60"]
     assert run([*command, "--reference"]) == Exit.OK
     assert run([*command, "--repairs", "fetch-topic", "--", *SERVE]) == Exit.BROKEN
     assert "REP-1: " in capsys.readouterr().out

@@ -10,13 +10,13 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.known_failures import KnownError, read_known, weigh
-from malachi_model.checker.conform.mismatches import Finding
-from malachi_model.checker.conform.reports.markdown import annotations, escaped
+from malachi_model.checker.conform.known_failures import KnownError, compare_with_known, read_known
+from malachi_model.checker.conform.mismatches import CallMismatch
+from malachi_model.checker.conform.reports.markdown import annotations, escape
 from malachi_model.checker.conform.reports.summary import Rerun, Summary
-from malachi_model.checker.conform.scenarios import shipped
-from malachi_model.checker.conform.selection import may_draw
-from malachi_model.checker.conform.suite_run import Result
+from malachi_model.checker.conform.scenarios import shipped_scenarios
+from malachi_model.checker.conform.selection import needs_random_scenarios
+from malachi_model.checker.conform.suite_run import ScenarioResult
 from malachi_model.checker.conform.walks import walk
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import Exit
@@ -62,7 +62,7 @@ def test_the_reference_over_standard_streams_has_a_full_claim(
 
     said = capsys.readouterr().out
     assert code == Exit.OK
-    assert f"{len(shipped())} scenarios" in said
+    assert f"{len(shipped_scenarios())} scenarios" in said
     assert (
         "level reached: L3 in core, plan, roll, reshape, history, heal, recover, cache, policy"
         in said
@@ -100,7 +100,7 @@ def test_a_wrong_broker_is_named_with_every_report(
     assert len(list(suite.iter("failure"))) == 1
     (title,) = [each.attrib["message"] for each in suite.iter("failure")]
     golden("conform run", said, f"1. {title} ")
-    assert f"| {escaped(title)} | ROL-6 | 1 | <code>" in (tmp_path / "markdown").read_text()
+    assert f"| {escape(title)} | ROL-6 | 1 | <code>" in (tmp_path / "markdown").read_text()
     sarif = json.loads((tmp_path / "sarif").read_text())
     assert sarif["runs"][0]["results"][0]["ruleId"] == "ROL-6"
     html = (tmp_path / "html").read_text()
@@ -237,10 +237,10 @@ def test_several_adapters_need_a_program_to_start_and_fail_as_one_would() -> Non
 
 
 def test_what_is_unsupported_speaks_against_the_calls_that_are_lacking_alone() -> None:
-    roll = next(each for each in shipped() if each.id == ONE)
+    roll = next(each for each in shipped_scenarios() if each.id == ONE)
     mixed = walk("mixed", 0)
-    passed = Result(roll, "pass", "L3", 1)
-    unsupported = Result(mixed, "unsupported", None, 0, lacks=("cache",))
+    passed = ScenarioResult(roll, "pass", "L3", 1)
+    unsupported = ScenarioResult(mixed, "unsupported", None, 0, lacks=("cache",))
     assert "roll" in mixed.spoken_for
 
     assert claim([passed, unsupported]) == "L3 roll"
@@ -314,11 +314,15 @@ def test_a_walk_is_found_by_its_name(capsys: pytest.CaptureFixture[str]) -> None
 @pytest.mark.slow
 def test_each_cause_has_an_annotation_and_at_most_ten_are_written(golden) -> None:
     ops = [*OPERATIONS][:12]
-    findings = [Finding("fail/reply", 0, "f1", op, "says 100%,\nnot: 99", "RDG-3") for op in ops]
+    findings = [
+        CallMismatch("fail/reply", 0, "f1", op, "says 100%,\nnot: 99", "RDG-3") for op in ops
+    ]
     weighed = tuple(
-        weigh(Result(scenario, "fail/reply", "L0", 1, finding), {}, date(2026, 1, 1))
+        compare_with_known(
+            ScenarioResult(scenario, "fail/reply", "L0", 1, finding), {}, date(2026, 1, 1)
+        )
         for finding in findings
-        for scenario in shipped()[:2]
+        for scenario in shipped_scenarios()[:2]
     )
 
     lines = list(annotations(Summary("it", "L3", Rerun(), weighed)))
@@ -422,8 +426,8 @@ def test_what_answers_hello_wrongly_is_told_in_a_sentence(
 
 
 def test_walks_are_drawn_only_where_one_may_be_meant() -> None:
-    assert may_draw(())
-    assert may_draw(("walk-*",))
-    assert may_draw(("w[a]lk-core-1",))
-    assert may_draw(("*",))
-    assert not may_draw(("core-*", "walk-core-1", "walk"))
+    assert needs_random_scenarios(())
+    assert needs_random_scenarios(("walk-*",))
+    assert needs_random_scenarios(("w[a]lk-core-1",))
+    assert needs_random_scenarios(("*",))
+    assert not needs_random_scenarios(("core-*", "walk-core-1", "walk"))

@@ -15,7 +15,7 @@ import pytest
 import malachi_model.checker.conform.adapters
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.known_failures import read_known
-from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import Exit
@@ -141,7 +141,7 @@ def test_a_broker_in_elixir_conforms_in_every_profile(
     assert code == Exit.OK, said
     golden("conform run", said, len(OPERATIONS))
     assert f"level reached: {WHOLE}" in said
-    assert f"{len(shipped())} scenarios" in said
+    assert f"{len(shipped_scenarios())} scenarios" in said
 
 
 @pytest.mark.parametrize(

@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.mismatches import Finding
-from malachi_model.checker.conform.reports.summary import Group, Shown
-from malachi_model.checker.conform.suite_run import Failure
+from malachi_model.checker.conform.mismatches import CallMismatch
+from malachi_model.checker.conform.reports.summary import FailingScenario, FailureGroup
+from malachi_model.checker.conform.suite_run import ShrunkFailure
 from malachi_model.checker.support.exits import Exit
 from tests.conform.test_conform_commands import ONE, THERE, conform, listed
 
@@ -163,10 +163,12 @@ def test_the_summary_of_many_crashes_has_the_text_of_the_exception(tmp_path, cap
 
 
 def test_a_cause_shows_each_exception_once_and_counts_the_rest():
-    crash = Finding("fail/crash", 0, "f1", "produce", "")
-    shown = [Shown(None, Failure(replace(crash, text=text), ())) for text in "abacde"]
+    crash = CallMismatch("fail/crash", 0, "f1", "produce", "")
+    shown = [
+        FailingScenario(None, ShrunkFailure(replace(crash, text=text), ())) for text in "abacde"
+    ]
 
-    assert Group("", tuple(shown)).crashes == ("a", "b", "c", "and 2 other exceptions")
+    assert FailureGroup("", tuple(shown)).crashes == ("a", "b", "c", "and 2 other exceptions")
 
 
 def test_the_one_line_of_an_adapter_that_gives_up_is_a_part_of_the_message(

@@ -12,14 +12,19 @@ import pytest
 import malachi_model.checker.conform.adapters
 from bench.edges import edges
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.channel import Adapter, AnswerFun, InProcess
-from malachi_model.checker.conform.exhaustive import Exhaustive, exhaustive, learnt, views_of
+from malachi_model.checker.conform.channel import AnswerFun, InProcess, PythonAdapter
+from malachi_model.checker.conform.exhaustive import (
+    Exhaustive,
+    collect_calls,
+    exhaustive_suite,
+    views_of,
+)
 from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.conform.logged_views import log_of
 from malachi_model.checker.conform.messages import Limits, Message
 from malachi_model.checker.conform.pipes_and_sockets import start
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
-from malachi_model.checker.conform.steps import Fork, Load, Look
+from malachi_model.checker.conform.steps import Fork, Load, StateCheck
 from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.model.calls.calls import PROFILES, Answered, Arguments, Effects
 from malachi_model.checker.model.calls.operations import OPERATIONS
@@ -72,7 +77,7 @@ def view_of(*told: Command) -> View:
     return now
 
 
-def bench_of(adapter: Adapter) -> Bench:
+def bench_of(adapter: PythonAdapter) -> Bench:
     """An adapter in this process."""
     return Bench(lambda: InProcess(adapter), LIMITS)
 
@@ -99,7 +104,7 @@ def test_the_reference_makes_every_transition_of_a_scope(
 ) -> None:
     bench = bench_of(reference_adapter())
 
-    cases = exhaustive(scope, bench.welcome(), PROFILES)
+    cases = exhaustive_suite(scope, bench.welcome(), PROFILES)
 
     assert cases.line() == f"{scope} ({digest}): {total:,} of {total:,} transitions"
     assert failing(bench, cases) == []
@@ -110,9 +115,9 @@ def test_the_commits_of_a_group_and_what_they_left_are_among_the_transitions() -
     """[RNG-24, RNG-26] The consumer of a world commits and resumes by calls of its frontend."""
     bench = bench_of(reference_adapter())
 
-    cases = exhaustive("read-group-raft", bench.welcome(), ("history",))
+    cases = exhaustive_suite("read-group-raft", bench.welcome(), ("history",))
 
-    counts = Counter(one.op for one in learnt("read-group-raft").transitions)
+    counts = Counter(one.op for one in collect_calls("read-group-raft").transitions)
     assert (cases.hash, cases.total) == ("21ca1ae7c044", 1_562)
     assert (counts["commit_offset"], counts["committed_offsets"]) == (37, 52)
     assert failing(bench, cases) == []
@@ -123,7 +128,7 @@ def test_the_reference_makes_every_call_at_an_edge() -> None:
     """What the prover found: below, at and above the edge of each condition."""
     bench = bench_of(reference_adapter())
 
-    cases = exhaustive("edges", bench.welcome(), PROFILES)
+    cases = exhaustive_suite("edges", bench.welcome(), PROFILES)
 
     assert (cases.covered, cases.total) == (241, 241)
     assert failing(bench, cases) == []
@@ -146,7 +151,7 @@ def test_an_edge_that_is_moved_by_one_shows() -> None:
     changed = replace(operation, run=late)
     bench = bench_of(reference_adapter({**OPERATIONS, "fences_to_send": changed}, "late by one"))
 
-    found = failing(bench, exhaustive("edges", bench.welcome(), PROFILES))
+    found = failing(bench, exhaustive_suite("edges", bench.welcome(), PROFILES))
 
     assert found == ["fail/reply fences_to_send reply"]
 
@@ -157,7 +162,7 @@ def test_without_load_a_state_is_reached_by_its_shortest_run() -> None:
     welcome = bench.welcome()
     modest = replace(welcome, capabilities=replace(welcome.capabilities, load=False))
 
-    cases = exhaustive("race", modest, PROFILES)
+    cases = exhaustive_suite("race", modest, PROFILES)
 
     assert (cases.covered, cases.left_out) == (641, ())
     assert len(cases.scenarios) == 641
@@ -172,11 +177,11 @@ def test_what_cannot_be_played_is_counted_by_its_reason(golden) -> None:
     hashed = replace(welcome, capabilities=replace(modest, placement="oracle"))
 
     def left_out(who: object, scope: str = "race") -> dict[str, int]:
-        return dict(exhaustive(scope, who, PROFILES).reasons)  # type: ignore[arg-type] # a welcome
+        return dict(exhaustive_suite(scope, who, PROFILES).reasons)  # type: ignore[arg-type] # a welcome
 
     golden("conform run", left_out(plain), "request_rolls", "93")
     golden("conform run", left_out(hashed), "641")
-    assert exhaustive("race", welcome, ("plan",)).covered == 154 + 43
+    assert exhaustive_suite("race", welcome, ("plan",)).covered == 154 + 43
     routed = replace(welcome, capabilities=replace(welcome.capabilities, position="oracle"))
     golden("conform run", left_out(routed, "overlap"), "25")
 
@@ -185,7 +190,7 @@ def test_what_cannot_be_played_is_listed_call_by_call(golden) -> None:
     welcome = bench_of(reference_adapter()).welcome()
     plain = replace(welcome, ops=welcome.ops - {"put_cache"})
 
-    left_out = exhaustive("overlap", plain, PROFILES).left_out
+    left_out = exhaustive_suite("overlap", plain, PROFILES).left_out
 
     lines = [each.line() for each in left_out]
     assert len(set(lines)) == 9
@@ -197,7 +202,7 @@ def test_what_cannot_be_played_is_listed_call_by_call(golden) -> None:
 def test_the_sample_takes_states_and_forks_them() -> None:
     bench = Bench(lambda: start([sys.executable, str(SAMPLE)], LIMITS), LIMITS)
 
-    cases = exhaustive("race", bench.welcome(), PROFILES)
+    cases = exhaustive_suite("race", bench.welcome(), PROFILES)
     found = failing(bench, cases)
     bench.close()
 
@@ -232,14 +237,14 @@ class Sharing(ReferenceAdapter):
 def test_who_takes_a_state_badly_is_named_before_any_call() -> None:
     bench = bench_of(Forgetful(reference_adapter().operations, {}))
 
-    found = failing(bench, exhaustive("race", bench.welcome(), PROFILES))
+    found = failing(bench, exhaustive_suite("race", bench.welcome(), PROFILES))
 
     assert found == ["fail/state load state.heads"]
 
 
 def test_a_fork_that_changes_what_it_was_forked_from_is_seen() -> None:
     front = Frontend(Options((Broker("b1"),)), vnodes.single())
-    steps = (Load("base", front), Fork("f1", "base"), created(), Look("base"))
+    steps = (Load("base", front), Fork("f1", "base"), created(), StateCheck("base"))
 
     found = judged(*steps, adapter=Sharing(reference_adapter().operations, {}))
 
@@ -277,7 +282,7 @@ def test_who_takes_views_as_logs_is_told_the_commands_that_lead_to_them(
 ) -> None:
     bench = bench_of(Logged(reference_adapter().operations, {}, loads=loads))
 
-    cases = exhaustive(scope, bench.welcome(), PROFILES)
+    cases = exhaustive_suite(scope, bench.welcome(), PROFILES)
 
     assert (cases.covered, failing(bench, cases)) == (total, [])
 
@@ -308,7 +313,7 @@ def test_a_view_that_no_command_leads_to_has_no_log() -> None:
     impossible = replace(told, vnodes=told.vnodes.update({vnodes.DEFAULT_VNODE: twice}))
 
     assert log_of(impossible) is None
-    one = replace(learnt("overlap").transitions[0], before=Frontend(Options(()), impossible))
+    one = replace(collect_calls("overlap").transitions[0], before=Frontend(Options(()), impossible))
     assert None in map(log_of, views_of([one]))
 
 
@@ -319,7 +324,7 @@ def test_a_wrong_broker_is_caught_by_some_transition(name: str) -> None:
     assert broker is not None
     bench = bench_of(broker.adapter())
 
-    found = failing(bench, exhaustive("race", bench.welcome(), PROFILES))
+    found = failing(bench, exhaustive_suite("race", bench.welcome(), PROFILES))
 
     assert found
 

@@ -6,17 +6,17 @@ import pytest
 
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.mismatches import Finding
-from malachi_model.checker.conform.scenarios import Scenario, of_text, shipped
+from malachi_model.checker.conform.mismatches import CallMismatch
+from malachi_model.checker.conform.scenarios import Scenario, of_text, shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.conform.ways import UNLEARNED
-from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Passing, Run
+from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Forwarder, Run
 from malachi_model.checker.model.calls.operations import (
     OPERATIONS,
-    by_segment,
-    produce_opened,
-    route,
+    group_by_range,
+    group_by_segment,
+    produce_after_opening,
 )
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.clauses import clause_of
@@ -45,7 +45,7 @@ def step(call: str, args: str) -> str:
     return f'[[steps]]\nfrontend = "a"\ncall = "{call}"\nargs = {{{args}}}\n'
 
 
-def judged(run: Scenario, level: str = "L3", **runs: Run) -> Finding | None:
+def judged(run: Scenario, level: str = "L3", **runs: Run) -> CallMismatch | None:
     """What is found of the reference with some calls made otherwise."""
     calls = {op: replace(OPERATIONS[op], run=one, grouped=None) for op, one in runs.items()}
     adapter = reference_adapter({**OPERATIONS, **calls})
@@ -54,20 +54,20 @@ def judged(run: Scenario, level: str = "L3", **runs: Run) -> Finding | None:
 
 def named(name: str) -> Scenario:
     """A scenario that ships."""
-    return next(each for each in shipped() if each.id == name)
+    return next(each for each in shipped_scenarios() if each.id == name)
 
 
 @pytest.mark.slow
 def test_a_produce_may_open_all_heads_before_it_sends_a_batch() -> None:
     def produce(front: Frontend, args: Arguments, effects: Effects) -> Answered:
-        groups = route(front, args)
+        groups = group_by_range(front, args)
         return (
             (front, groups)
             if isinstance(groups, Refusal)
-            else produce_opened(front, groups, effects)
+            else produce_after_opening(front, groups, effects)
         )
 
-    telling = [each for each in shipped() if "produce" in each.ops]
+    telling = [each for each in shipped_scenarios() if "produce" in each.ops]
 
     assert [each.id for each in telling if judged(each, produce=produce) is not None] == []
 
@@ -75,7 +75,7 @@ def test_a_produce_may_open_all_heads_before_it_sends_a_batch() -> None:
 def test_a_page_may_end_at_the_frontends_own_counter() -> None:
     """What a store holds above it was never acknowledged here, and the next read answers eof."""
 
-    class Known(Passing):
+    class Known(Forwarder):
         def __init__(self, front: Frontend, effects: Effects) -> None:
             super().__init__(effects)
             self.front = front
@@ -99,7 +99,7 @@ def test_a_page_may_end_at_the_frontends_own_counter() -> None:
 
 def test_a_heal_may_take_segments_in_any_order_and_the_commands_of_one_in_theirs() -> None:
     def backwards(front: Frontend, args: Arguments, effects: Effects) -> Answered:
-        commands = [each for group in reversed(by_segment(front, args)) for each in group]
+        commands = [each for group in reversed(group_by_segment(front, args)) for each in group]
         return OPERATIONS["apply_heal_reply"].run(front, {"commands": commands}, effects)
 
     def reversed_whole(front: Frontend, args: Arguments, effects: Effects) -> Answered:
@@ -141,7 +141,7 @@ def test_freedoms_name_calls_of_the_protocol_and_clauses_that_are_written() -> N
         assert least.keys() <= OPERATIONS[call].arguments.keys()
 
 
-class Elsewhere(Passing):
+class Elsewhere(Forwarder):
     """Reads from a broker that keeps no replica."""
 
     def read(

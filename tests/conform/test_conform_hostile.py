@@ -15,8 +15,8 @@ import pytest
 from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.pipes_and_sockets import StartError, start
-from malachi_model.checker.conform.session import Session, greet
-from malachi_model.checker.model.calls.environment import world_of
+from malachi_model.checker.conform.session import AdapterSession, greet
+from malachi_model.checker.model.calls.environment import new_backend
 from malachi_model.checker.support.exits import Exit
 from tests.support.conformance import created, opened
 
@@ -79,7 +79,7 @@ def test_a_hostile_adapter_gives_its_own_outcome_in_time(behaviour: str, golden)
     limits = IMPATIENT if outcome == "error/timeout" else LIMITS
     channel = start([sys.executable, str(HOSTILE), behaviour], limits)
     try:
-        session = Session(channel, greet(channel, limits), world_of("memory"))
+        session = AdapterSession(channel, greet(channel, limits), new_backend("memory"))
 
         found = session.run((opened(), created()))
     finally:
@@ -136,7 +136,7 @@ def test_a_run_survives_every_hostile_adapter_with_its_exit_code_in_little_memor
 def test_what_an_adapter_wrote_on_standard_error_is_kept_up_to_a_size() -> None:
     channel = start([sys.executable, str(HOSTILE), "chatter"], LIMITS)
     try:
-        Session(channel, greet(channel, LIMITS), world_of("memory")).run((opened(),))
+        AdapterSession(channel, greet(channel, LIMITS), new_backend("memory")).run((opened(),))
         kept = channel.complaints()
     finally:
         channel.close()
@@ -170,7 +170,7 @@ def test_a_greeting_that_fails_says_how(behaviour: str, outcome: str, golden) ->
 def test_a_child_that_stays_is_ended_with_all_of_its_group() -> None:
     mark = f"grandchild-of-{os.getpid()}"
     channel = start([sys.executable, str(HOSTILE), "grandchild", mark], LIMITS)
-    Session(channel, greet(channel, LIMITS), world_of("memory")).run((opened(),))
+    AdapterSession(channel, greet(channel, LIMITS), new_backend("memory")).run((opened(),))
     assert marked(mark)
 
     channel.close()

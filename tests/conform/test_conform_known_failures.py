@@ -9,10 +9,10 @@ from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.conform.known_failures import KnownError, read_known
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.mismatches import Finding, sentence
+from malachi_model.checker.conform.mismatches import CallMismatch, summarise
 from malachi_model.checker.conform.suite_run import Bench, run_one
 from malachi_model.checker.conform.walks import walk
-from malachi_model.checker.support.differences import Difference
+from malachi_model.checker.support.differences import PathChange
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.vocabulary import State
 from tests.support.conformance import SERVE
@@ -56,13 +56,13 @@ def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
     ],
 )
 def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, golden) -> None:
-    place = Difference("state.heads[t.0]", allowed, observed)
+    place = PathChange("state.heads[t.0]", allowed, observed)
 
-    finding = Finding("fail/state", 0, "a", "read", "", "", observed, (allowed,), (place,))
+    finding = CallMismatch("fail/state", 0, "a", "read", "", "", observed, (allowed,), (place,))
 
     golden("conform run", finding.cause.rule)
     said = finding.cause.rule.replace(",", " in state.heads,")
-    assert sentence(finding) == f"read: {said}"
+    assert summarise(finding) == f"read: {said}"
     assert "<State" not in "".join(finding.lines())
 
 

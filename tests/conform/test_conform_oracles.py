@@ -7,15 +7,15 @@ from itertools import count, repeat
 
 import pytest
 
-from malachi_model.checker.conform.channel import AnswerFun, InProcess, Line, Recorder
+from malachi_model.checker.conform.channel import AnswerFun, InProcess, Line, RecordingChannel
 from malachi_model.checker.conform.messages import Capabilities, Message
-from malachi_model.checker.conform.mismatches import Finding
+from malachi_model.checker.conform.mismatches import CallMismatch
 from malachi_model.checker.conform.oracles import OracleAnswers
 from malachi_model.checker.conform.serving import ReferenceAdapter
-from malachi_model.checker.conform.session import Session, greet
-from malachi_model.checker.conform.steps import Call, Step
+from malachi_model.checker.conform.session import AdapterSession, greet
+from malachi_model.checker.conform.steps import BrokerCall, Step
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects
-from malachi_model.checker.model.calls.environment import Fault, world_of
+from malachi_model.checker.model.calls.environment import Injected, new_backend
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.wire_values import codec_of
 from malachi_model.reference.frontend import Frontend, Options
@@ -25,7 +25,7 @@ from malachi_model.spec.vocabulary import Broker, Position, RangeId, SegmentId, 
 from tests.support.conformance import QUICK, created, opened, produced
 
 ROOT = RangeId(TopicName("t"), Sequence(0))
-SPLIT = Call("f1", "split_range", {"range": ROOT})
+SPLIT = BrokerCall("f1", "split_range", {"range": ROOT})
 KEY, SEGMENT = codec_of(bytes | None), codec_of(SegmentId)
 
 
@@ -67,16 +67,16 @@ class Hashing(ReferenceAdapter):
 
 def runs(
     adapter: ReferenceAdapter, steps: tuple[Step, ...], times: int
-) -> list[tuple[Finding | None, list[Line]]]:
+) -> list[tuple[CallMismatch | None, list[Line]]]:
     """Runs of the same steps against an adapter that goes on, each with what passed."""
     welcome = greet(InProcess(adapter), QUICK)
     can = replace(welcome.capabilities, position="oracle", placement="oracle")
     knowledge = OracleAnswers(can)
     found = []
     for _ in range(times):
-        recorder = Recorder(InProcess(adapter))
+        recorder = RecordingChannel(InProcess(adapter))
         greeted = replace(welcome, capabilities=can)
-        session = Session(recorder, greeted, world_of("authoritative"), "L3", knowledge)
+        session = AdapterSession(recorder, greeted, new_backend("authoritative"), "L3", knowledge)
         found.append((session.run(steps), recorder.lines))
     return found
 
@@ -129,7 +129,7 @@ def test_ranges_in_another_order_are_judged_where_a_call_ends_early(at: int) -> 
 
     adapter = Hashing(repeat(7))
     adapter.operations = {**OPERATIONS, "produce": replace(operation, run=backwards)}
-    faults = (Fault("replicate", at, Failed("no")),)
+    faults = (Injected("replicate", at, Failed("no")),)
     keys = tuple(bytes([number]) for number in range(12))
     steps = (opened(), created(), SPLIT, replace(produced(*keys), faults=faults))
 

@@ -7,10 +7,10 @@ import pytest
 from malachi_model.checker.conform.scenarios import of_text
 from malachi_model.checker.model.calls.operations import operation_with
 from malachi_model.checker.model.cases import machine
-from malachi_model.checker.model.cases.recordings import Trace
+from malachi_model.checker.model.cases.recordings import Recording
 from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.model.defects.reading import empty_seal_hides_a_loss, unknown_end_served
-from malachi_model.checker.model.findings.freedoms import READINGS, together
+from malachi_model.checker.model.findings.freedoms import READINGS, combine
 from tests.conform.test_conform_freedoms import judged
 from tests.support.recordings import path_of, written
 
@@ -92,16 +92,16 @@ def case_of(steps):
 
 def recorded(case, other=None):
     """The lines of a recording in the mode raft, whose last call is made with another function."""
-    header = Trace(path_of("006")).header()
-    caller, make = machine.Caller(header), machine.make
+    header = Recording(path_of("006")).header()
+    caller, make = machine.CaseCaller(header), machine.do_call
     *first, last = tomllib.loads(case)["steps"]
     for step in first:
         caller.call("a", step["call"], step["args"])
     with pytest.MonkeyPatch.context() as patch:
         way = other and machine.run_with(last["call"], other)
-        patch.setattr(machine, "make", lambda *given: make(*given, way))
+        patch.setattr(machine, "do_call", lambda *given: make(*given, way))
         caller.call("a", last["call"], last["args"])
-    return machine.written(header, caller.called)
+    return machine.recording_lines(header, caller.called)
 
 
 def test_every_reading_has_a_run_and_a_freedom_that_names_its_calls():
@@ -113,12 +113,12 @@ def test_every_reading_has_a_run_and_a_freedom_that_names_its_calls():
 def test_another_reading_passes_over_the_wire_and_in_a_recording(names, tmp_path):
     chosen = [BY_NAME[each] for each in names.split()]
     functions, case = tuple(each.function for each in chosen), case_of(RUNS[names])
-    runs = {op: operation_with(op, together(functions)).run for op in chosen[0].calls}
+    runs = {op: operation_with(op, combine(functions)).run for op in chosen[0].calls}
 
-    lines = recorded(case, together(functions))
+    lines = recorded(case, combine(functions))
     replayed = replay_paths([written(tmp_path, lines, "own")])
 
-    assert lines != recorded(case, together(functions[:-1]))
+    assert lines != recorded(case, combine(functions[:-1]))
     assert replayed.agree == len(WRITTEN) + len(RUNS[names])
     assert judged(of_text("own", case), **runs) is None
 

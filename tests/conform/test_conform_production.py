@@ -6,15 +6,15 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import InProcess
-from malachi_model.checker.conform.diagnosis import diagnosed
-from malachi_model.checker.conform.known_failures import weigh
+from malachi_model.checker.conform.diagnosis import diagnose
+from malachi_model.checker.conform.known_failures import compare_with_known
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.reports.summary import grouped
-from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.conform.reports.summary import group_by_cause
+from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
-from malachi_model.checker.conform.suite_run import Bench, Played, Result
+from malachi_model.checker.conform.suite_run import Bench, PlayResult, ScenarioResult
 from malachi_model.checker.conform.walks import walks
-from malachi_model.checker.conform.ways import remedied
+from malachi_model.checker.conform.ways import remedied_calls
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.findings.findings import finding_named
@@ -40,10 +40,10 @@ def bench_of(adapter: ReferenceAdapter) -> Bench:
 
 
 @pytest.fixture(scope="module")
-def played() -> dict[str, Played]:
+def played() -> dict[str, PlayResult]:
     """The default run."""
     bench = bench_of(newest())
-    scenarios = [*shipped(), *walks(PROFILES, 3, 0)]
+    scenarios = [*shipped_scenarios(), *walks(PROFILES, 3, 0)]
     return {each.id: bench.play(each, each.steps, "L3") for each in scenarios}
 
 
@@ -59,15 +59,15 @@ def test_it_fails_where_it_harms_and_nowhere_else(played) -> None:
 @pytest.mark.slow
 def test_each_of_its_faults_is_told_once(played, golden) -> None:
     results = [
-        Result(
+        ScenarioResult(
             scenario, "pass" if one.finding is None else one.finding.outcome, "L3", 0, one.finding
         )
-        for scenario in shipped()
+        for scenario in shipped_scenarios()
         if (one := played[scenario.id])
     ]
-    weighed = [weigh(each, {}, date(2027, 1, 1)) for each in results]
+    weighed = [compare_with_known(each, {}, date(2027, 1, 1)) for each in results]
 
-    causes = grouped(weighed, diagnosed(results, "L3"))
+    causes = group_by_cause(weighed, diagnose(results, "L3"))
 
     assert sorted(len(each.shown) for each in causes) == [1, 1, 3, 3]
     golden("conform run", [f"{each.title}: {len(each.shown)}" for each in causes])
@@ -104,12 +104,12 @@ def test_a_finding_is_accepted_as_documented_and_with_its_remedy(
 ) -> None:
     calls = {
         op: each.operation
-        for op, several in remedied().items()
+        for op, several in remedied_calls().items()
         for each in several
         if name in each.findings
     }
     mended = reference_adapter({**OPERATIONS, **calls})
-    played_run = next(each for each in shipped() if each.id == scenario)
+    played_run = next(each for each in shipped_scenarios() if each.id == scenario)
 
     before = bench_of(reference_adapter()).play(played_run, played_run.steps, level)
     after = bench_of(mended).play(played_run, played_run.steps, level)
@@ -120,7 +120,7 @@ def test_a_finding_is_accepted_as_documented_and_with_its_remedy(
 
 def test_what_a_frontend_can_close_are_findings_with_a_remedy() -> None:
     closable = {
-        name for several in remedied().values() for each in several for name in each.findings
+        name for several in remedied_calls().values() for each in several for name in each.findings
     }
     assert closable >= {"F1", "F2", "F6", "F12", "F22", "F23", "F28", "F49"}
     for name in closable:

@@ -9,14 +9,14 @@ from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.conform.messages import Limits, protocol_schema
 from malachi_model.checker.conform.probes import probes
 from malachi_model.checker.conform.reports.open_holes import OUTSIDE, verdicts
-from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.suite_run import Bench, run_one
 from malachi_model.checker.conform.walks import walk
 from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.observe.simulation.campaign import Campaign
-from malachi_model.checker.observe.simulation.implementations import Local, Remote
+from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape
 from malachi_model.checker.support.exits import Exit
 from tests.support.conformance import SERVE
@@ -79,7 +79,7 @@ def test_no_hole_is_open_with_all_repairs_and_none_of_a_store_is_closed():
 @pytest.mark.slow
 def test_a_broker_with_all_repairs_passes_unasked():
     bench = with_repairs(*EVERY)
-    scenarios = [*shipped()[::4], walk("mixed", 1), walk("recover", 0)]
+    scenarios = [*shipped_scenarios()[::4], walk("mixed", 1), walk("recover", 0)]
 
     results = [run_one(bench, each, "L3", shrink=False) for each in scenarios]
 
@@ -94,7 +94,7 @@ def test_repairs_do_not_excuse_a_defect(name, repairs):
     broker = faulty_broker_named(name)
     bench = bench_of(broker.adapter(repairs if name in {"D03", "D09"} else ()))
     bench.probe("L3")
-    telling = (each for each in shipped() if each.ops & broker.calls.keys())
+    telling = (each for each in shipped_scenarios() if each.ops & broker.calls.keys())
 
     assert any(bench.play(each, each.steps, "L3").finding for each in telling)
 
@@ -145,10 +145,10 @@ def test_a_scenario_demands_a_repair_whose_probe_is_not_selected(capsys):
     ("has", "demanded", "clauses"), [(EVERY, EVERY, []), ((), ("fetch-topic",), ["REP-1"])]
 )
 def test_a_cluster_demands_its_repairs_of_an_adapter(has, demanded, clauses):
-    remote = Remote(with_repairs(*has), demanded)
-    members = [remote, remote, Local(repairs=demanded)]
+    remote = AdapterMember(with_repairs(*has), demanded)
+    members = [remote, remote, LocalMember(repairs=demanded)]
     campaign = Campaign(members, Shape(actions=30, repairs=demanded))
 
-    assert len(list(campaign.played("1", 1))) == 1
+    assert len(list(campaign.play_seeds("1", 1))) == 1
     assert [clause for _, clause in campaign.departures] == clauses
     assert not campaign.holes

@@ -4,16 +4,16 @@ from collections.abc import Callable
 
 import pytest
 
-from malachi_model.checker.conform.channel import AnswerFun, InProcess, Line, Recorder
+from malachi_model.checker.conform.channel import AnswerFun, InProcess, Line, RecordingChannel
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.messages import Level, Message
-from malachi_model.checker.conform.mismatches import Finding
-from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.conform.mismatches import CallMismatch
+from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
-from malachi_model.checker.conform.session import Session, greet
-from malachi_model.checker.conform.steps import Call, Look, Step
+from malachi_model.checker.conform.session import AdapterSession, greet
+from malachi_model.checker.conform.steps import BrokerCall, StateCheck, Step
 from malachi_model.checker.conform.suite_run import Bench
-from malachi_model.checker.model.calls.environment import world_of
+from malachi_model.checker.model.calls.environment import new_backend
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.spec.replies import InvalidArgument
 from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
@@ -60,13 +60,15 @@ def replied(**changed: object) -> Change:
 
 def passed(
     change: Change, *steps: Step, level: Level = "L3", is_wired: bool = False
-) -> tuple[Finding | None, list[Line]]:
+) -> tuple[CallMismatch | None, list[Line]]:
     """What comes of steps against the reference that answers otherwise, and what passed."""
     adapter = Changed(change)
     channel = Wired(adapter) if is_wired else InProcess(adapter)
-    recorder = Recorder(channel)
+    recorder = RecordingChannel(channel)
     try:
-        session = Session(recorder, greet(channel, QUICK), world_of("authoritative"), level)
+        session = AdapterSession(
+            recorder, greet(channel, QUICK), new_backend("authoritative"), level
+        )
         return session.run(steps), recorder.lines
     finally:
         channel.close()
@@ -177,7 +179,7 @@ def test_a_state_that_was_right_a_call_ago_is_named_by_its_part() -> None:
             return answer
 
     channel = InProcess(Late(OPERATIONS, {}))
-    session = Session(channel, greet(channel, QUICK), world_of("authoritative"))
+    session = AdapterSession(channel, greet(channel, QUICK), new_backend("authoritative"))
 
     found = session.run((*STEPS, produced(b"a")))
 
@@ -194,7 +196,7 @@ def test_who_shows_one_state_with_replies_and_another_when_asked_is_found_out() 
         assert isinstance(state, dict)
         return {**answer, "value": {**state, "offsets": {"#map": []}}}
 
-    found, lines = passed(two_faced, *STEPS, Look("f1"))
+    found, lines = passed(two_faced, *STEPS, StateCheck("f1"))
 
     assert found is not None
     assert (found.outcome, found.step) == ("fail/state", len(STEPS))
@@ -204,7 +206,7 @@ def test_who_shows_one_state_with_replies_and_another_when_asked_is_found_out() 
 def test_a_crash_that_is_allowed_is_followed_by_a_snapshot() -> None:
     """A crash comes with no state."""
     root = RangeId(TopicName("t"), Sequence(0))
-    reading = Call("f1", "read", {"range": root, "offset": 0, "max": 0})
+    reading = BrokerCall("f1", "read", {"range": root, "offset": 0, "max": 0})
 
     def crash(message: Message, answer: Message) -> Message:
         if message.get("op") != "read":
@@ -222,7 +224,7 @@ def outcomes(adapter: ReferenceAdapter) -> list[tuple[object, ...]]:
     bench = Bench(lambda: InProcess(adapter), QUICK)
     return [
         (each.scenario.id, each.outcome, each.level, each.calls, each.steps)
-        for each in run_all(bench, shipped(), "L3", shrink=False)
+        for each in run_all(bench, shipped_scenarios(), "L3", shrink=False)
     ]
 
 

@@ -12,8 +12,12 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import Line
-from malachi_model.checker.conform.known_failures import Known, Weighed, weigh
-from malachi_model.checker.conform.mismatches import OUTCOMES, Finding, Outcome
+from malachi_model.checker.conform.known_failures import (
+    CheckedResult,
+    KnownFailure,
+    compare_with_known,
+)
+from malachi_model.checker.conform.mismatches import OUTCOMES, CallMismatch, Outcome
 from malachi_model.checker.conform.reports import (
     event_stream,
     junit,
@@ -23,9 +27,9 @@ from malachi_model.checker.conform.reports import (
     terminal,
 )
 from malachi_model.checker.conform.reports.summary import Rerun, Summary, claim_in_words
-from malachi_model.checker.conform.reports.terminal import lacking_of
-from malachi_model.checker.conform.scenarios import shipped
-from malachi_model.checker.conform.suite_run import Result
+from malachi_model.checker.conform.reports.terminal import missing_calls_phrase
+from malachi_model.checker.conform.scenarios import shipped_scenarios
+from malachi_model.checker.conform.suite_run import ScenarioResult
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import Exit
 
@@ -35,18 +39,24 @@ DAY = date(2026, 1, 1)
 VOID = {"meta", "br"}
 
 
-def result(at: int, outcome: Outcome, clause: str = "ROL-6", note: str = "") -> Result:
+def result(at: int, outcome: Outcome, clause: str = "ROL-6", note: str = "") -> ScenarioResult:
     """A result of a scenario."""
     is_finding = outcome.startswith(("fail/", "error/"))
-    finding = Finding(outcome, 0, "f1", "read", HOSTILE, clause) if is_finding else None
-    return Result(shipped()[at], outcome, "L3", 2, finding, note=note, lines=LINES)
+    finding = CallMismatch(outcome, 0, "f1", "read", HOSTILE, clause) if is_finding else None
+    return ScenarioResult(
+        shipped_scenarios()[at], outcome, "L3", 2, finding, note=note, lines=LINES
+    )
 
 
 def summary(*, is_whole: bool = True) -> Summary:
     """A run in which everything happens, under a name that means harm."""
     known = {
-        shipped()[5].id: Known(shipped()[5].id, "fail/reply read", "why", "12", date(2999, 1, 1)),
-        shipped()[6].id: Known(shipped()[6].id, "fail/reply read", "why", "12", date(2999, 1, 1)),
+        shipped_scenarios()[5].id: KnownFailure(
+            shipped_scenarios()[5].id, "fail/reply read", "why", "12", date(2999, 1, 1)
+        ),
+        shipped_scenarios()[6].id: KnownFailure(
+            shipped_scenarios()[6].id, "fail/reply read", "why", "12", date(2999, 1, 1)
+        ),
     }
     found = (
         result(0, "pass"),
@@ -57,7 +67,7 @@ def summary(*, is_whole: bool = True) -> Summary:
         result(5, "fail/reply"),
         result(6, "pass"),
     )
-    weighed = tuple(weigh(each, known, DAY) for each in found)
+    weighed = tuple(compare_with_known(each, known, DAY) for each in found)
     return Summary(HOSTILE, "L3", Rerun(), weighed, is_whole, unplayed=0 if is_whole else 5)
 
 
@@ -156,11 +166,11 @@ def test_a_result_of_sarif_lies_in_a_file_of_the_repository(
     for path in (tmp_path / "outside.toml", folder / "adapter 1.py", folder / "case.toml"):
         path.write_text("first\nsecond\n")
     files = (Path("../../outside.toml"), Path("gone.toml"), Path("adapter 1.py"))
-    found = weigh(result(1, "fail/reply"), {}, DAY)
+    found = compare_with_known(result(1, "fail/reply"), {}, DAY)
     scenario = replace(found.result.scenario, path=Path("case.toml"))
     written = replace(found, result=replace(found.result, scenario=scenario))
 
-    def place(*weighed: Weighed) -> list[object]:
+    def place(*weighed: CheckedResult) -> list[object]:
         log = json.loads(sarif.text(Summary("it", "L3", Rerun(), weighed, files=files)))
         places = [each["locations"][0] for each in log["runs"][0]["results"]]
         assert len(places) == 1
@@ -207,12 +217,17 @@ def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported(golden
     short = list(terminal.lines(summary()))
     whole = list(terminal.lines(summary(), is_verbose=True))
 
-    name = shipped()[3].id
+    name = shipped_scenarios()[3].id
     assert not any(line.startswith(name) for line in short)
     assert any(line.startswith(f"{name}: unsupported") for line in whole)
     assert short[0] == "4 failures, with 4 different causes:"
-    assert [line for line in short if line.startswith(f"{shipped()[1].id}: fail/reply")] == []
-    assert len([line for line in whole if line.startswith(f"{shipped()[1].id}: fail/reply")]) == 1
+    assert [
+        line for line in short if line.startswith(f"{shipped_scenarios()[1].id}: fail/reply")
+    ] == []
+    assert (
+        len([line for line in whole if line.startswith(f"{shipped_scenarios()[1].id}: fail/reply")])
+        == 1
+    )
     golden("conform run", short)
     others = "2 fail/reply, 1 unsupported, 1 error/exit, 1 flaky"
     assert f"  profile cache: 2 of 7 pass, {others}; reaches L3" in short
@@ -224,12 +239,12 @@ def test_what_a_scenario_is_of_is_told_where_the_place_tells_another_clause(
 ) -> None:
     at = next(
         number
-        for number, each in enumerate(shipped())
+        for number, each in enumerate(shipped_scenarios())
         if each.id == "roll-a-late-answer-is-dropped"
     )
-    assert shipped()[at].clauses == ("ROL-26",)
+    assert shipped_scenarios()[at].clauses == ("ROL-26",)
 
-    told = [*terminal.told(weigh(result(at, "fail/reply", found), {}, DAY))]
+    told = [*terminal.failure_lines(compare_with_known(result(at, "fail/reply", found), {}, DAY))]
 
     of_the_scenario = [line for line in told if re.match(r"  \w.* ROL-26: ", line)]
     assert bool(of_the_scenario) is is_told
@@ -240,9 +255,9 @@ def test_of_many_calls_that_are_lacking_the_profiles_are_named() -> None:
     calls = tuple(name for name, one in OPERATIONS.items() if one.profile in {"heal", "cache"})
     lacking = replace(result(0, "unsupported"), missing=calls, lacks=("cache", "heal"))
 
-    assert lacking_of([lacking]) == "7 calls of heal, cache"
+    assert missing_calls_phrase([lacking]) == "7 calls of heal, cache"
     two = ", ".join(sorted(calls[:2]))
-    assert lacking_of([replace(lacking, missing=calls[:2])]) == f"the calls {two}"
+    assert missing_calls_phrase([replace(lacking, missing=calls[:2])]) == f"the calls {two}"
 
 
 def test_a_page_of_markdown_keeps_its_table_whatever_was_said() -> None:
@@ -262,7 +277,9 @@ def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_le
     failed = result(1, "fail/reply")
     assert failed.finding is not None
     several = [
-        weigh(replace(failed, finding=replace(failed.finding, op=f"é|{at}" * 100)), {}, DAY)
+        compare_with_known(
+            replace(failed, finding=replace(failed.finding, op=f"é|{at}" * 100)), {}, DAY
+        )
         for at in range(3_001)
     ]
 
@@ -331,8 +348,8 @@ def test_a_stream_of_events_that_is_none_is_refused_in_one_line(
 def test_two_runs_differ_in_what_is_new_gone_or_otherwise(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def saved(name: str, *results: Result) -> str:
-        weighed = tuple(weigh(each, {}, DAY) for each in results)
+    def saved(name: str, *results: ScenarioResult) -> str:
+        weighed = tuple(compare_with_known(each, {}, DAY) for each in results)
         return str(streamed(tmp_path / name, Summary("it", "L3", Rerun(), weighed)))
 
     before = saved("before", result(0, "pass"), result(1, "fail/reply"), result(2, "pass"))
@@ -340,7 +357,7 @@ def test_two_runs_differ_in_what_is_new_gone_or_otherwise(
 
     assert run(["conform", "diff", before, after]) == Exit.BROKEN
     said = capsys.readouterr().out.splitlines()
-    ids = [each.id for each in shipped()]
+    ids = [each.id for each in shipped_scenarios()]
     assert said[:3] == [
         f"{ids[1]}: fail/reply read -> fail/state read",
         f"{ids[2]}: pass -> (absent)",

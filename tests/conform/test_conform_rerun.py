@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.reports.summary import Rerun, pasted
+from malachi_model.checker.conform.reports.summary import Rerun, shell_command
 from malachi_model.checker.conform.reports.terminal import COMPLAINTS, last_lines
 from malachi_model.checker.support.exits import Exit
 from tests.support.conformance import SERVE
@@ -136,7 +136,7 @@ def test_a_command_that_shows_a_failure_again_can_be_pasted(
 
 @pytest.mark.parametrize("word", ["a b", "it's", "$HOME `id` \\", "a\nb\t'\\x", "é\u2028", "*", ""])
 def test_a_shell_reads_every_word_as_it_was(word: str) -> None:
-    line = pasted(["printf", "%s|", word, "end"])
+    line = shell_command(["printf", "%s|", word, "end"])
 
     assert line.isprintable()
     assert in_a_shell(line).stdout == f"{word}|end|"
@@ -149,7 +149,7 @@ def test_a_shell_reads_random_words_as_they_were() -> None:
     ) * 5
     words = ["".join(draw.choices(letters, k=draw.randrange(9))) for _ in range(500)]
 
-    said = in_a_shell(pasted(["printf", r"%s\0", *words])).stdout
+    said = in_a_shell(shell_command(["printf", r"%s\0", *words])).stdout
 
     assert said.split("\0")[:-1] == words
 

@@ -10,8 +10,8 @@ import pytest
 
 from malachi_model.checker.conform.channel import InProcess, Line
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.mismatches import entries, unobserved_clauses
-from malachi_model.checker.conform.scenarios import SUFFIX, shipped
+from malachi_model.checker.conform.mismatches import read_unobserved, unobserved_clauses
+from malachi_model.checker.conform.scenarios import SUFFIX, shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.model.calls.calls import CALLS
@@ -36,7 +36,7 @@ def said() -> tuple[Line, ...]:
     """All that passes between the harness and the reference in all scenarios."""
     adapter = reference_adapter()
     bench = Bench(lambda: InProcess(adapter), Limits(), keep_lines=True)
-    played = [bench.play(each, each.steps, "L3") for each in shipped()]
+    played = [bench.play(each, each.steps, "L3") for each in shipped_scenarios()]
     assert [each.finding for each in played if each.finding is not None] == []
     return tuple(line for each in played for line in each.lines)
 
@@ -65,7 +65,7 @@ def answers() -> Counter[str]:
 
 
 def test_each_clause_has_a_scenario_or_a_reason_to_have_none() -> None:
-    cited = {clause for scenario in shipped() for clause in scenario.clauses}
+    cited = {clause for scenario in shipped_scenarios() for clause in scenario.clauses}
     listed = set(unobserved_clauses())
 
     assert cited | listed == {clause.id for clause in clauses()}
@@ -86,7 +86,7 @@ def test_each_reply_is_answered_in_a_scenario_or_has_a_reason_not_to_be() -> Non
         and isinstance(message["value"], dict)
         and message["value"].get("tag") == "error"
     }
-    listed = {each["name"] for each in entries()["reply"]}
+    listed = {each["name"] for each in read_unobserved()["reply"]}
 
     assert answered | listed == every
     assert not answered & listed
@@ -105,7 +105,7 @@ def test_each_argument_of_a_call_is_given_in_a_scenario() -> None:
 
 
 def test_no_reason_stands_twice_or_says_nothing() -> None:
-    found = entries()
+    found = read_unobserved()
 
     assert len(found["clause"]) == len(unobserved_clauses())
     assert len(found["reply"]) == len({each["name"] for each in found["reply"]})

@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
-from malachi_model.checker.conform.steps import Call, Step, ViewOf, by_others
+from malachi_model.checker.conform.steps import BrokerCall, Step, ViewOf, outer_event
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects
 from malachi_model.checker.model.calls.environment import (
     MODES,
     CommandEffect,
-    Fault,
+    Injected,
     Mode,
     ReplicateEffect,
 )
@@ -33,14 +33,14 @@ def with_call(name: str, **changed: object) -> ReferenceAdapter:
 
 STEPS: tuple[Step, ...] = (
     opened(),
-    Call("f1", "journal"),
+    BrokerCall("f1", "journal"),
     created(),
     produced(b"a", b"b"),
-    Call("f1", "split_range", {"range": ROOT}),
-    by_others("store_fence", segment=FIRST, start_offset=Offset(0)),
+    BrokerCall("f1", "split_range", {"range": ROOT}),
+    outer_event("store_fence", segment=FIRST, start_offset=Offset(0)),
     produced(b"a"),
-    Call("f1", "read", {"range": ROOT, "offset": 0, "max": 5}),
-    Call("f1", "take_journal"),
+    BrokerCall("f1", "read", {"range": ROOT, "offset": 0, "max": 5}),
+    BrokerCall("f1", "take_journal"),
 )
 
 
@@ -56,7 +56,7 @@ def test_a_wrong_reply_is_named_with_the_allowed_one_and_its_clause() -> None:
     found = judged(
         opened(),
         created(),
-        Call("f1", "active_range_ids", {"topic": "t"}),
+        BrokerCall("f1", "active_range_ids", {"topic": "t"}),
         adapter=with_call("active_range_ids", run=nothing),
     )
 
@@ -143,8 +143,8 @@ def test_the_ranges_of_a_produce_may_come_in_any_order() -> None:
     steps = (
         opened(),
         created(),
-        Call("f1", "split_range", {"range": ROOT}),
-        replace(produced(b"a", b"b", b"c", b"d"), faults=(Fault("replicate", 1, Failed("no")),)),
+        BrokerCall("f1", "split_range", {"range": ROOT}),
+        replace(produced(b"a", b"b", b"c", b"d"), faults=(Injected("replicate", 1, Failed("no")),)),
         produced(b"a", b"b"),
     )
 
@@ -152,13 +152,13 @@ def test_the_ranges_of_a_produce_may_come_in_any_order() -> None:
 
 
 def test_a_lost_answer_keeps_the_view_and_may_have_been_applied() -> None:
-    lost = replace(created(), faults=(Fault("command", 0, Failed("timeout"), is_applied=True),))
+    lost = replace(created(), faults=(Injected("command", 0, Failed("timeout"), is_applied=True),))
 
     assert judged(opened(), lost, created(), produced(b"a")) is None
 
 
 def test_another_writer_moves_the_offsets_that_a_produce_is_answered() -> None:
-    others = by_others(
+    others = outer_event(
         "store_append", segment=FIRST, base_offset=Offset(0), records=(Record(b"z", b"z"),)
     )
     steps = (opened(), created(), produced(b"a"), others, produced(b"a"))
@@ -170,10 +170,10 @@ def test_an_older_read_of_the_control_plane_can_be_installed() -> None:
     steps = (
         opened(),
         created(),
-        by_others("snapshot", name="old"),
+        outer_event("snapshot", name="old"),
         produced(b"a"),
-        Call("f1", "put_cache", {"view": ViewOf("old"), "unreachable": ()}),
-        Call("f1", "metadata"),
+        BrokerCall("f1", "put_cache", {"view": ViewOf("old"), "unreachable": ()}),
+        BrokerCall("f1", "metadata"),
     )
 
     assert judged(*steps) is None
@@ -183,7 +183,7 @@ def test_somebody_else_may_command_the_control_plane() -> None:
     steps = (
         opened(),
         created(),
-        by_others("authority_command", command=SplitRange(ROOT)),
+        outer_event("authority_command", command=SplitRange(ROOT)),
         produced(b"a"),
     )
 
@@ -195,7 +195,7 @@ def test_two_brokers_share_the_control_plane_and_the_stores() -> None:
         opened("f1"),
         opened("f2"),
         created(),
-        Call("f2", "put_cache", {"view": ViewOf(), "unreachable": ()}),
+        BrokerCall("f2", "put_cache", {"view": ViewOf(), "unreachable": ()}),
         produced(b"a"),
         produced(b"b", broker="f2"),
         produced(b"c"),
@@ -213,7 +213,7 @@ def test_options_outside_their_domain_may_be_refused_by_a_crash() -> None:
 
 def test_another_offset_in_an_answer_is_adopted() -> None:
     """[PRD-23] The primary's word counts."""
-    moved = replace(produced(b"a"), faults=(Fault("replicate", 0, Appended(Offset(41)), True),))
+    moved = replace(produced(b"a"), faults=(Injected("replicate", 0, Appended(Offset(41)), True),))
 
     assert judged(opened(), created(), moved, produced(b"a")) is None
 
@@ -225,7 +225,7 @@ def test_a_finding_tells_all_of_it_in_lines(golden) -> None:
     operation: Operation = OPERATIONS["adopt_offsets"]
     arguments = {"range": ROOT, "segment": FIRST, "last": 9}
     adapter = with_call("adopt_offsets", run=early)
-    steps = (opened(), created(), produced(b"a"), Call("f1", operation.name, arguments))
+    steps = (opened(), created(), produced(b"a"), BrokerCall("f1", operation.name, arguments))
 
     found = judged(*steps, adapter=adapter)
 

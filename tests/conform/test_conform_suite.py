@@ -10,21 +10,25 @@ import pytest
 
 from malachi_model.checker.conform.channel import InProcess, transcript
 from malachi_model.checker.conform.coverage import coverage
-from malachi_model.checker.conform.diagnosis import Caught, catching, caught
+from malachi_model.checker.conform.diagnosis import (
+    CatchingScenario,
+    catching_scenarios,
+    first_catch,
+)
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.scenarios import (
     Scenario,
     case_of,
-    of_paths,
     of_text,
+    read_scenarios,
     scenario_of_recording,
-    shipped,
+    shipped_scenarios,
 )
 from malachi_model.checker.conform.serving import reference_adapter
-from malachi_model.checker.conform.shrinking import Shrinker
-from malachi_model.checker.conform.steps import Call, Step
-from malachi_model.checker.conform.suite_run import Bench, Result, run_one
+from malachi_model.checker.conform.shrinking import StepShrinker
+from malachi_model.checker.conform.steps import BrokerCall, Step
+from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_one
 from malachi_model.checker.conform.walks import WalkKind, walk, walks
 from malachi_model.checker.model.calls.calls import PROFILES, Profile
 from malachi_model.checker.model.calls.operations import OPERATIONS
@@ -56,23 +60,23 @@ def bench_of(broker: FaultyBroker) -> Bench:
 
 @pytest.mark.slow
 def test_the_reference_passes_every_scenario_that_ships_with_a_full_claim() -> None:
-    results = list(run_all(reference(), shipped(), "L3"))
+    results = list(run_all(reference(), shipped_scenarios(), "L3"))
 
     assert {result.scenario.id: result.outcome for result in results} == {
-        scenario.id: "pass" for scenario in shipped()
+        scenario.id: "pass" for scenario in shipped_scenarios()
     }
     assert claim(results) == f"L3 {'+'.join(PROFILES)}"
 
 
 def test_the_scenarios_make_every_call_and_cite_clauses_that_are_written() -> None:
-    assert {op for scenario in shipped() for op in scenario.ops} == set(OPERATIONS)
-    for scenario in shipped():
+    assert {op for scenario in shipped_scenarios() for op in scenario.ops} == set(OPERATIONS)
+    for scenario in shipped_scenarios():
         assert scenario.clauses
         assert [clause_of(clause).id for clause in scenario.clauses] == list(scenario.clauses)
 
 
 def test_a_scenario_of_a_profile_makes_only_its_calls_and_those_of_core_and_plan() -> None:
-    for scenario in shipped():
+    for scenario in shipped_scenarios():
         profile = scenario.id.split("-")[0]
         if profile != "cross":
             assert scenario.called_profiles <= {"core", "plan", profile}, scenario.id
@@ -108,7 +112,7 @@ def test_every_wrong_broker_is_caught_by_the_scenario_that_the_table_names(
     broker: FaultyBroker,
 ) -> None:
     pinned = CAUGHT[broker.name]
-    scenario = next(each for each in shipped() if each.id == pinned["scenario"])
+    scenario = next(each for each in shipped_scenarios() if each.id == pinned["scenario"])
 
     result = run_one(bench_of(broker), scenario, "L3")
 
@@ -118,7 +122,7 @@ def test_every_wrong_broker_is_caught_by_the_scenario_that_the_table_names(
         "level": result.level,
         "outcome": result.outcome,
         "signature": result.finding.signature,
-        "calls": sum(isinstance(step, Call) for step in result.steps),
+        "calls": sum(isinstance(step, BrokerCall) for step in result.steps),
         "steps": len(result.steps),
     }
     assert pinned == {**found, "title": broker.title}
@@ -129,7 +133,7 @@ def test_every_wrong_broker_is_caught_by_the_scenario_that_the_table_names(
 @pytest.mark.parametrize("broker", FAILING, ids=lambda each: each.name)
 def test_every_wrong_broker_is_named_over_the_wire_as_it_is_without(broker: FaultyBroker) -> None:
     pinned = CAUGHT[broker.name]
-    scenario = next(each for each in shipped() if each.id == pinned["scenario"])
+    scenario = next(each for each in shipped_scenarios() if each.id == pinned["scenario"])
     bench = Bench(lambda: Wired(broker.adapter()), Limits())
 
     finding = bench.play(scenario, scenario.steps, "L3").finding
@@ -139,7 +143,7 @@ def test_every_wrong_broker_is_named_over_the_wire_as_it_is_without(broker: Faul
     assert finding.signature == pinned["signature"]
 
 
-def is_minimal(bench: Bench, result: Result) -> bool:
+def is_minimal(bench: Bench, result: ScenarioResult) -> bool:
     """Whether no step can be left out of what shrinking left."""
     assert result.finding is not None
     for at in range(len(result.steps)):
@@ -154,17 +158,20 @@ def is_minimal(bench: Bench, result: Result) -> bool:
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
-        ("D06", Caught("L1", "core-a-read-stays-below-the-edge", 2, 2)),
-        ("D07", Caught("L3", "cache-an-owed-roll-with-an-older-head-beside-it-stays", 11, 5)),
+        ("D06", CatchingScenario("L1", "core-a-read-stays-below-the-edge", 2, 2)),
+        (
+            "D07",
+            CatchingScenario("L3", "cache-an-owed-roll-with-an-older-head-beside-it-stays", 11, 5),
+        ),
     ],
 )
 def test_a_wrong_broker_is_caught_at_the_lowest_level_that_shows_it(
-    name: str, expected: Caught
+    name: str, expected: CatchingScenario
 ) -> None:
     """`conform list --caught` prints all of them."""
     broker = next(each for each in FAULTY_BROKERS if each.name == name)
 
-    assert caught(broker, shipped()) == expected
+    assert first_catch(broker, shipped_scenarios()) == expected
 
 
 @pytest.mark.slow_except(every=10)
@@ -172,11 +179,13 @@ def test_a_wrong_broker_is_caught_at_the_lowest_level_that_shows_it(
 def test_no_wrong_broker_is_caught_later_than_it_was(broker: FaultyBroker) -> None:
     """Freedom loosens nothing that is promised. What was seen in production shows to clients."""
     levels = [each for each in ("L3", "L2", "L1") if each <= LEVELS_BEFORE.get(broker.name, "L1")]
-    telling = [each for each in shipped() if each.ops & broker.calls.keys()]
+    telling = [each for each in shipped_scenarios() if each.ops & broker.calls.keys()]
 
-    assert any(any(catching(broker, bench_of(broker), telling, level)) for level in levels)
+    assert any(
+        any(catching_scenarios(broker, bench_of(broker), telling, level)) for level in levels
+    )
     if broker.hole:  # the runs of all others are made small above
-        assert caught(broker, telling).level in levels
+        assert first_catch(broker, telling).level in levels
 
 
 def test_nine_in_ten_wrong_brokers_are_shown_in_six_calls_or_fewer() -> None:
@@ -204,7 +213,7 @@ def test_what_shrinking_leaves_cannot_lose_a_step(name: str) -> None:
 
 @pytest.mark.slow
 def test_the_scenarios_cover_calls_answers_and_what_a_frontend_can_refuse() -> None:
-    clauses, functions, errors, answers = coverage(shipped())
+    clauses, functions, errors, answers = coverage(shipped_scenarios())
 
     assert len(clauses.found) >= 202
     assert functions.missing == ()
@@ -213,7 +222,9 @@ def test_the_scenarios_cover_calls_answers_and_what_a_frontend_can_refuse() -> N
 
 
 def test_coverage_names_what_is_missing() -> None:
-    only = [each for each in shipped() if each.id == "core-a-topic-is-created-with-one-range"]
+    only = [
+        each for each in shipped_scenarios() if each.id == "core-a-topic-is-created-with-one-range"
+    ]
 
     functions = coverage(only)[1]
 
@@ -222,8 +233,8 @@ def test_coverage_names_what_is_missing() -> None:
 
 
 def test_a_shrinker_stops_when_its_trials_are_used_up() -> None:
-    shrinker = Shrinker(lambda _steps: True, trials=5)
-    steps: tuple[Step, ...] = tuple(Call("f1", "due_rolls") for _ in range(40))
+    shrinker = StepShrinker(lambda _steps: True, trials=5)
+    steps: tuple[Step, ...] = tuple(BrokerCall("f1", "due_rolls") for _ in range(40))
 
     left = shrinker.shrink(steps)
 
@@ -296,7 +307,7 @@ def test_files_and_folders_are_read_as_scenarios(tmp_path: Path) -> None:
     (tmp_path / "one.toml").write_text(written(case_of(scenario, scenario.steps)))
     (tmp_path / "bad").mkdir()
 
-    found: list[Scenario] = list(of_paths([tmp_path, min(TRACES.rglob("*.jsonl"))]))
+    found: list[Scenario] = list(read_scenarios([tmp_path, min(TRACES.rglob("*.jsonl"))]))
 
     assert [each.id for each in found] == ["one", min(TRACES.rglob("*.jsonl")).stem]
 

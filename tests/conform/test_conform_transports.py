@@ -15,8 +15,8 @@ from malachi_model.checker.conform.channel import Channel, ChannelError, InProce
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.pipes_and_sockets import StartError, connect, listen, start
 from malachi_model.checker.conform.serving import IMPLEMENTATION, reference_adapter, serve
-from malachi_model.checker.conform.session import Session, greet
-from malachi_model.checker.model.calls.environment import world_of
+from malachi_model.checker.conform.session import AdapterSession, greet
+from malachi_model.checker.model.calls.environment import new_backend
 from malachi_model.checker.support.exits import Exit
 from tests.support.conformance import SERVE, created, opened, produced
 
@@ -28,7 +28,7 @@ def agrees(channel: Channel) -> bool:
     """Whether the reference at the other end fits."""
     try:
         welcome = greet(channel, LIMITS)
-        session = Session(channel, welcome, world_of("raft"))
+        session = AdapterSession(channel, welcome, new_backend("raft"))
         found = session.run((opened(), created(), produced(b"a", b"b"), produced(b"a")))
     finally:
         channel.close()

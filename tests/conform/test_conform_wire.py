@@ -3,7 +3,7 @@
 import jsonschema_rs
 import pytest
 
-from malachi_model.checker.conform.channel import InProcess, Recorder, transcript
+from malachi_model.checker.conform.channel import InProcess, RecordingChannel, transcript
 from malachi_model.checker.conform.messages import (
     Capabilities,
     Message,
@@ -12,20 +12,20 @@ from malachi_model.checker.conform.messages import (
 )
 from malachi_model.checker.conform.reported_state import BLANK, PARTS, StateReader, state, state_of
 from malachi_model.checker.conform.serving import reference_adapter
-from malachi_model.checker.conform.session import Session, greet
-from malachi_model.checker.conform.steps import Call, by_others
+from malachi_model.checker.conform.session import AdapterSession, greet
+from malachi_model.checker.conform.steps import BrokerCall, outer_event
 from malachi_model.checker.model.calls import calls
 from malachi_model.checker.model.calls.calls import PROFILES
-from malachi_model.checker.model.calls.environment import Environment, world_of
+from malachi_model.checker.model.calls.environment import Environment, new_backend
 from malachi_model.checker.model.calls.operations import OPERATIONS, operation_of
 from malachi_model.checker.model.calls.terms import MalformedError, Term, read_line, write_line
 from malachi_model.checker.model.calls.wire_codecs import (
     Codec,
     blob,
+    integer_codec,
     map_of,
-    option,
+    optional_of,
     set_of,
-    whole_number,
 )
 from malachi_model.checker.model.calls.wire_values import LoggedView, as_view, codec_of
 from malachi_model.checker.model.calls.wire_values import view as view_codec
@@ -49,7 +49,7 @@ from malachi_model.spec.vocabulary import (
 from tests.support.conformance import QUICK, created, opened, produced
 
 ROOT = RangeId(TopicName("t"), Sequence(0))
-INTEGER = whole_number(int)
+INTEGER = integer_codec(int)
 WELCOME: Message = {
     "type": "welcome",
     "protocol": 1,
@@ -65,8 +65,8 @@ WELCOME: Message = {
         (INTEGER, 2**53 - 1, 2**53 - 1),
         (INTEGER, -(2**53), {"#bigint": "-9007199254740992"}),
         (blob, b"a\xff", {"#bytes": "Yf8="}),
-        (option(INTEGER), None, {"tag": "none", "value": {"#tup": []}}),
-        (option(INTEGER), 0, {"tag": "some", "value": 0}),
+        (optional_of(INTEGER), None, {"tag": "none", "value": {"#tup": []}}),
+        (optional_of(INTEGER), 0, {"tag": "some", "value": 0}),
         (set_of(INTEGER), frozenset({2, 1}), {"#set": [1, 2]}),
         (map_of(INTEGER, INTEGER), Map({2: 0, 1: 5}), {"#map": [[1, 5], [2, 0]]}),
         (codec_of(RangeId), ROOT, {"#tup": ["t", 0]}),
@@ -191,27 +191,27 @@ def test_an_argument_that_came_later_is_left_out_where_it_says_nothing() -> None
     assert operation.encode({**bare, "reason": "age"})["reason"] == "age"
     assert operation.decode(operation.encode(bare)) == whole
     assert operation.schema["required"] == ["segment"]
-    assert operation.run(BLANK, bare, Environment(world_of("raft"))) == (BLANK, Ok())
+    assert operation.run(BLANK, bare, Environment(new_backend("raft"))) == (BLANK, Ok())
 
 
 def test_every_message_of_a_run_keeps_the_published_schema() -> None:
     validator = jsonschema_rs.Draft202012Validator(protocol_schema())
-    recorder = Recorder(InProcess(reference_adapter()))
+    recorder = RecordingChannel(InProcess(reference_adapter()))
     segment = SegmentId(ROOT, Sequence(0))
     records = (Record(b"k", b"v", ((b"h", b"x"),)),)
     steps = (
         opened(),
-        Call("f1", "journal"),
+        BrokerCall("f1", "journal"),
         created(),
         produced(b"a"),
-        Call("f1", "produce_plan", {"topic": "t", "records": records}),
-        Call("f1", "read", {"range": ROOT, "offset": 0, "max": 5}),
-        Call("f1", "active_roll", {"range": ROOT}),
-        by_others("store_fence", segment=segment, start_offset=Offset(0)),
+        BrokerCall("f1", "produce_plan", {"topic": "t", "records": records}),
+        BrokerCall("f1", "read", {"range": ROOT, "offset": 0, "max": 5}),
+        BrokerCall("f1", "active_roll", {"range": ROOT}),
+        outer_event("store_fence", segment=segment, start_offset=Offset(0)),
         produced(b"b"),
-        Call("f1", "metadata"),
+        BrokerCall("f1", "metadata"),
     )
-    session = Session(recorder, greet(recorder, QUICK), world_of("authoritative"))
+    session = AdapterSession(recorder, greet(recorder, QUICK), new_backend("authoritative"))
 
     assert session.run(steps) is None
     for _, message in recorder.lines:
@@ -227,7 +227,7 @@ def test_a_transcript_is_the_lines_with_who_said_them() -> None:
 def test_a_state_is_read_part_by_part() -> None:
     adapter = reference_adapter()
     channel = InProcess(adapter)
-    session = Session(channel, greet(channel, QUICK), world_of("raft"))
+    session = AdapterSession(channel, greet(channel, QUICK), new_backend("raft"))
     session.run((opened(), created(), produced(b"a")))
     [front] = session.fronts("f1")
     term = state.encode(state_of(front))

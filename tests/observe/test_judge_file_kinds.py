@@ -15,10 +15,10 @@ import pytest
 
 from malachi_model.checker.commands.core import run_and_replay
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.file_kinds import examined
+from malachi_model.checker.observe.file_kinds import detect_input
 from malachi_model.checker.observe.logs.lines import events_in
-from malachi_model.checker.observe.logs.log_report import Report
-from malachi_model.checker.observe.pipes import Stream
+from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.pipes import CallbackStream
 from malachi_model.checker.support.exits import CommandError, Exit
 from tests.support.schemas import validator
 
@@ -61,7 +61,9 @@ def own_command(kind):
 def feed(monkeypatch, content, random=None):
     """Make standard input give these bytes, in pieces of random sizes if there is a generator."""
     source = io.BytesIO(content)
-    stream = Stream(lambda size: source.read(min(size, random.randint(1, 900) if random else size)))
+    stream = CallbackStream(
+        lambda size: source.read(min(size, random.randint(1, 900) if random else size))
+    )
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BufferedReader(stream)))
 
 
@@ -108,11 +110,11 @@ def test_a_pipe_gets_the_report_of_a_file(typed, monkeypatch, tmp_path, kind, pa
 
 def test_a_pipe_of_events_is_not_read_beyond_its_header_to_detect_it(monkeypatch):
     pieces = iter([b"starting\n", b"name = 1\n", EVENTS.read_bytes().partition(b"\n")[0] + b"\n"])
-    stream = Stream(lambda _: next(pieces))
+    stream = CallbackStream(lambda _: next(pieces))
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BufferedReader(stream)))
 
     with ExitStack() as stack:
-        assert examined(Path("-"), stack).kind == "events"
+        assert detect_input(Path("-"), stack).kind == "events"
 
 
 def respelled(text, random):
@@ -128,7 +130,7 @@ def detected(content, tmp_path, monkeypatch, random):
     path.write_bytes(content)
     feed(monkeypatch, content, random)
     with ExitStack() as stack:
-        file, pipe = examined(path, stack), examined(Path("-"), stack)
+        file, pipe = detect_input(path, stack), detect_input(Path("-"), stack)
         assert file.kind == pipe.kind
         assert bool(file.refusal) == (file.kind is None)
         if pipe.kind == "events":
@@ -186,7 +188,7 @@ def test_whatever_the_reader_of_event_logs_finds_an_event_in_is_an_event_log(tmp
 
 def has_events(content):
     try:
-        return any(events_in(content.splitlines(keepends=True), Report()))
+        return any(events_in(content.splitlines(keepends=True), LogReport()))
     except CommandError:
         return False
 

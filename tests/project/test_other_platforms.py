@@ -58,9 +58,9 @@ def test_without_proc_the_memory_is_what_macos_reports(tmp_path, monkeypatch):
     monkeypatch.setattr(memory, "STATM", tmp_path / "missing")
     monkeypatch.setattr(resource, "getrusage", lambda _: SimpleNamespace(ru_maxrss=90 << 20))
     monkeypatch.setattr(memory, "_libc", lambda: SimpleNamespace(proc_pid_rusage=proc_pid_rusage))
-    assert memory.resident() == 70 << 20
+    assert memory.resident_bytes() == 70 << 20
     monkeypatch.setattr(memory, "_libc", SimpleNamespace)
-    assert memory.resident() == 90 << 20
+    assert memory.resident_bytes() == 90 << 20
 
 
 def unsupported(*_):
@@ -77,14 +77,14 @@ def test_without_fallocate_a_file_gets_its_room_and_keeps_its_words(
     block = Block(4)
     block.put(0, [1, 2, 3, 4])
 
-    block = block.moved(3, tmp_path / "rows")
-    block.ensure(1 << 20)
+    block = block.move_to_file(3, tmp_path / "rows")
+    block.ensure_size(1 << 20)
 
     assert block.view[:5].tolist() == [1, 2, 3, 0, 0]
     monkeypatch.setattr(os, "pwrite", lambda *_: os.write(-1, b""))
-    block.ensure(1 << 20)
+    block.ensure_size(1 << 20)
     with pytest.raises(OSError, match="Bad file"):
-        block.ensure((1 << 20) + 1)
+        block.ensure_size((1 << 20) + 1)
 
 
 @pytest.mark.parametrize("platform", ["linux", "darwin"])
@@ -95,7 +95,7 @@ def test_a_block_grows_without_huge_pages(platform, monkeypatch):
     block = Block(2)
     block.put(0, [1, 2])
 
-    block.ensure(2 * HUGE // WORD)
+    block.ensure_size(2 * HUGE // WORD)
 
     assert block.view[:3].tolist() == [1, 2, 0]
 

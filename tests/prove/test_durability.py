@@ -17,17 +17,17 @@ from malachi_model.checker.prove.durability import invariant
 from malachi_model.checker.prove.durability.needed_repairs import NEEDED
 from malachi_model.checker.prove.durability.proof import STEPS, prove_step, rules_with
 from malachi_model.checker.prove.durability.symbols import (
-    Stored,
+    RunList,
     first_offset,
+    record_run,
     runs_of,
-    unknown_records,
-    written,
+    symbolic_records,
 )
 from malachi_model.checker.prove.obligations import obligations
-from malachi_model.checker.prove.proof_run import told
-from malachi_model.checker.prove.proving import work
-from malachi_model.checker.prove.solving import script
-from malachi_model.checker.prove.stand_ins import measuring
+from malachi_model.checker.prove.proof_run import failure_json
+from malachi_model.checker.prove.proving import prove_obligation
+from malachi_model.checker.prove.solving import smt_script
+from malachi_model.checker.prove.stand_ins import symbolic_lengths
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import store
 from malachi_model.spec.vocabulary import Record
@@ -59,7 +59,7 @@ def refuted_in(step, rules=REPAIRED):
 @pytest.fixture
 def proved(monkeypatch):
     """Let the command take the results that this process has, so that it proves nothing twice."""
-    monkeypatch.setattr(command, "worked", lambda *_, **__: [*map(result_of, STEPS)])
+    monkeypatch.setattr(command, "prove_all", lambda *_, **__: [*map(result_of, STEPS)])
 
 
 @pytest.mark.slow
@@ -139,7 +139,7 @@ def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(funct
     stage = obligations(REFERENCE, 1)[step]
 
     with seeded(BY_FUNCTION[function]):
-        shown = told(stage, work(step, stage).laws[law].refuted, law)
+        shown = failure_json(stage, prove_obligation(step, stage).laws[law].refuted, law)
 
     assert max(shown["values"].values()) >= 10**9 // 4
     assert shown["before"]
@@ -182,7 +182,7 @@ def test_a_failure_that_no_missing_repair_explains_is_shown_with_numbers(
 ):
     with seeded(DEFECTS[0]):
         result = prove_step("a batch arrives", REPAIRED, 1, stops_at_first=True)
-    monkeypatch.setattr(command, "worked", lambda *_, **__: [result])
+    monkeypatch.setattr(command, "prove_all", lambda *_, **__: [result])
 
     assert run(["prove", "--repaired", "--without", "keep-latch"]) == Exit.BROKEN
 
@@ -244,7 +244,7 @@ def test_another_solver_gives_the_same_answers(step):
     prove_step(step, REPAIRED, 1, hear=lambda *question: heard.append(question))
 
     assert {answer for _, answer in heard} == {"sat", "unsat"}
-    assert [second(script(step, *each)) for each in heard] == [answer for _, answer in heard]
+    assert [second(smt_script(step, *each)) for each in heard] == [answer for _, answer in heard]
 
 
 @pytest.mark.slow_except(every=5)
@@ -262,11 +262,11 @@ def test_a_log_of_runs_behaves_as_the_log_of_its_records(seed):
             count, serial = source.randint(1, 4), plain.end
             batch = tuple(Record(None, b"", timestamp=serial + n) for n in range(count))
             plain = store.append(plain, batch)[0]
-            with measuring(), unknown_records():
-                counted = store.append(counted, Stored(written(serial, count, None)))[0]
+            with symbolic_lengths(), symbolic_records():
+                counted = store.append(counted, RunList(record_run(serial, count, None)))[0]
         part, edge = slice(source.randint(-9, 9), source.randint(-9, 9)), source.randrange(15)
         plain = store.cut(replace(plain, records=plain.records[part]), edge)
-        with measuring(), unknown_records():
+        with symbolic_lengths(), symbolic_records():
             counted = store.cut(replace(counted, records=counted.records[part]), edge)
 
         assert spelled(counted) == [(each.timestamp, each.offset) for each in plain.records]

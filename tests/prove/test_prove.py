@@ -23,19 +23,19 @@ from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.invariants.projection import seen_by
 from malachi_model.checker.model.mechanisms.variables import RANGE
 from malachi_model.checker.prove.closure import SHAPE
-from malachi_model.checker.prove.obligations import CUT, law_names, obligations
+from malachi_model.checker.prove.obligations import CUT, invariant_names, obligations
 from malachi_model.checker.prove.paths import Draw
-from malachi_model.checker.prove.proof_run import Asked, Plain, Proofs, Worker, run_all
+from malachi_model.checker.prove.proof_run import Plain, Proofs, ProofSetup, ProverThread, run_all
 from malachi_model.checker.prove.proving import (
     Claim,
     Obligation,
-    Taken,
-    again,
+    ProofStep,
     claim,
     model_for,
-    work,
+    prove_obligation,
+    replay_refuted,
 )
-from malachi_model.checker.prove.refuting import KNOWN, REFUTED, has_rules, rules_of
+from malachi_model.checker.prove.refuting import KNOWN, REFUTED, is_covered, rules_of
 from malachi_model.checker.prove.stand_ins import LazySeen
 from malachi_model.checker.prove.start_states import IDLE, STATES_BEFORE
 from malachi_model.checker.support.exits import Exit
@@ -70,7 +70,10 @@ def test_every_law_is_proved_and_again_at_once(capsys: pytest.CaptureFixture[str
 
     assert code == Exit.OK
     assert report["verdict"] == "proved"
-    assert {law["law"] for step in report["steps"] for law in step["laws"]} == {*law_names(), SHAPE}
+    assert {law["law"] for step in report["steps"] for law in step["laws"]} == {
+        *invariant_names(),
+        SHAPE,
+    }
     assert (json.loads(again.stdout), again.stderr) == (report, b"")
     assert "a_requested_roll_is_owed  ROL-15 proved" in table
     drawing = sum(step["drawing"] for step in report["steps"])
@@ -91,7 +94,7 @@ def test_every_law_is_listed_with_who_judges_it(capsys: pytest.CaptureFixture[st
 
     validator("laws").validate(report)
     found = {law["law"]: law for law in report["laws"]}
-    assert {name for name, law in found.items() if law["is_proved"]} == set(law_names())
+    assert {name for name, law in found.items() if law["is_proved"]} == set(invariant_names())
     assert {name for name, law in found.items() if law["scopes"]} >= {"a_requested_roll_is_owed"}
     assert len(lines) == len(found) + 1
     said = {line.split("  ")[0]: line for line in lines}
@@ -136,32 +139,32 @@ def test_a_defect_is_refuted_by_a_step_that_can_be_taken_again(defect: str) -> N
     """On plain integers, by the same functions."""
     step, law, segments = REFUTED[defect]
     stage = obligations(rules_of(defect), segments)[step]
-    judged = work(step, stage, {law}.__contains__).laws[law]
+    judged = prove_obligation(step, stage, {law}.__contains__).laws[law]
     assert judged.refuted is not None
 
-    taken = again(stage, judged.refuted, law)
+    taken = replay_refuted(stage, judged.refuted, law)
 
     assert taken.label
 
 
 def test_every_defect_of_what_is_proved_is_refuted() -> None:
-    assert {defect.name for defect in DEFECTS if has_rules(defect.name)} == set(KNOWN)
+    assert {defect.name for defect in DEFECTS if is_covered(defect.name)} == set(KNOWN)
 
 
-def stage_with(stage: Obligation, more: Callable[[Taken], Claim]) -> Obligation:
+def stage_with(stage: Obligation, more: Callable[[ProofStep], Claim]) -> Obligation:
     """The same step, with one thing claimed of it."""
 
-    def longer(draw: Draw) -> Iterable[Taken]:
+    def longer(draw: Draw) -> Iterable[ProofStep]:
         for taken in stage(draw):
             yield replace(taken, claims=(more(taken),))
 
     return longer
 
 
-def counter_below(bound: int) -> Callable[[Taken], Claim]:
+def counter_below(bound: int) -> Callable[[ProofStep], Claim]:
     """A law that holds on small numbers only."""
 
-    def claimed(taken: Taken) -> Claim:
+    def claimed(taken: ProofStep) -> Claim:
         front = cast("Frontend", taken.after["f1"])
 
         def the_counter_is_small() -> bool:
@@ -177,15 +180,15 @@ def counter_below(bound: int) -> Callable[[Taken], Claim]:
 def test_a_law_that_holds_on_small_numbers_only_is_refuted(bound: int) -> None:
     stage = stage_with(obligations(REFERENCE, 1)["f1.1 is answered"], counter_below(bound))
 
-    judged = work("it", stage).laws["the_counter_is_small"]
+    judged = prove_obligation("it", stage).laws["the_counter_is_small"]
 
     assert judged.refuted is not None
-    assert again(stage, judged.refuted, "the_counter_is_small").label
+    assert replay_refuted(stage, judged.refuted, "the_counter_is_small").label
 
 
 def test_a_process_that_is_killed_leaves_its_step_unknown(golden) -> None:
     results: SimpleQueue[Plain] = SimpleQueue()
-    worker = Worker(deque(["f1.1 is planned"]), Asked(3), None, results)
+    worker = ProverThread(deque(["f1.1 is planned"]), ProofSetup(3), None, results)
 
     worker.start()
     while worker.process is None:
@@ -229,8 +232,8 @@ def test_what_is_not_decided_in_time_is_no_proof(
 @pytest.mark.slow
 @pytest.mark.parametrize("text", ["", "0\n{}"])
 def test_a_damaged_file_is_not_taken_for_a_proof(text: str, tmp_path: Path) -> None:
-    proofs = Proofs(Asked(1), REFERENCE)
-    result, reason = proofs.work_on("initially")
+    proofs = Proofs(ProofSetup(1), REFERENCE)
+    result, reason = proofs.prove_and_cache("initially")
     (file,) = tmp_path.rglob("verdicts/*")
     assert (proofs.kept("initially"), reason) == (result, None)
 
@@ -248,7 +251,7 @@ def test_a_worker_is_not_taken_from_the_folder_it_is_started_in(
     found: list[Plain] = []
     name = next(iter(obligations(REFERENCE, 1)))
 
-    run_all([name], Asked(1), None, 1, found.append)
+    run_all([name], ProofSetup(1), None, 1, found.append)
 
     assert [each["unknown"] for each in found] == [None]
 
@@ -257,10 +260,10 @@ def test_a_worker_that_cannot_be_started_leaves_its_step_unknown(
     monkeypatch: pytest.MonkeyPatch,
     golden,
 ) -> None:
-    monkeypatch.setattr(Worker, "command", lambda _worker: ["/no/such/program"])
+    monkeypatch.setattr(ProverThread, "command", lambda _worker: ["/no/such/program"])
     found: list[Plain] = []
 
-    run_all(["a", "b"], Asked(1), None, 1, found.append)
+    run_all(["a", "b"], ProofSetup(1), None, 1, found.append)
 
     golden("prove", [each["unknown"] for each in found])
     assert len(found) == 2
@@ -268,9 +271,9 @@ def test_a_worker_that_cannot_be_started_leaves_its_step_unknown(
 
 @pytest.mark.slow
 def test_what_is_not_decided_is_not_kept() -> None:
-    proofs = Proofs(Asked(1, timeout=1e-9), REFERENCE)
+    proofs = Proofs(ProofSetup(1, timeout=1e-9), REFERENCE)
 
-    result, _ = proofs.work_on("f1 sweeps")
+    result, _ = proofs.prove_and_cache("f1 sweeps")
 
     assert result["unknown"] is not None
     assert proofs.kept("f1 sweeps") is None

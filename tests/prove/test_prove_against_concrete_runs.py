@@ -10,7 +10,7 @@ import pytest
 
 from bench.scene_cases import departure, difference, explored, with_quotients
 from bench.scenes import REFUSED, SCENES, WITHOUT_NUMBERS, Scene
-from malachi_model.checker.prove.paths import Given
+from malachi_model.checker.prove.paths import ReplayedDraw
 from tests.spec.test_spec_clauses import FUNCTIONS, NEIGHBOURS
 from tests.support.path_coverage import overlapping, uncovered
 
@@ -27,11 +27,11 @@ def test_every_function_of_the_source_has_a_scene_or_a_reason() -> None:
 
 
 @cache
-def boundaries() -> dict[str, list[Given]]:
+def boundaries() -> dict[str, list[ReplayedDraw]]:
     """The cases at the edges, by scene. `python -m bench.boundaries` writes them."""
-    found: dict[str, list[Given]] = {}
+    found: dict[str, list[ReplayedDraw]] = {}
     for scene, _, picks, values in json.loads(BOUNDARIES.read_text("utf-8")):
-        found.setdefault(scene, []).append(Given(values, picks))
+        found.setdefault(scene, []).append(ReplayedDraw(values, picks))
     return found
 
 

@@ -13,9 +13,9 @@ from malachi_model.checker.model.mechanisms.variables import (
     segment_of,
 )
 from malachi_model.checker.prove.integers import NotSymbolicError, unknown, value_of
-from malachi_model.checker.prove.paths import ExcludedError, Explorer, Given
+from malachi_model.checker.prove.paths import ExcludedError, Explorer, ReplayedDraw
 from malachi_model.checker.prove.solving import Solver, UndecidedError
-from malachi_model.checker.prove.stand_ins import Blob, measured, measuring, run_of
+from malachi_model.checker.prove.stand_ins import Blob, run_of, symbolic_len, symbolic_lengths
 from malachi_model.checker.search.model import Step
 from malachi_model.reference import placing, store, vnodes
 from malachi_model.reference.controlplane import merge_ranges
@@ -135,7 +135,7 @@ def test_an_assumption_that_cannot_hold_ends_the_path() -> None:
 
 def test_listed_values_that_an_assumption_rules_out_are_refused() -> None:
     with pytest.raises(ExcludedError):
-        Given({"n": 1}, {}).assume(lambda: False)
+        ReplayedDraw({"n": 1}, {}).assume(lambda: False)
 
 
 def test_conditions_that_leave_integers_out_or_share_some_are_told() -> None:
@@ -244,7 +244,7 @@ def test_a_run_counts_as_so_many_records_wherever_the_reference_counts() -> None
     three = tuple(record_of("f1", 1, number) for number in (1, 2, 3))
     size = store.byte_size(Log(Offset(0), three))
 
-    with measuring():
+    with symbolic_lengths():
         one = run_of(3, size, RECORD_OVERHEAD)
         longer, answer = store.append(Log(Offset(4)), (one,))
         closed = store.fence(longer)
@@ -254,20 +254,20 @@ def test_a_run_counts_as_so_many_records_wherever_the_reference_counts() -> None
 
 
 def test_outside_of_a_measured_block_nothing_has_changed() -> None:
-    with measuring():
+    with symbolic_lengths():
         assert "len" in vars(store)
 
     assert "len" not in vars(store)
-    assert measured([1, 2]) == 2
-    assert measured(Blob(7)) == 7
+    assert symbolic_len([1, 2]) == 2
+    assert symbolic_len(Blob(7)) == 7
     assert produce_plan.__globals__.get("len") is None
 
 
 def test_what_a_step_showed_on_one_path_is_not_kept_for_another():
     step, parts = Step("idle", "idle", (), (), list), {}
-    source = for_search.Source([step], {}, lambda *_: None, lambda _: frozenset(), list)
+    source = for_search.ModelView([step], {}, lambda *_: None, lambda _: frozenset(), list)
     given = source, step, parts, parts
     assert for_search.transition_of(*given) is for_search.transition_of(*given)
-    with measuring():
+    with symbolic_lengths():
         first = for_search.transition_of(*given)
         assert for_search.transition_of(*given) is not first

@@ -7,20 +7,25 @@ import pytest
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.mechanisms.variables import BROKERS, RANGE, segment_of
-from malachi_model.checker.prove.exact_pages import consuming, one_read, streaming, waiting
-from malachi_model.checker.prove.paths import Given
-from malachi_model.checker.prove.proof_run import told
-from malachi_model.checker.prove.proving import Obligation, again
+from malachi_model.checker.prove.exact_pages import (
+    consume_obligation,
+    read_obligation,
+    stream_obligation,
+    unknown_end_obligation,
+)
+from malachi_model.checker.prove.paths import ReplayedDraw
+from malachi_model.checker.prove.proof_run import failure_json
+from malachi_model.checker.prove.proving import Obligation, replay_refuted
 from malachi_model.checker.prove.readers import (
     FAILING,
     UNTROUBLED,
-    Source,
-    Store,
+    AnyRange,
+    RecordGroup,
     StoredSegment,
-    Stretch,
+    SymbolicStore,
 )
-from malachi_model.checker.prove.refuting import has_rules, rules_of
-from malachi_model.checker.prove.stand_ins import Run
+from malachi_model.checker.prove.refuting import is_covered, rules_of
+from malachi_model.checker.prove.stand_ins import AnyRun
 from malachi_model.reference import reading as reading_machine
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
@@ -81,12 +86,12 @@ def stage_for(defect: str) -> Obligation:
     """The obligation in which a defect shows."""
     rules = page_rules(defect)
     if defect == "D30":
-        return waiting(rules)
+        return unknown_end_obligation(rules)
     if defect == "D54":
-        return one_read(rules, 2)
+        return read_obligation(rules, 2)
     if defect in {"D59", "D68"}:
-        return streaming(rules, is_child=True)
-    return consuming(rules, 3, FAILING if defect == "D57" else UNTROUBLED)
+        return stream_obligation(rules, is_child=True)
+    return consume_obligation(rules, 3, FAILING if defect == "D57" else UNTROUBLED)
 
 
 @pytest.mark.slow_except(every=9)
@@ -97,9 +102,9 @@ def test_a_defect_of_pages_is_refuted_on_plain_integers(defect: str) -> None:
 
     found = refuted(stage, law, picks)
 
-    taken = again(stage, found, law)
+    taken = replay_refuted(stage, found, law)
     assert taken.label in {"a page", "a read", "a page of a history"}
-    said = told(stage, found, law)
+    said = failure_json(stage, found, law)
     assert any(str(line).startswith("r0: ") for line in said["before"])  # type: ignore[attr-defined] # lines
     assert any("answer" in str(line) for line in said["changes"])  # type: ignore[attr-defined] # lines
 
@@ -114,18 +119,18 @@ def asking_too_far(
 
 @pytest.mark.slow
 def test_a_read_that_is_wrong_from_a_billion_on_is_refuted() -> None:
-    stage = one_read(Rules(read=asking_too_far), 1)
+    stage = read_obligation(Rules(read=asking_too_far), 1)
     law = "a_read_steps_over_no_stored_record"
 
     found = refuted(stage, law, ONE)
 
     assert found.values["at"] >= 1_000_000_000
-    assert again(stage, found, law).label == "a read"
+    assert replay_refuted(stage, found, law).label == "a read"
 
 
 def test_a_defect_of_pages_can_be_named_and_one_of_commits_cannot() -> None:
-    assert all(map(has_rules, REFUTED))
-    assert not has_rules("D69")
+    assert all(map(is_covered, REFUTED))
+    assert not is_covered("D69")
 
 
 def shelf_of(start: int, length: int, beyond: int) -> StoredSegment:
@@ -133,7 +138,7 @@ def shelf_of(start: int, length: int, beyond: int) -> StoredSegment:
     segment = Segment(
         RANGE, BROKERS, Offset(start), State.SEALED, Count(length), ByteSize(0), None, None
     )
-    stretch = Stretch(start, length, is_in_slice=True)
+    stretch = RecordGroup(start, length, is_in_slice=True)
     return StoredSegment(
         segment_of(0), segment, is_listed=True, stretches=(stretch,), beyond=beyond
     )
@@ -144,7 +149,7 @@ def offsets_of(answer: object) -> list[int]:
     found: list[int] = []
     for each in answer.records if isinstance(answer, Records) else ():
         first = each.offset or 0
-        found += range(first, first + (each.count if isinstance(each, Run) else 1))
+        found += range(first, first + (each.count if isinstance(each, AnyRun) else 1))
     return found
 
 
@@ -157,7 +162,7 @@ def test_a_store_of_stretches_answers_as_the_one_that_holds_records() -> None:
         records = tuple(Record(None, b"v") for _ in range(length + beyond))
         log = store.append_past_latch(store.Log(Offset(start)), records)
         at, most = Offset(source.randrange(10)), Count(source.randrange(1, 6))
-        shelves = Store(Given({}, {}), (Source(RANGE, (shelf,)),))
+        shelves = SymbolicStore(ReplayedDraw({}, {}), (AnyRange(RANGE, (shelf,)),))
 
         answer = shelves.read(BROKERS[0], segment_of(0), at, most)
 

@@ -9,12 +9,16 @@ from typing import Any
 import pytest
 
 from malachi_model.checker.model.mechanisms.variables import RANGE
-from malachi_model.checker.prove.exact_pages import TurnedError, one_turn, turning
-from malachi_model.checker.prove.paths import Draw, ExcludedError, Random, drawing
-from malachi_model.checker.prove.proof_run import told
-from malachi_model.checker.prove.proving import again
-from malachi_model.checker.prove.readers import CHILD, UNTROUBLED, drawn_source, reader_of
-from malachi_model.checker.prove.stand_ins import measuring
+from malachi_model.checker.prove.exact_pages import (
+    IterationDoneError,
+    iteration_obligation,
+    one_iteration,
+)
+from malachi_model.checker.prove.paths import Draw, ExcludedError, RandomDraw, using_draw
+from malachi_model.checker.prove.proof_run import failure_json
+from malachi_model.checker.prove.proving import replay_refuted
+from malachi_model.checker.prove.readers import CHILD, UNTROUBLED, any_source, reader_of
+from malachi_model.checker.prove.stand_ins import symbolic_lengths
 from malachi_model.reference import reading as machine
 from malachi_model.spec.laws import reading
 from malachi_model.spec.truth import Passage
@@ -43,17 +47,17 @@ def in_turns(draw: Draw) -> tuple[object, object, int]:
     The range and its ancestor have up to two segments each.
     """
     sources = (
-        drawn_source(draw, RANGE, 2, is_ancestor=True),
-        drawn_source(draw, CHILD, 2, is_ancestor=False),
+        any_source(draw, RANGE, 2, is_ancestor=True),
+        any_source(draw, CHILD, 2, is_ancestor=False),
     )
     scene = reader_of(draw, sources, UNTROUBLED)
     cursor = Cursor(draw.pick("in", (0, 1)), Offset(draw.integer("at", 0)))
     budget, page, count = Count(draw.integer("budget")), None, 1
     while True:
         try:
-            with one_turn(page):
+            with one_iteration(page):
                 found = machine.read_consume(scene.front, CHILD, cursor, budget, scene.store.read)
-        except TurnedError as turned:
+        except IterationDoneError as turned:
             page, count = turned.page, count + 1
         else:
             break
@@ -65,10 +69,10 @@ def test_a_page_is_its_turns_one_behind_the_other() -> None:
     """[RDG-17] On 300 scenes drawn by chance, of which many go on over several turns."""
     source = random.Random(1)
     turns: list[int] = []
-    with measuring():
+    with symbolic_lengths():
         for _ in range(300):
-            draw = Random(source)
-            with drawing(draw), suppress(ExcludedError):
+            draw = RandomDraw(source)
+            with using_draw(draw), suppress(ExcludedError):
                 whole, found, count = in_turns(draw)
 
                 assert found == whole
@@ -139,12 +143,12 @@ def test_a_change_of_one_turn_is_refuted_and_the_turn_can_be_taken_again(
     function = name.partition(" ")[0]
     own: Callable[..., Walk] = getattr(machine, function)
     monkeypatch.setattr(machine, function, lambda *given: change(given[place], own(*given)))
-    stage = turning(1, is_child=True)
+    stage = iteration_obligation(1, is_child=True)
 
     found = refuted(stage, law, picks)
 
-    assert again(stage, found, law).label == "a turn of a page"
-    said: Any = told(stage, found, law)
+    assert replay_refuted(stage, found, law).label == "a turn of a page"
+    said: Any = failure_json(stage, found, law)
     assert {line.partition(":")[0] for line in said["before"]} >= {"r0", "r1", "page", "asked"}
     assert any("answer" in line for line in said["changes"])
     if "skips" in name:
@@ -154,7 +158,7 @@ def test_a_change_of_one_turn_is_refuted_and_the_turn_can_be_taken_again(
 def test_a_turn_leaves_the_reader_as_it_was() -> None:
     own = dict(vars(machine))
 
-    with one_turn(None):
+    with one_iteration(None):
         assert vars(machine)["_consume"] is not own["_consume"]
 
     assert vars(machine) == own

@@ -11,21 +11,21 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import prove as command
-from malachi_model.checker.commands.proofs.prove import Outcome, write_text
-from malachi_model.checker.model.calls.rules import REFERENCE, Rules, exchanged
-from malachi_model.checker.model.findings.findings import called_alone
+from malachi_model.checker.commands.proofs.prove import ProofOutcome, write_text
+from malachi_model.checker.model.calls.rules import REFERENCE, Rules, with_changes
+from malachi_model.checker.model.findings.findings import as_remedy
 from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.prove.obligations import law_names, obligations
-from malachi_model.checker.prove.proof_run import Asked, Plain, Worker
-from malachi_model.checker.prove.proof_run import run as run_task
+from malachi_model.checker.prove.obligations import invariant_names, obligations
+from malachi_model.checker.prove.proof_run import Plain, ProofSetup, ProverThread
+from malachi_model.checker.prove.proof_run import run_obligation as run_task
 from malachi_model.checker.prove.proving import (
     LISTING_LAWS,
     Obligation,
-    excluding,
-    is_kept,
+    holds_in_state,
     model_for,
+    violated_in,
 )
-from malachi_model.checker.prove.refuting import REFUTED, judged, reach, rules_of
+from malachi_model.checker.prove.refuting import REFUTED, checking_only, reach, rules_of
 from malachi_model.checker.prove.start_states import TAKEN_OUT
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit
@@ -134,7 +134,7 @@ def test_what_rests_on_a_law_is_refuted_without_it_and_the_law_is_named(law: str
     """[ROL-43, PRD-10, PRD-15, RNG-42] By a state that this very law excludes."""
     step, other, segments = RESTING[law]
 
-    result: Any = run_task(step, Asked(segments, without=frozenset({law})))
+    result: Any = run_task(step, ProofSetup(segments, without=frozenset({law})))
 
     told = {each["law"]: each["refuted"] for each in result["laws"] if each["refuted"]}
     assert law not in {each["law"] for each in result["laws"]}
@@ -211,11 +211,11 @@ def test_a_refuted_step_that_a_run_comes_to_is_told_with_the_run(
     """[ROL-6] The rules of D09, without its name: the search finds the run by itself."""
     law = "a_recorded_seal_sets_the_counter_to_the_edge"
     rules = rules_of("D09")
-    result: Any = run_task("f1/s0 is recorded", Asked(1, laws=frozenset({law})), rules)
+    result: Any = run_task("f1/s0 is recorded", ProofSetup(1, laws=frozenset({law})), rules)
 
-    outcome = Outcome([result])
+    outcome = ProofOutcome([result])
     outcome.reach = reach(rules, {law}, 1)
-    write_text(outcome, Asked(1), is_long=True)
+    write_text(outcome, ProofSetup(1), is_long=True)
     out = capsys.readouterr().out
 
     assert outcome.exit == Exit.BROKEN
@@ -243,9 +243,9 @@ def test_a_law_that_is_made_false_is_refuted_by_the_command(
         "from malachi_model.checker.prove.proof_run import main; main()",
     ]
     program = "\n".join(lines)
-    own = Worker.command
+    own = ProverThread.command
     monkeypatch.setattr(
-        Worker, "command", lambda self: [own(self)[0], "-c", program, own(self)[-1]]
+        ProverThread, "command", lambda self: [own(self)[0], "-c", program, own(self)[-1]]
     )
     only("f1.1 is answered")
 
@@ -266,14 +266,14 @@ def test_a_process_that_is_killed_makes_its_step_unknown_and_exits_with_3(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     only("f1 sweeps", "initially")
-    own = Worker.answer
+    own = ProverThread.prove_one
 
-    def killed(worker: Worker, name: str) -> Plain:
+    def killed(worker: ProverThread, name: str) -> Plain:
         if name == "f1 sweeps":
-            worker.own_process().kill()
+            worker.ensure_process().kill()
         return own(worker, name)
 
-    monkeypatch.setattr(Worker, "answer", killed)
+    monkeypatch.setattr(ProverThread, "prove_one", killed)
 
     code, report = report_of([], capsys)
 
@@ -295,7 +295,7 @@ def test_what_only_large_numbers_break_is_reached_with_large_numbers() -> None:
     law = "an_answer_only_raises_the_counter"
 
     found = reach(
-        exchanged(REFERENCE, {"adopt_answer": called_alone(adopt_below_a_million)}), {law}, 1, 200
+        with_changes(REFERENCE, {"adopt_answer": as_remedy(adopt_below_a_million)}), {law}, 1, 200
     )
 
     assert found.traces[law].moves[-1].label.endswith("stored at 1 to 1000000")
@@ -308,20 +308,20 @@ def test_no_run_of_the_reference_breaks_a_law_that_is_proved() -> None:
     """As far as a small world goes, with every law judged in each of its states."""
     bounds = World(segments=1, refreshes=(1, 0), sweepers=("f1",), faults=1)
 
-    model = judged("small", bounds, REFERENCE, law_names())
+    model = checking_only("small", bounds, REFERENCE, invariant_names())
     report = search(model, max_states=700, options=Options(engine="plain"))
 
     assert report.trace is None
     judging = {law.name for law in model.laws} | {law.name for law in model.step_laws}
-    assert judging == set(law_names())
+    assert judging == set(invariant_names())
 
 
 def test_a_state_that_breaks_a_law_is_excluded_by_it() -> None:
     parts = model_for(REFERENCE, 1).initial
 
-    assert excluding(parts) == ()
-    assert excluding({"f1": parts["f1"]}) == ()
-    assert all(is_kept(law.__name__, parts) for law in LISTING_LAWS)
+    assert violated_in(parts) == ()
+    assert violated_in({"f1": parts["f1"]}) == ()
+    assert all(holds_in_state(law.__name__, parts) for law in LISTING_LAWS)
 
 
 @pytest.mark.slow_except(every=3)

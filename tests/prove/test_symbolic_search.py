@@ -6,26 +6,26 @@ from functools import partial
 
 import pytest
 
-from malachi_model.checker.model.calls.rules import REFERENCE, Rules, exchanged
+from malachi_model.checker.model.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.defects.defects import DEFECTS
-from malachi_model.checker.model.findings.findings import called_alone
+from malachi_model.checker.model.findings.findings import as_remedy
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.stepping import owner_of
 from malachi_model.checker.model.scopes.building import model_of
 from malachi_model.checker.model.scopes.naming import model_named
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
-from malachi_model.checker.model.scopes.symbolic_scopes import refusal
+from malachi_model.checker.model.scopes.symbolic_scopes import why_refused
 from malachi_model.checker.prove.integers import Atom, NotSymbolicError, Number, deciding, unknown
 from malachi_model.checker.prove.regions import EVERYWHERE, NOWHERE, Regions
 from malachi_model.checker.prove.stand_ins import concrete
 from malachi_model.checker.prove.symbolic_search import SPELLING, search_all_integers
-from malachi_model.checker.prove.symbolic_search import Search as SymbolicSearch
+from malachi_model.checker.prove.symbolic_search import RegionSearch as SymbolicSearch
 from malachi_model.checker.prove.unknown_batches import (
     LEAST_BYTES,
     counted_records,
     cut_between_batches,
-    on_unknowns,
-    world_of,
+    symbolic_batches,
+    symbolic_model,
 )
 from malachi_model.checker.search.breadth_first import Search, search
 from malachi_model.checker.search.model import Model
@@ -66,7 +66,7 @@ def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records(
     model = model_of(
         "million",
         ONE_SEGMENT,
-        exchanged(REFERENCE, {"adopt_answer": called_alone(adopt_below_a_million)}),
+        with_changes(REFERENCE, {"adopt_answer": as_remedy(adopt_below_a_million)}),
     )
 
     small = search(replace(model, goals=(), limits=()))
@@ -106,8 +106,8 @@ def test_a_numeric_defect_is_caught_by_the_same_law_in_as_many_steps(name: str) 
 
 def states_of(model: Model, values: dict[str, int]) -> set[tuple[object, ...]]:
     """Every state of a world with these integers, each batch one value."""
-    with on_unknowns():
-        run = Search(world_of(model).known(values, is_counted=True), Limits())
+    with symbolic_batches():
+        run = Search(symbolic_model(model).with_values(values, is_counted=True), Limits())
         run.run()
         return {
             tuple(concrete(value, {}) for value in run.tables.parts_of(row).values())
@@ -117,9 +117,9 @@ def states_of(model: Model, values: dict[str, int]) -> set[tuple[object, ...]]:
 
 def states_within(model: Model, values: dict[str, int]) -> set[tuple[object, ...]]:
     """The same out of the states with unknown integers, each where its region has these."""
-    chosen = world_of(model)
-    with on_unknowns():
-        run = SymbolicSearch(chosen.unknown(), Regions(chosen.unknowns.domain()), Limits())
+    chosen = symbolic_model(model)
+    with symbolic_batches():
+        run = SymbolicSearch(chosen.with_unknowns(), Regions(chosen.unknowns.domain()), Limits())
         run.run()
     places = range(len(run.tables.names))
     return {
@@ -144,7 +144,7 @@ def test_states_with_unknown_integers_are_those_with_numbers(
 ) -> None:
     """For any integers the two searches come to the very same states, none more and none less."""
     model = model_of("alike", bounds)
-    names = [f"{slot}.{each}" for slot in world_of(model).unknowns.slots for each in WORDS]
+    names = [f"{slot}.{each}" for slot in symbolic_model(model).unknowns.slots for each in WORDS]
     values = dict(zip([*names, "segment_max_bytes"], numbers, strict=True))
 
     states = states_within(model, values)
@@ -175,18 +175,18 @@ def test_states_of_restarts_and_of_copies_are_those_with_numbers_too(
 ) -> None:
     """[RFR-28, HEA-9, HEA-17] And as many as the explicit search finds with real records."""
     model = replace(build(), progress=(), goals=())
-    names = [f"{slot}.{each}" for slot in world_of(model).unknowns.slots for each in WORDS]
+    names = [f"{slot}.{each}" for slot in symbolic_model(model).unknowns.slots for each in WORDS]
     values = dict(zip([*names, "segment_max_bytes"], numbers, strict=True))
 
     states = states_within(model, values)
 
     assert states == states_of(model, values)
-    assert len(states) == search(world_of(model).known(values)).states
+    assert len(states) == search(symbolic_model(model).with_values(values)).states
 
 
 def test_a_batch_that_would_be_cut_in_two_is_refused(golden) -> None:
     """[HEA-18] No world does, as segments end where batches do; what did would be no answer."""
-    with on_unknowns():
+    with symbolic_batches():
         log = store.append_past_latch(Log(Offset(0)), counted_records("f1.1", 5, 500))
 
         assert cut_between_batches(store.cut, log, Offset(5)).end == 5
@@ -235,7 +235,7 @@ def test_what_needs_the_value_of_an_unknown_integer_is_refused(golden) -> None:
         return REFERENCE.adopt_answer(front, dispatch, Offset(len(range(last)) + 0))
 
     model = model_of(
-        "counting", ONE_SEGMENT, exchanged(REFERENCE, {"adopt_answer": called_alone(counting)})
+        "counting", ONE_SEGMENT, with_changes(REFERENCE, {"adopt_answer": as_remedy(counting)})
     )
 
     with golden.raises("check", NotSymbolicError):
@@ -249,7 +249,7 @@ def test_a_fault_on_a_way_that_some_state_takes_is_raised() -> None:
         return REFERENCE.adopt_answer(front, dispatch, last)
 
     model = model_of(
-        "failing", ONE_SEGMENT, exchanged(REFERENCE, {"adopt_answer": called_alone(failing)})
+        "failing", ONE_SEGMENT, with_changes(REFERENCE, {"adopt_answer": as_remedy(failing)})
     )
 
     with pytest.raises(Exception, match="ArithmeticError"):
@@ -282,7 +282,7 @@ def test_a_region_is_known_by_what_does_not_follow() -> None:
     assert regions.narrowed(low, at_most(10).negated) == NOWHERE
     assert regions.atoms[lower] == (at_most(5),)
     assert regions.narrowed(EVERYWHERE, at_most(5)) == lower
-    assert regions.met(low, lower) == lower
+    assert regions.intersect(low, lower) == lower
 
 
 def test_a_region_is_covered_by_one_or_by_several_together() -> None:
@@ -303,12 +303,12 @@ def test_the_integers_of_a_region_add_up_to_the_least() -> None:
 
     region = regions.narrowed(EVERYWHERE, Atom((("m", 1), ("n", 1)), "<=", 99, holds=False))
 
-    assert sum(regions.fewest(region).values()) == 100
-    assert regions.fewest(EVERYWHERE) == {"m": 3, "n": 7}
+    assert sum(regions.smallest_values(region).values()) == 100
+    assert regions.smallest_values(EVERYWHERE) == {"m": 3, "n": 7}
 
 
 def test_scopes_whose_numbers_are_batches_are_offered_and_others_say_why() -> None:
-    offered = [scope.name for scope in SCOPES if refusal(scope) is None]
+    offered = [scope.name for scope in SCOPES if why_refused(scope) is None]
 
     assert {"roll", "faults", "batches", "age", "race", "recovery"} <= set(offered)
     assert {"recover", "expire-remembered", "failover", "doubts", "healing"} <= set(offered)
@@ -316,7 +316,7 @@ def test_scopes_whose_numbers_are_batches_are_offered_and_others_say_why() -> No
     for name in ("settling", "quiet", "served", "split", "read", "journal", "fencecore-2-1-1"):
         scope = scope_named(name)
         assert scope is not None
-        assert refusal(scope), name
+        assert why_refused(scope), name
 
 
 @pytest.mark.slow
@@ -335,11 +335,11 @@ def test_the_size_of_a_search_is_the_same_each_time() -> None:
 
 
 def test_a_record_takes_at_least_its_name() -> None:
-    chosen = world_of(model_of("named", ONE_SEGMENT))
+    chosen = symbolic_model(model_of("named", ONE_SEGMENT))
     values = {"f1.1.records": 3, "f1.1.bytes": 3 * LEAST_BYTES + 9, "segment_max_bytes": 9999}
     values |= {"f2.1.records": 1, "f2.1.bytes": LEAST_BYTES}
 
-    model = chosen.known(values)
+    model = chosen.with_values(values)
 
     step = next(each for each in model.steps if each.name == "f1.1 is planned")
     records = owner_of(step.rule).records

@@ -13,7 +13,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.findings.today import HOLES, STATUSES, status_of
 from malachi_model.checker.report.exunit.elixir_files import HELPER
-from malachi_model.checker.report.exunit.elixir_steps import UnsayableError, lines_of, term
+from malachi_model.checker.report.exunit.elixir_steps import NoHelperError, body_lines, elixir_term
 from malachi_model.checker.report.exunit.todays_runs import shortest_run
 from tests.support.shared_searches import shared_with_commands
 
@@ -168,9 +168,9 @@ def test_a_step_that_the_helper_cannot_do_is_not_left_out():
         shortest_run(STATUSES["F72"].scope),
         replace(found, moments=(faulty, *others)),
     ):
-        with pytest.raises(UnsayableError):
-            list(lines_of(unsayable, ""))
+        with pytest.raises(NoHelperError):
+            list(body_lines(unsayable, ""))
 
 
 def test_a_string_stays_text_in_elixir():
-    assert term('a "b" #{c}') == r'"a \"b\" \#{c}"'
+    assert elixir_term('a "b" #{c}') == r'"a \"b\" \#{c}"'

@@ -9,16 +9,20 @@ import pytest
 from bench import picture
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.report.diagrams import (
-    Drawing,
+    GraphDrawing,
     NoRendererError,
+    draw_arrows,
+    draw_lineage,
     drawings,
-    drawn,
-    lineage,
-    rendered,
+    render_svg,
 )
-from malachi_model.checker.report.explanations import of_defect
-from malachi_model.checker.report.sequence_diagrams import Event, Scene, sequence_svg
-from malachi_model.checker.report.stories import Line, state_tables, stories
+from malachi_model.checker.report.explanations import explain_defect
+from malachi_model.checker.report.sequence_diagrams import (
+    DiagramEvent,
+    SequenceDiagram,
+    sequence_svg,
+)
+from malachi_model.checker.report.stories import FieldRow, state_tables, stories
 from malachi_model.checker.search.report import LawReport, Move, Trace
 
 FOLDER = Path(__file__).resolve().parents[2] / "diagrams"
@@ -31,13 +35,15 @@ def committed(name: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def made() -> tuple[Drawing, ...]:
+def made() -> tuple[GraphDrawing, ...]:
     """All the graphs."""
     return tuple(drawings())
 
 
 @pytest.mark.slow
-def test_the_graph_of_the_manual_is_not_stale_and_told_in_words(made: tuple[Drawing, ...]) -> None:
+def test_the_graph_of_the_manual_is_not_stale_and_told_in_words(
+    made: tuple[GraphDrawing, ...],
+) -> None:
     """Run `malachi-model draw --graphs`, and commit what it writes of `life-of-segment`.
 
     Programs lay graphs out differently, so the picture's mark is compared and not its bytes.
@@ -53,7 +59,7 @@ def test_the_graph_of_the_manual_is_not_stale_and_told_in_words(made: tuple[Draw
 
 def test_the_picture_of_a_counterexample_is_not_stale() -> None:
     """One is committed, for the manual; `malachi-model draw` and the site make all of them."""
-    (story,) = stories([of_defect(each) for each in DEFECTS if each.name == "D02"])
+    (story,) = stories([explain_defect(each) for each in DEFECTS if each.name == "D02"])
 
     assert committed("D02.mmd") == story.told.diagram
     assert committed("D02.svg") == story.svg
@@ -70,7 +76,7 @@ def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invar
 
 @pytest.mark.slow
 def test_a_segment_lives_from_its_listing_over_its_latch_to_its_removal(
-    made: tuple[Drawing, ...],
+    made: tuple[GraphDrawing, ...],
 ) -> None:
     told = next(each.description for each in made if each.name == "life-of-segment")
 
@@ -85,7 +91,7 @@ def test_a_segment_lives_from_its_listing_over_its_latch_to_its_removal(
 
 
 @pytest.mark.slow
-def test_a_view_catches_up_by_a_refresh(made: tuple[Drawing, ...]) -> None:
+def test_a_view_catches_up_by_a_refresh(made: tuple[GraphDrawing, ...]) -> None:
     told = next(each.description for each in made if each.name == "life-of-view")
 
     behind = "view: active, cached as head, control plane: sealed"
@@ -104,15 +110,20 @@ def test_a_board_shows_all_of_a_state_and_marks_what_a_step_changed() -> None:
     boards = state_tables(Trace({"a": 0, "b": 0, "d": "y", "e": "z"}, moves, broken))
 
     assert boards.states == (
-        (Line("a", "0"), Line("b", "0"), Line("d", "y"), Line("c", "")),
-        (Line("a", "1", "0"), Line("b", "0"), Line("d", "", "y"), Line("c", "x", "")),
-        (Line("a", "1"), Line("b", "2", "0"), Line("d", ""), Line("c", "", "x")),
+        (FieldRow("a", "0"), FieldRow("b", "0"), FieldRow("d", "y"), FieldRow("c", "")),
+        (
+            FieldRow("a", "1", "0"),
+            FieldRow("b", "0"),
+            FieldRow("d", "", "y"),
+            FieldRow("c", "x", ""),
+        ),
+        (FieldRow("a", "1"), FieldRow("b", "2", "0"), FieldRow("d", ""), FieldRow("c", "", "x")),
     )
-    assert boards.still == (Line("e", "z"),)
+    assert boards.still == (FieldRow("e", "z"),)
 
 
 def test_a_picture_has_the_colours_of_its_reader() -> None:
-    svg = rendered(drawn("few", "Few", {("a", "b"): "go"}))
+    svg = render_svg(draw_arrows("few", "Few", {("a", "b"): "go"}))
 
     assert "currentColor" in svg
     assert "prefers-color-scheme: dark" in svg
@@ -121,11 +132,11 @@ def test_a_picture_has_the_colours_of_its_reader() -> None:
 
 def test_without_a_renderer_it_is_said_what_is_missing(golden) -> None:
     with golden.raises("draw", NoRendererError):
-        rendered(drawn("few", "Few", {("a", "b"): "go"}), ("no-such-program",))
+        render_svg(draw_arrows("few", "Few", {("a", "b"): "go"}), ("no-such-program",))
 
 
 @pytest.mark.slow
-def test_imports_of_packages_point_down(made: tuple[Drawing, ...]) -> None:
+def test_imports_of_packages_point_down(made: tuple[GraphDrawing, ...]) -> None:
     (drawing,) = (each for each in made if each.name == "packages")
 
     assert "malachi_model.checker.search to reference" not in drawing.description
@@ -133,7 +144,7 @@ def test_imports_of_packages_point_down(made: tuple[Drawing, ...]) -> None:
 
 
 def test_a_merged_range_descends_from_both_halves() -> None:
-    told = lineage().description
+    told = draw_lineage().description
 
     assert told.count("by split_range") == 2
     assert told.count("by merge_ranges") == 2
@@ -141,8 +152,8 @@ def test_a_merged_range_descends_from_both_halves() -> None:
 
 def test_a_lost_message_is_drawn_as_lost_and_the_law_stands_at_the_end(golden) -> None:
     """The description says in words what the picture shows."""
-    lost = Event("loses", "f1", "store", "a < b")
-    scene = Scene(("f1", "store"), ((lost,),))
+    lost = DiagramEvent("loses", "f1", "store", "a < b")
+    scene = SequenceDiagram(("f1", "store"), ((lost,),))
 
     root = ET.fromstring(sequence_svg(scene, "Lost", ["Breaks an invariant"]))  # noqa: S314 - our own
     kept = ET.fromstring(  # noqa: S314 - our own

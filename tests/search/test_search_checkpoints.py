@@ -16,7 +16,7 @@ import pytest
 
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.search import checkpoints as fingerprints
-from malachi_model.checker.search.checkpoints import STATE, read_state, rules_hash
+from malachi_model.checker.search.checkpoints import STATE, read_checkpoint, rules_hash
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
@@ -125,7 +125,7 @@ def test_a_checkpoint_of_other_rules_is_refused_by_name(tmp_path: Path, golden) 
 def test_rules_that_answer_otherwise_are_refused_though_they_look_the_same(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
-    monkeypatch.setattr(fingerprints, "told_of", lambda *_, **__: "")
+    monkeypatch.setattr(fingerprints, "deep_hash", lambda *_, **__: "")
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
 
     with golden.raises("check", CheckpointError):
@@ -155,7 +155,7 @@ def test_a_checkpoint_of_another_version_or_no_checkpoint_at_all_is_refused(
         (tmp_path / STATE).write_text(content, "utf-8")
 
         with pytest.raises(CheckpointError, match=complaint):
-            read_state(tmp_path, counters(), is_reduced=False)
+            read_checkpoint(tmp_path, counters(), is_reduced=False)
 
 
 @pytest.mark.slow_except(every=5)
@@ -200,7 +200,7 @@ def test_rows_that_do_not_fit_into_memory_go_to_the_disk(tmp_path: Path) -> None
 @pytest.mark.slow
 def test_a_search_on_disk_counts_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "malachi_model.checker.search.compiled.partitions.resident", lambda: 1 << 30
+        "malachi_model.checker.search.compiled.partitions.resident_bytes", lambda: 1 << 30
     )
 
     report = search(fencecore(*SIZE), options=options(None, memory=1 << 30, spill=tmp_path))
@@ -222,7 +222,7 @@ def test_a_full_disk_is_a_clean_stop_from_which_the_search_goes_on(
         take(file, start, size)
 
     monkeypatch.setattr(
-        "malachi_model.checker.search.compiled.partitions.resident", lambda: 1 << 30
+        "malachi_model.checker.search.compiled.partitions.resident_bytes", lambda: 1 << 30
     )
     monkeypatch.setattr(os, "posix_fallocate", fallocate)
     said: list[str] = []
@@ -244,7 +244,7 @@ def test_a_disk_that_is_full_from_the_start_is_a_clean_stop_as_well(
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(
-        "malachi_model.checker.search.compiled.partitions.resident", lambda: 1 << 30
+        "malachi_model.checker.search.compiled.partitions.resident_bytes", lambda: 1 << 30
     )
     monkeypatch.setattr(os, "posix_fallocate", fallocate)
     said: list[str] = []

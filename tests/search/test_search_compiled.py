@@ -155,13 +155,13 @@ def test_skipping_successors_of_commuting_steps_changes_no_layer_and_no_trace(se
 
 @pytest.mark.slow
 def test_most_successors_of_fencecore_never_reach_the_visited_set(monkeypatch):
-    offered, take_in = [], Partition.take_in
+    offered, take_in = [], Partition.add_states
 
     def counting(partition, machine, rows):
         offered.append(rows[1])
         take_in(partition, machine, rows)
 
-    monkeypatch.setattr(Partition, "take_in", counting)
+    monkeypatch.setattr(Partition, "add_states", counting)
 
     report = search(fencecore(2, 3, 1), options=compiled())
 
@@ -262,10 +262,10 @@ def test_machine_code_is_compiled_once_and_read_from_then_on(
         compiled_for.append(constants["WORDS"])
         return b"code"
 
-    monkeypatch.setattr(machinecode, "machine_code", compile_it)
+    monkeypatch.setattr(machinecode, "compile_to_object", compile_it)
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
 
-    codes = [machinecode.stored_or_compiled(words) for words in (1, 1, 2, 1)]
+    codes = [machinecode.load_or_compile(words) for words in (1, 1, 2, 1)]
 
     assert codes == [b"code"] * 4
     assert compiled_for == [1, 2]
@@ -287,12 +287,12 @@ def test_a_search_says_once_why_its_machine_code_is_not_kept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     (tmp_path / "file").write_text("", "utf-8")
-    monkeypatch.setattr(machinecode, "machine_code", lambda *_: b"code")
+    monkeypatch.setattr(machinecode, "compile_to_object", lambda *_: b"code")
     monkeypatch.setattr(machinecode, "_said", set())
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path / "file" / "below"))
     said: list[str] = []
 
-    codes = [machinecode.stored_or_compiled(words, said.append) for words in (1, 2)]
+    codes = [machinecode.load_or_compile(words, said.append) for words in (1, 2)]
 
     assert codes == [b"code"] * 2
     (line,) = said
@@ -331,7 +331,7 @@ def test_a_kernel_does_in_machine_code_what_it_does_in_python() -> None:
         contexts.append((context, seen))
         logs.append(log)
 
-    machinecode.machine_for(2).take_in(contexts[0][0].address)
+    machinecode.load_kernels(2).take_in(contexts[0][0].address)
     kernels.take_in(contexts[1][0].address)
 
     assert logs[0].view.tolist() == logs[1].view.tolist()

@@ -5,8 +5,8 @@ import random
 import pytest
 
 from malachi_model.checker.search.compiled import memory
-from malachi_model.checker.search.compiled.compiling import machine_code
-from malachi_model.checker.search.compiled.machinecode import Machine
+from malachi_model.checker.search.compiled.compiling import compile_to_object
+from malachi_model.checker.search.compiled.machinecode import Kernels
 
 NAMES = ("a", "b", "c")
 FORMS = (
@@ -78,7 +78,7 @@ def test_random_kernels_do_in_machine_code_what_they_do_in_python(seed):
     python = vars(memory) | known
     exec(source, python)  # noqa: S102 - written by this test
 
-    machine = Machine(machine_code(source, known, names))
+    machine = Kernels(compile_to_object(source, known, names))
 
     for name in names * 5:
         given, ends = [draw.randint(-50, 50) % 2**64 for _ in range(4)], []
@@ -99,4 +99,4 @@ def test_random_kernels_do_in_machine_code_what_they_do_in_python(seed):
 )
 def test_what_no_kernel_may_use_is_refused(line, golden):
     with golden.raises("check", SyntaxError):
-        machine_code(f"def f(context):\n    {line}\n", {}, ["f"])
+        compile_to_object(f"def f(context):\n    {line}\n", {}, ["f"])

@@ -26,7 +26,7 @@ from malachi_model.checker.search.model import (
     StepLaw,
 )
 from malachi_model.checker.search.simulation import simulate
-from malachi_model.checker.search.state_graph import record
+from malachi_model.checker.search.state_graph import build_graph
 from malachi_model.checker.support.errors import ModelError
 from tests.support.search_models import below, counters
 from tests.support.toy_models import relay
@@ -37,7 +37,7 @@ ENTRIES: dict[str, Callable[[Model], object]] = {
     "plain search": plain_search,
     "compiled search": partial(search, options=Options(engine="compiled")),
     "walks": simulate,
-    "graph": record,
+    "graph": build_graph,
 }
 
 

@@ -18,16 +18,16 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.graph import (
     UNSEEN,
-    Arrow,
     Graph,
-    around,
+    NumberedEdge,
     as_dot,
     as_graphml,
     as_networkx,
-    classes,
-    projected,
-    reachable,
-    where,
+    equivalence_classes,
+    project_graph,
+    reachable_graph,
+    subgraph_around,
+    subgraph_where,
 )
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.support.errors import ModelError
@@ -44,16 +44,16 @@ def edges_of(graph: Graph) -> list[tuple[int, int, str]]:
 
 @pytest.mark.slow
 def test_the_graph_has_every_state_at_its_depth_and_every_outcome() -> None:
-    graph, report = reachable(fencecore(2, 1, 1)), search(fencecore(2, 1, 1))
+    graph, report = reachable_graph(fencecore(2, 1, 1)), search(fencecore(2, 1, 1))
 
     assert len(graph.nodes) == report.states
     assert max(node.depth for node in graph.nodes) == report.depth
     assert graph.is_whole
-    assert len(reachable(counters()).edges) == 40
+    assert len(reachable_graph(counters()).edges) == 40
 
 
 def test_a_slice_by_depth_leaves_the_later_states_out() -> None:
-    graph = reachable(counters(), max_depth=2)
+    graph = reachable_graph(counters(), max_depth=2)
 
     assert [dict(node.parts) for node in graph.nodes] == [
         {"left": 0, "right": 0},
@@ -68,7 +68,9 @@ def test_a_slice_by_depth_leaves_the_later_states_out() -> None:
 
 
 def test_a_slice_by_a_predicate_keeps_the_edges_between_its_states() -> None:
-    graph = where(reachable(counters()), lambda parts: parts["left"] == parts["right"])
+    graph = subgraph_where(
+        reachable_graph(counters()), lambda parts: parts["left"] == parts["right"]
+    )
 
     assert [dict(node.parts)["left"] for node in graph.nodes] == [0, 1, 2, 3]
     assert edges_of(graph) == [(each, each, "they swap") for each in range(4)]
@@ -79,13 +81,13 @@ def test_a_slice_around_a_trace_keeps_what_is_near_it(radius: int, states: int) 
     trace = search(counters(laws=(below(2),))).trace
     assert trace is not None
 
-    graph = around(reachable(counters()), trace, radius)
+    graph = subgraph_around(reachable_graph(counters()), trace, radius)
 
     assert len(graph.nodes) == states
 
 
 def test_a_view_merges_the_states_of_which_the_same_is_seen() -> None:
-    view = projected(reachable(relay(1)), ["receiver"])
+    view = project_graph(reachable_graph(relay(1)), ["receiver"])
 
     assert [(dict(node.parts), node.states) for node in view.nodes] == [
         ({"receiver": "waits"}, 4),
@@ -117,8 +119,8 @@ def chooser() -> Model:
 
 
 def test_a_minimised_view_tells_states_apart_by_what_comes_after() -> None:
-    merged = projected(reachable(chooser()), ["bell"])
-    minimised = projected(reachable(chooser()), ["bell"], is_minimised=True)
+    merged = project_graph(reachable_graph(chooser()), ["bell"])
+    minimised = project_graph(reachable_graph(chooser()), ["bell"], is_minimised=True)
 
     assert edges_of(merged) == [(0, 1, "the bell rings")]
     assert [dict(node.parts)["bell"] for node in minimised.nodes] == [
@@ -131,7 +133,7 @@ def test_a_minimised_view_tells_states_apart_by_what_comes_after() -> None:
 
 
 def test_a_minimised_view_merges_what_only_silent_steps_tell_apart() -> None:
-    minimised = projected(reachable(relay(3)), ["receiver"], is_minimised=True)
+    minimised = project_graph(reachable_graph(relay(3)), ["receiver"], is_minimised=True)
 
     assert [node.states for node in minimised.nodes] == [8, 4]
     assert edges_of(minimised) == [(0, 1, "the letter arrives")]
@@ -139,11 +141,15 @@ def test_a_minimised_view_merges_what_only_silent_steps_tell_apart() -> None:
 
 def test_a_view_of_a_part_that_is_not_there_is_refused(golden) -> None:
     with golden.raises("graph", ModelError, "'sender'"):
-        projected(reachable(relay()), ["sender"])
+        project_graph(reachable_graph(relay()), ["sender"])
 
 
 def simulates(
-    left: int, right: int, seen: Sequence[int], arrows: Sequence[Arrow], pairs: set[tuple[int, int]]
+    left: int,
+    right: int,
+    seen: Sequence[int],
+    arrows: Sequence[NumberedEdge],
+    pairs: set[tuple[int, int]],
 ) -> bool:
     """Answer whether each arrow of one node is matched by the other, by the definition."""
     for arrow in arrows:
@@ -172,7 +178,7 @@ def simulates(
     return True
 
 
-def bisimilar(seen: Sequence[int], arrows: Sequence[Arrow]) -> set[tuple[int, int]]:
+def bisimilar(seen: Sequence[int], arrows: Sequence[NumberedEdge]) -> set[tuple[int, int]]:
     """Answer the largest branching bisimulation, by taking pairs away until none has to go."""
     pairs = {
         (left, right)
@@ -195,16 +201,18 @@ def bisimilar(seen: Sequence[int], arrows: Sequence[Arrow]) -> set[tuple[int, in
 def test_classes_are_those_of_the_largest_bisimulation(seed: int) -> None:
     draw = random.Random(seed)
     seen = [draw.randrange(2) for _ in range(7)]
-    arrows = [Arrow(draw.randrange(7), draw.randrange(7), draw.choice("ab")) for _ in range(10)]
+    arrows = [
+        NumberedEdge(draw.randrange(7), draw.randrange(7), draw.choice("ab")) for _ in range(10)
+    ]
 
-    found = classes(seen, arrows)
+    found = equivalence_classes(seen, arrows)
 
     same = {pair for pair in product(range(7), repeat=2) if found[pair[0]] == found[pair[1]]}
     assert same == bisimilar(seen, arrows)
 
 
 def test_networkx_is_given_the_states_as_text() -> None:
-    made = as_networkx(reachable(diners()))
+    made = as_networkx(reachable_graph(diners()))
 
     assert isinstance(made, nx.MultiDiGraph)
     assert made.nodes[0] == {
@@ -213,21 +221,21 @@ def test_networkx_is_given_the_states_as_text() -> None:
         "depth": 0,
         "states": 1,
     }
-    assert made.number_of_edges() == len(reachable(diners()).edges)
+    assert made.number_of_edges() == len(reachable_graph(diners()).edges)
     assert [node for node, out in made.out_degree() if out == 0] != []
 
 
 def test_graphml_is_read_back_as_the_same_graph(tmp_path: Path) -> None:
     path = tmp_path / "graph.graphml"
-    path.write_text(as_graphml(reachable(diners())), "utf-8")
+    path.write_text(as_graphml(reachable_graph(diners())), "utf-8")
 
-    read, given = nx.read_graphml(path, node_type=int), as_networkx(reachable(diners()))
+    read, given = nx.read_graphml(path, node_type=int), as_networkx(reachable_graph(diners()))
     assert [read.nodes[node] for node in read] == [given.nodes[node] for node in given]
     assert sorted(read.edges(data="label")) == sorted(given.edges(data="label"))
 
 
 def test_dot_names_every_node_and_edge_and_marks_the_initial_state() -> None:
-    text = as_dot(projected(reachable(relay(1)), ["receiver"]))
+    text = as_dot(project_graph(reachable_graph(relay(1)), ["receiver"]))
 
     assert text == (
         'digraph "relay" {\n'
@@ -242,7 +250,7 @@ def test_dot_names_every_node_and_edge_and_marks_the_initial_state() -> None:
 def test_dot_shows_many_parts_in_a_tooltip_and_quotes_what_it_must() -> None:
     model = counters(initial={"left": 0, "right": 0, **{f'a "{n}"\\': "x\ny" for n in range(9)}})
 
-    text = as_dot(reachable(model, max_depth=0))
+    text = as_dot(reachable_graph(model, max_depth=0))
 
     assert '0 [label="0" peripheries=2 tooltip="left: 0\\nright: 0\\na \\"0\\"\\\\: x y' in text
 

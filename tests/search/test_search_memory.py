@@ -13,15 +13,15 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.breadth_first import search as plain_search
 from malachi_model.checker.search.compiled import partitions as budgets
 from malachi_model.checker.search.compiled.layout import PRESENT
-from malachi_model.checker.search.compiled.machinecode import machine_for
+from malachi_model.checker.search.compiled.machinecode import load_kernels
 from malachi_model.checker.search.compiled.memory import Block
 from malachi_model.checker.search.compiled.partitions import (
-    Budget,
     Partition,
-    budget_for,
-    folder_for_rows,
+    RamBudget,
     is_in_memory,
     memory_allowed,
+    memory_budget,
+    spill_folder,
 )
 from malachi_model.checker.search.explore import Options, search
 
@@ -43,8 +43,8 @@ def taken_in(owner: Partition, size: int | None) -> Partition:
         given = Block(len(words))
         given.put(0, words)
         if size is not None:
-            owner.take_in_by(size)
-        owner.take_in(machine_for(2), (given.address, len(words) // 2))
+            owner.limit_pass_size(size)
+        owner.add_states(load_kernels(2), (given.address, len(words) // 2))
     return owner
 
 
@@ -61,12 +61,12 @@ def test_rows_taken_in_by_portions_are_the_same_rows(tmp_path: Path) -> None:
 def test_rows_go_to_files_before_the_next_growth_would_pass_the_budget(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    budget, held = Budget(100 << 20, tmp_path), iter([80 << 20, 94 << 20, 60 << 20, 60 << 20])
-    monkeypatch.setattr(budgets, "resident", lambda: next(held))
+    budget, held = RamBudget(100 << 20, tmp_path), iter([80 << 20, 94 << 20, 60 << 20, 60 << 20])
+    monkeypatch.setattr(budgets, "resident_bytes", lambda: next(held))
 
     owners = [Partition(1), Partition(1)]
-    first = budget.passed(owners, 0), budget.is_spilled
-    second = budget.passed(owners, 0), budget.is_spilled
+    first = budget.stop_reason(owners, 0), budget.is_spilled
+    second = budget.stop_reason(owners, 0), budget.is_spilled
 
     assert (first, second) == ((None, False), (None, True))
 
@@ -74,10 +74,10 @@ def test_rows_go_to_files_before_the_next_growth_would_pass_the_budget(
 def test_a_search_stops_where_even_what_is_no_row_does_not_fit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
-    budget = Budget(100 << 20, tmp_path)
-    monkeypatch.setattr(budgets, "resident", lambda: 150 << 20)
+    budget = RamBudget(100 << 20, tmp_path)
+    monkeypatch.setattr(budgets, "resident_bytes", lambda: 150 << 20)
 
-    stop = budget.passed([Partition(1), Partition(1)], 0)
+    stop = budget.stop_reason([Partition(1), Partition(1)], 0)
 
     assert stop is not None
     assert stop.reason == "memory"
@@ -89,14 +89,14 @@ def test_a_search_that_changes_its_layout_on_disk_stays_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     spilled: list[int] = []
-    spill = Budget.spill
+    spill = RamBudget.spill
 
-    def noted(self: Budget, owners: Sequence[Partition]) -> None:
+    def noted(self: RamBudget, owners: Sequence[Partition]) -> None:
         spilled.append(len(owners))
         spill(self, owners)
 
-    monkeypatch.setattr(budgets, "resident", lambda: 1 << 30)
-    monkeypatch.setattr(Budget, "spill", noted)
+    monkeypatch.setattr(budgets, "resident_bytes", lambda: 1 << 30)
+    monkeypatch.setattr(RamBudget, "spill", noted)
     scope = scope_named("roll:batches=1+1,faults=0,segments=2")
     assert scope is not None
     options = Options(engine="compiled", plain_states=20, memory=1 << 30, spill=tmp_path)
@@ -114,7 +114,7 @@ def test_new_rows_stay_in_memory_where_the_disk_has_no_room_for_them(
     def full(_file: int, _start: int, _size: int) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    budget = Budget(1, tmp_path)
+    budget = RamBudget(1, tmp_path)
     monkeypatch.setattr(os, "posix_fallocate", full)
 
     owners = budget.new_partitions(2, 10_000)
@@ -129,7 +129,7 @@ def test_rows_of_a_log_that_had_to_move_are_the_same_rows(tmp_path: Path) -> Non
         block.put(0, range(10))
 
         for words in (11, 5_000, 4_000_000):
-            block.ensure(words)
+            block.ensure_size(words)
             block.view[words - 1] = words
 
         assert list(block.view[:10]) == list(range(10))
@@ -140,14 +140,14 @@ def test_rows_of_a_log_that_had_to_move_are_the_same_rows(tmp_path: Path) -> Non
 def test_without_a_budget_a_search_ends_before_the_system_would_end_it(
     monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
-    budget, owners = budget_for(None, None), [Partition(1), Partition(1)]
-    held = [budget.most - owners[0].growth, budget.most + 1]
-    monkeypatch.setattr(budgets, "resident", lambda: held[0])
+    budget, owners = memory_budget(None, None), [Partition(1), Partition(1)]
+    held = [budget.most - owners[0].index_bytes, budget.most + 1]
+    monkeypatch.setattr(budgets, "resident_bytes", lambda: held[0])
 
-    assert budget.passed(owners, 10) is None
-    stops = [budget.passed(owners, 1 << 20)]
+    assert budget.stop_reason(owners, 10) is None
+    stops = [budget.stop_reason(owners, 1 << 20)]
     del held[0]
-    stops.append(budget.passed(owners, 10))
+    stops.append(budget.stop_reason(owners, 10))
 
     for stop in stops:
         assert stop is not None
@@ -189,11 +189,11 @@ def test_rows_that_do_not_fit_go_to_no_folder_in_memory(
     monkeypatch.setattr(budgets, "LASTING", lasting)
     monkeypatch.setattr(budgets, "is_in_memory", lambda folder: folder == in_memory)
 
-    assert folder_for_rows(None, warned.append) == in_memory
-    assert folder_for_rows(in_memory, warned.append) == in_memory
+    assert spill_folder(None, warned.append) == in_memory
+    assert spill_folder(in_memory, warned.append) == in_memory
     lasting.mkdir()
-    assert folder_for_rows(None, warned.append) == lasting
-    assert folder_for_rows(tmp_path, warned.append) == tmp_path
+    assert spill_folder(None, warned.append) == lasting
+    assert spill_folder(tmp_path, warned.append) == tmp_path
 
     assert len(warned) == 2
     golden("check", warned, in_memory)

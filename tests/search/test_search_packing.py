@@ -4,12 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from malachi_model.checker.search.compiled.layout import Layout, layout_for
+from malachi_model.checker.search.compiled.layout import BitLayout, layout_for
 
 COUNTS = st.lists(st.integers(min_value=1, max_value=5000), min_size=1, max_size=40)
 
 
-def fields(layout: Layout) -> list[tuple[int, range]]:
+def fields(layout: BitLayout) -> list[tuple[int, range]]:
     """Answer the word and the bits of each part."""
     return [
         (word, range(shift, shift + width))
@@ -40,13 +40,13 @@ def test_a_row_gives_back_the_ids_it_was_made_of(counts: list[int], random: st.D
     row = layout.row(ids)
 
     assert layout.ids(parts, row) == ids
-    assert layout.ids(parts, layout.packed(parts, ids)) == ids
+    assert layout.ids(parts, layout.pack_ids(parts, ids)) == ids
     assert row[0] >> 63 == 1
     assert all(0 <= word < 1 << 64 for word in row)
 
 
 def test_a_layout_holds_as_many_ids_as_its_fields_have_room_for() -> None:
-    layout = Layout(1, (0, 0), (0, 2), (2, 3))
+    layout = BitLayout(1, (0, 0), (0, 2), (2, 3))
 
     assert layout.holds([4, 8])
     assert not layout.holds([5, 8])

@@ -13,10 +13,10 @@ from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.report.counterexamples import story
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Accepting, Model, Outcome, ProgressGoal, Step
-from malachi_model.checker.search.progress import judge
+from malachi_model.checker.search.progress import check_progress
 from malachi_model.checker.search.report import Report, Trace
-from malachi_model.checker.search.state_graph import components, record
-from malachi_model.checker.search.traces import confirm_dead_end, confirm_lasso, confirm_lost
+from malachi_model.checker.search.state_graph import build_graph, components
+from malachi_model.checker.search.traces import confirm_dead_end, confirm_lasso, confirm_unreachable
 from malachi_model.checker.support.errors import InternalError, ModelError
 from tests.support.search_models import below, counters
 from tests.support.toy_models import diners, locked_box, relay
@@ -195,9 +195,9 @@ def test_a_way_that_the_rules_do_not_confirm_as_the_end_is_an_internal_error(gol
     assert rest is not None
 
     with golden.raises("check", InternalError, "the_box_can_be_opened"):
-        confirm_lost(box, replace(lost, moves=lost.moves[:1]), box.progress[0])
+        confirm_unreachable(box, replace(lost, moves=lost.moves[:1]), box.progress[0])
     with golden.raises("check", InternalError, "the_box_can_be_opened"):
-        confirm_lost(box, lost, replace(box.progress[0], owed=lambda _lid: False))
+        confirm_unreachable(box, lost, replace(box.progress[0], owed=lambda _lid: False))
     with golden.raises("check", InternalError):
         confirm_dead_end(table, replace(stuck, moves=stuck.moves[:1]), rest)
     with golden.raises("check", InternalError):
@@ -276,7 +276,7 @@ def is_broken(model: Model, goal: ProgressGoal) -> bool:
 def test_random_graphs_are_judged_as_every_set_of_states_says(seed: int) -> None:
     model = random_model(seed)
 
-    found = judge(model)
+    found = check_progress(model)
 
     assert [finding.law.verdict == "broken" for finding in found] == [
         is_broken(model, goal) for goal in model.progress
@@ -287,7 +287,7 @@ def test_random_graphs_are_judged_as_every_set_of_states_says(seed: int) -> None
 
 
 def test_the_recorded_graph_has_the_counts_of_the_search() -> None:
-    graph, report = record(fencecore(2, 1, 1)), search(fencecore(2, 1, 1))
+    graph, report = build_graph(fencecore(2, 1, 1)), search(fencecore(2, 1, 1))
 
     assert len(graph.rows) == report.states
     assert len(graph.targets) == report.transitions

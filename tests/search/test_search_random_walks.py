@@ -11,11 +11,11 @@ from malachi_model.checker.report.counterexamples import story
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.simulation import (
+    AcyclicRun,
     Choice,
-    Monitor,
-    Path,
-    Shrinker,
+    WalkMonitor,
     WalkReport,
+    WalkShrinker,
     simulate,
 )
 from malachi_model.checker.search.tables import Tables
@@ -100,25 +100,25 @@ def test_no_single_move_of_a_shrunk_run_can_be_left_out() -> None:
     report = simulate(model, walks=200, steps=500, seed=3)
     assert report.broken is not None
     law = next(law for law in model.laws if law.name == report.broken.name)
-    sentry = Monitor(Tables(model))
+    sentry = WalkMonitor(Tables(model))
     names = [step.name for step in model.steps]
     run = _choices(model, sentry, report)
 
-    again = Shrinker(sentry, law).shrink(run)
+    again = WalkShrinker(sentry, law).shrink(run)
 
     assert [names[step] for step, _ in again] == steps_of(report)
 
 
-def _choices(model: Model, sentry: Monitor, report: WalkReport) -> list[Choice]:
+def _choices(model: Model, sentry: WalkMonitor, report: WalkReport) -> list[Choice]:
     assert report.trace is not None
-    path, names = Path(sentry), [step.name for step in model.steps]
+    path, names = AcyclicRun(sentry), [step.name for step in model.steps]
     for move in report.trace.moves:
         step = names.index(move.step)
         wanted = tuple(move.parts.values())
         for outcome in range(len(path.entries[step])):
-            trial = Path(sentry)
+            trial = AcyclicRun(sentry)
             for choice in (*path.choices, (step, outcome)):
-                trial.go(choice)
+                trial.take_move(choice)
             if tuple(sentry.tables.parts_of(trial.row).values()) == wanted:
                 path = trial
                 break
@@ -126,10 +126,10 @@ def _choices(model: Model, sentry: Monitor, report: WalkReport) -> list[Choice]:
 
 
 def test_a_path_forgets_the_ways_round() -> None:
-    path = Path(Monitor(Tables(counters())))
+    path = AcyclicRun(WalkMonitor(Tables(counters())))
 
     for choice in [(0, 0), (2, 0), (2, 0), (1, 0), (2, 0), (2, 0)]:
-        path.go(choice)
+        path.take_move(choice)
 
     assert path.choices == [(0, 0), (1, 0)]
 

@@ -6,7 +6,7 @@ from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Parts, Step, StepLaw
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.search.traces import all_shortest
+from malachi_model.checker.search.traces import all_shortest_traces
 from tests.support.search_models import below, counters
 from tests.support.toy_models import diners
 
@@ -25,7 +25,7 @@ def steps_of(traces: tuple[Trace, ...]) -> list[list[str]]:
 def test_every_shortest_way_to_a_broken_law_is_found_in_the_order_of_the_steps() -> None:
     model = counters(laws=(below(2),))
 
-    found = all_shortest(model, first_of(search(model).trace), 10)
+    found = all_shortest_traces(model, first_of(search(model).trace), 10)
 
     assert steps_of(found) == [["right up", "right up"]]
 
@@ -34,7 +34,7 @@ def test_ways_that_meet_are_told_one_by_one() -> None:
     law = replace(below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2)
     model = counters(laws=(law,))
 
-    found = all_shortest(model, first_of(search(model).trace), 10)
+    found = all_shortest_traces(model, first_of(search(model).trace), 10)
 
     assert steps_of(found) == [
         ["left up", "left up"],
@@ -50,7 +50,10 @@ def test_no_more_are_told_than_were_asked_for() -> None:
     model = counters(laws=(law,))
     trace = first_of(search(model).trace)
 
-    assert steps_of(all_shortest(model, trace, 2)) == steps_of(all_shortest(model, trace, 9))[:2]
+    assert (
+        steps_of(all_shortest_traces(model, trace, 2))
+        == steps_of(all_shortest_traces(model, trace, 9))[:2]
+    )
 
 
 def one_sided(_step: Step, before: Parts, _after: Parts) -> bool:
@@ -62,7 +65,7 @@ def test_a_step_law_is_broken_by_each_last_step_that_breaks_it() -> None:
     law = StepLaw("even", "T-2", "Only equals swap.", frozenset({"swap"}), one_sided)
     model = counters(step_laws=(law,))
 
-    found = all_shortest(model, first_of(search(model).trace), 10)
+    found = all_shortest_traces(model, first_of(search(model).trace), 10)
 
     assert steps_of(found) == [["left up", "swap"], ["right up", "swap"]]
 
@@ -71,20 +74,20 @@ def test_a_law_that_the_initial_state_breaks_has_one_counterexample() -> None:
     model = counters(laws=(below(0),))
     trace = first_of(search(model).trace)
 
-    assert all_shortest(model, trace, 10) == (trace,)
+    assert all_shortest_traces(model, trace, 10) == (trace,)
 
 
 def test_the_trace_of_a_dead_end_stays_alone() -> None:
     trace = first_of(search(diners()).trace)
 
-    assert all_shortest(diners(), trace, 10) == (trace,)
+    assert all_shortest_traces(diners(), trace, 10) == (trace,)
 
 
 def test_the_defect_of_fencecore_has_several_shortest_traces_of_six_steps() -> None:
     model = fencecore(2, 2, 2, has_defect=True)
     trace = first_of(search(model).trace)
 
-    found = all_shortest(model, trace, 1_000)
+    found = all_shortest_traces(model, trace, 1_000)
 
     assert trace in found
     assert {len(each.moves) for each in found} == {6}

@@ -8,8 +8,8 @@ import networkx as nx
 import pytest
 
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.search.progress import Arrays
-from malachi_model.checker.search.state_graph import record
+from malachi_model.checker.search.progress import EdgeArrays
+from malachi_model.checker.search.state_graph import build_graph
 
 Graph = tuple["array[int]", "array[int]", bytearray, bytearray]
 
@@ -44,7 +44,7 @@ def test_reach_and_components_are_those_of_networkx(seed: int) -> None:
     starts, targets, region, goals = random_graph(seed)
     graph = drawn(starts, targets)
 
-    arrays = Arrays(starts, targets)
+    arrays = EdgeArrays(starts, targets)
 
     found: dict[int, set[int]] = {}
     for state, number in enumerate(arrays.components(region).tolist()):
@@ -55,14 +55,14 @@ def test_reach_and_components_are_those_of_networkx(seed: int) -> None:
         map(sorted, nx.strongly_connected_components(inside))
     )
     reach = {each for goal in graph if goals[goal] for each in (goal, *nx.ancestors(graph, goal))}
-    assert arrays.backward(goals) == bytearray(state in reach for state in graph)
+    assert arrays.can_reach(goals) == bytearray(state in reach for state in graph)
 
 
 @pytest.mark.slow
 def test_ways_within_a_region_are_the_shortest() -> None:
     scope = scope_named("settling")
     assert scope is not None
-    recorded = record(scope.build(), max_depth=9)
+    recorded = build_graph(scope.build(), max_depth=9)
     draw = random.Random(5)
     avoiding, owed = (
         bytearray(draw.random() < share for _ in recorded.rows) for share in (0.9, 0.05)
@@ -75,7 +75,7 @@ def test_ways_within_a_region_are_the_shortest() -> None:
     begins = [state for state in graph if owed[state]]
     graph.add_weighted_edges_from(("begin", state, depth[state] + 1) for state in begins)
 
-    ways = Arrays(recorded.starts, recorded.targets).ways(avoiding, owed, recorded.layers)
+    ways = EdgeArrays(recorded.starts, recorded.targets).find_paths(avoiding, owed, recorded.layers)
 
     expected = nx.single_source_dijkstra_path_length(graph, "begin", weight="weight")
     assert ways.region() == bytearray(state in expected for state in range(len(recorded.rows)))
@@ -91,10 +91,10 @@ def test_a_graph_of_many_edges_is_looked_at_within_seconds() -> None:
     steps = array("l", (n % 6 for n in range(edges)))
     started = time.process_time()
 
-    arrays = Arrays(starts, targets)
+    arrays = EdgeArrays(starts, targets)
     component = arrays.components(bytearray(b"\1" * states))
     fair = arrays.fair(component, steps, frozenset(range(6)))
-    reach = arrays.backward(bytearray(states - 1) + b"\1")
+    reach = arrays.can_reach(bytearray(states - 1) + b"\1")
 
     assert time.process_time() - started < 10
     assert len(fair) == states

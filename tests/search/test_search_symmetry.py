@@ -19,7 +19,7 @@ from malachi_model.checker.search.model import (
     Symmetry,
 )
 from malachi_model.checker.search.report import Limits
-from malachi_model.checker.search.symmetry import Symmetric
+from malachi_model.checker.search.symmetry import SymmetricSearch
 from malachi_model.checker.support.errors import ModelError
 from tests.support.search_models import counters
 
@@ -72,7 +72,7 @@ def trio(most: int = 3, **changes: object) -> Model:
 @pytest.mark.parametrize("model", [fencecore(2, 1, 1), fencecore(2, 1, 2), trio(4)])
 def test_the_states_that_are_searched_stand_for_all_and_no_others(model: Model) -> None:
     whole = search(model, options=WHOLE)
-    reduced = Symmetric(model, Limits())
+    reduced = SymmetricSearch(model, Limits())
 
     reduced.run()
 

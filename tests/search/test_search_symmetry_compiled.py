@@ -9,14 +9,14 @@ import pytest
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.layout import layout_for
-from malachi_model.checker.search.compiled.machinecode import machine_for
+from malachi_model.checker.search.compiled.machinecode import load_kernels
 from malachi_model.checker.search.compiled.memory import load
 from malachi_model.checker.search.compiled.partitions import PARTITIONS, Buffers
-from malachi_model.checker.search.compiled.symmetry import Renaming, SecondBuffers
+from malachi_model.checker.search.compiled.symmetry import RenamingTables, SecondBuffers
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Goal, Guard, Law, Limit, Model, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Limits, Report
-from malachi_model.checker.search.symmetry import Symmetric
+from malachi_model.checker.search.symmetry import SymmetricSearch
 from malachi_model.checker.support.errors import CheckpointError, ModelError
 from tests.support.search_models import line
 
@@ -203,21 +203,21 @@ def test_a_checkpoint_of_other_symmetries_is_refused(tmp_path: Path, golden) -> 
 
 @pytest.mark.parametrize("kind", ["machine code", "Python"])
 def test_the_kernel_turns_rows_into_those_that_stand_for_them(kind: str) -> None:
-    begun = Symmetric(line(), Limits())
+    begun = SymmetricSearch(line(), Limits())
     begun.run()
     layout = layout_for([len(values) for values in begun.tables.values], least_words=2)
     assert layout.words == 2
     rows = [
         random.Random(seed).choice(begun.tables.images(row)) for seed, row in enumerate(begun.rows)
     ]
-    renaming, buffers = Renaming(begun.closed, layout), Buffers(layout.words, len(rows), 1)
+    renaming, buffers = RenamingTables(begun.closed, layout), Buffers(layout.words, len(rows), 1)
     further = SecondBuffers(buffers, layout.words)
-    renaming.catch_up()
+    renaming.add_new_values()
     renaming.attach(buffers.context)
     for number, row in enumerate(rows):
         further.rows[0].put(number * layout.words, layout.row(row))
     buffers.context.view[k.OUT_COUNT] = len(rows)
-    turn = machine_for(layout.words).canonicalise if kind == "machine code" else k.canonicalise
+    turn = load_kernels(layout.words).canonicalise if kind == "machine code" else k.canonicalise
 
     turn(buffers.context.address)
 
@@ -226,4 +226,4 @@ def test_the_kernel_turns_rows_into_those_that_stand_for_them(kind: str) -> None
         for address, count in map(buffers.out, range(PARTITIONS))
         for row in range(count)
     ]
-    assert sorted(found) == sorted(map(begun.tables.standing_for, rows))
+    assert sorted(found) == sorted(map(begun.tables.canonical_state, rows))

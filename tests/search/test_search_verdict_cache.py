@@ -15,12 +15,12 @@ from malachi_model.checker.search import verdict_cache
 from malachi_model.checker.search.cache import FOLDER_VARIABLE
 from malachi_model.checker.search.fingerprints import UnknownValueError
 from malachi_model.checker.search.verdict_cache import (
-    Verdicts,
+    VerdictCache,
     read_verdict,
     remove_oldest,
     write_verdict,
 )
-from malachi_model.checker.support.processes import side_by_side
+from malachi_model.checker.support.processes import map_in_workers
 
 NAME, NONE = "malachi_model.rules", frozenset()
 RULES = """
@@ -128,14 +128,14 @@ def module_of(text, name=NAME):
 
 def loaded(text):
     module = module_of(text)
-    return module, Verdicts(module.rule, (f"{NAME}.",))
+    return module, VerdictCache(module.rule, (f"{NAME}.",))
 
 
 def checked(text):
     """What the rule returns, and whether that was cached. A cached result has to be the same."""
     module, found = loaded(text)
     stored = found.read(found.key(None))
-    with found.watching():
+    with found.recording_calls():
         answer = module.rule()
         assert found.write(found.key(None), answer) is None
     assert stored in {None, answer}
@@ -165,7 +165,7 @@ def test_a_watched_function_keeps_its_signature_and_gets_its_code_back():
     module, found = loaded(RULES)
     before = signature(module.helper), module.unused.__code__
 
-    with found.watching():
+    with found.recording_calls():
         during = signature(module.helper)
         assert module.helper(by_name=1) == (108, 109, 1, 111)
 
@@ -274,8 +274,8 @@ def test_nothing_is_stored_once_a_rule_has_left_state_for_the_next_search(
 ):
     module, found = loaded(f"{top}\ndef rule():\n {body}")
 
-    with found.watching():
-        assert found.doubt() is None
+    with found.recording_calls():
+        assert found.why_uncacheable() is None
         module.rule()
         reason = found.write(found.key(None), "holds")
 
@@ -287,7 +287,7 @@ def test_a_memo_of_the_rules_is_empty_when_the_next_search_begins():
     module, found = loaded("import functools\n@functools.cache\ndef rule(_): return []")
     module.rule(0).append(1)
 
-    found.forget()
+    found.clear_memos()
 
     assert module.rule(0) == []
 
@@ -307,23 +307,23 @@ def test_a_key_covers_what_its_value_reaches_whatever_was_asked_for_before():
 
 def test_the_key_covers_any_folder_of_the_checker_and_the_libraries(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
-    keys = [Verdicts(None).key(None)]
+    keys = [VerdictCache(None).key(None)]
     (tmp_path / "new").mkdir()
     for name, text in (("new/a.py", "A = 0"), ("new/a.py", "A = 1"), ("numpy-9.dist-info", "")):
         (tmp_path / name).write_text(text)
-        keys.append(Verdicts(None).key(None))
+        keys.append(VerdictCache(None).key(None))
 
     assert len(set(keys)) == 4
 
 
 def test_the_key_stays_when_an_unrelated_package_is_installed(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
-    before = Verdicts(None).key(None)
+    before = VerdictCache(None).key(None)
 
     for name in ("six-1.16.0", "pytest-99", "numpydoc-1.8"):
         (tmp_path / f"{name}.dist-info").mkdir()
 
-    assert Verdicts(None).key(None) == before
+    assert VerdictCache(None).key(None) == before
 
 
 @pytest.mark.slow
@@ -353,7 +353,7 @@ def test_nothing_is_stored_if_the_checker_was_saved_during_the_run(tmp_path, mon
     (tmp_path / "a.py").touch()
     monkeypatch.setattr(verdict_cache, "STARTED", 0)
 
-    golden("check", Verdicts(None).write("key", "holds"))
+    golden("check", VerdictCache(None).write("key", "holds"))
 
 
 def test_a_damaged_file_is_never_believed_and_is_written_anew(folder):
@@ -384,7 +384,7 @@ def test_processes_that_write_one_file_at_once_never_read_a_wrong_report(monkeyp
             found.update(read_verdict("key", {str(number)}) or ())
         return found
 
-    assert dict(side_by_side(work, range(3), 3)) == {0: {0}, 1: {1}, 2: {2}}
+    assert dict(map_in_workers(work, range(3), 3)) == {0: {0}, 1: {1}, 2: {2}}
 
 
 def test_the_files_that_were_used_last_are_kept(folder, monkeypatch):

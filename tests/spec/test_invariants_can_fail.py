@@ -4,13 +4,13 @@ import re
 
 import pytest
 
-from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.defects.defects import DEFECTS, UNNUMBERED
 from malachi_model.checker.model.defects.harms import HARMS
 from malachi_model.checker.model.defects.seeding import Defect, judged_by
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
 from malachi_model.checker.model.invariants.bindings import all_invariants
-from malachi_model.checker.model.scopes.naming import parsed
+from malachi_model.checker.model.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.breadth_first import search
@@ -48,8 +48,8 @@ def test_a_law_notices_a_change_that_has_no_number(change: Defect) -> None:
 
 def test_every_fault_is_recorded_in_a_world_of_the_default_check() -> None:
     """`bench.faults_in_raft` searches each in the default scope of that world."""
-    worlds = {parsed(scope.name).world for scope in DEFAULT}
-    default = {each.name for each in SCOPES if parsed(each.name).world in worlds}
+    worlds = {parse_name(scope.name).world for scope in DEFAULT}
+    default = {each.name for each in SCOPES if parse_name(each.name).world in worlds}
 
     elsewhere = {defect.name for defect in DEFECTS if defect.scope not in default}
 
@@ -74,7 +74,7 @@ def test_a_finding_shows_at_its_known_length(finding: Finding) -> None:
 
     assert report.trace is not None
     assert (report.trace.law.name, len(report.trace.moves)) == (finding.law, finding.steps)
-    assert verdict_of(report.trace, World(finding.scope, finding=finding.name)) == "as expected"
+    assert verdict_of(report.trace, Setup(finding.scope, finding=finding.name)) == "as expected"
 
 
 def test_every_tempting_law_is_a_finding() -> None:

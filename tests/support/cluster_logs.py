@@ -14,27 +14,31 @@ from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.histories.history_judge import judge as judge_history
 from malachi_model.checker.observe.logs.lines import events_in
 from malachi_model.checker.observe.logs.log_format import KINDS
-from malachi_model.checker.observe.logs.log_judge import Judge, judge_events
-from malachi_model.checker.observe.logs.log_report import Report
-from malachi_model.checker.observe.logs.segment_facts import Facts, lasting_losses, open_losses
+from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.logs.segment_facts import (
+    SegmentFacts,
+    permanent_losses,
+    provisional_losses,
+)
 from malachi_model.checker.observe.simulation.actions import Actions
 from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
-from malachi_model.checker.observe.simulation.event_log import Unlogged, log_of
-from malachi_model.checker.observe.simulation.implementations import BROKERS, Local
-from malachi_model.checker.observe.simulation.run_types import Called, Entry, Stored
+from malachi_model.checker.observe.simulation.event_log import Unlogged, event_log_lines
+from malachi_model.checker.observe.simulation.implementations import BROKERS, LocalMember
+from malachi_model.checker.observe.simulation.run_types import CallRecord, PlaneEntry, StoreStep
 from malachi_model.checker.observe.simulation.schedule import (
     Dice,
-    Settings,
+    SeedSettings,
     Shape,
-    drawn,
+    draw_actions,
     schedule_of,
 )
 from malachi_model.checker.observe.simulation.seeded_run import (
-    begin,
     create_topics,
     history_of,
     open_frontends,
     play,
+    start_action,
 )
 from malachi_model.reference import store
 from malachi_model.spec.commands import (
@@ -52,7 +56,7 @@ HIGH = 2**63 - 2**32
 def run_of(seed, faulty=None, **shape):
     """A run whose first frontend may be a defective broker."""
     schedule = schedule_of(str(seed), Shape(**shape))
-    return play(schedule, [Local(faulty), *[Local()] * (schedule.shape.frontends - 1)])
+    return play(schedule, [LocalMember(faulty), *[LocalMember()] * (schedule.shape.frontends - 1)])
 
 
 def departing(faulty, **shape):
@@ -72,8 +76,8 @@ def stored(name):
 
 def judged(lines):
     """The report on a log, whose lines are objects."""
-    report = Report()
-    judge_events(events_in(map(write_line, lines), report), Judge(report))
+    report = LogReport()
+    judge_events(events_in(map(write_line, lines), report), EventLogJudge(report))
     return report
 
 
@@ -122,18 +126,18 @@ def outside_the_log(run):
 
     for step in run.steps:
         match step:
-            case Called(op="produce"):
+            case CallRecord(op="produce"):
                 taken = [each[:2] for each in step.effects if isinstance(each.answer, Appended)]
                 told += [(batch.segment, got.last, batch.records) for batch, got in taken]
-            case Stored():
+            case StoreStep():
                 copies[step.segment_id, step.broker] = step.log
-            case Entry(command=RegisterSegment(_, one, replicas, start), reply=Ok()):
+            case PlaneEntry(command=RegisterSegment(_, one, replicas, start), reply=Ok()):
                 listed[one] = [start, inf, replicas[0]]
-            case Entry(command=SealSegment(one, length), reply=Ok()):
+            case PlaneEntry(command=SealSegment(one, length), reply=Ok()):
                 listed[one][1] = listed[one][0] + length
-            case Entry(command=SetSegmentReplicas(one, (primary, *_)), reply=Ok()):
+            case PlaneEntry(command=SetSegmentReplicas(one, (primary, *_)), reply=Ok()):
                 listed[one][2] = primary
-            case Entry(command=DeleteSegment(one), reply=Ok()):
+            case PlaneEntry(command=DeleteSegment(one), reply=Ok()):
                 close(one)
     for one in list(listed):
         close(one)
@@ -156,9 +160,9 @@ def has_emptied_a_range(run):
     listed = set()
     for step in run.steps:
         match step:
-            case Entry(command=RegisterSegment(_, one), reply=Ok()):
+            case PlaneEntry(command=RegisterSegment(_, one), reply=Ok()):
                 listed.add(one)
-            case Entry(command=DeleteSegment(one), reply=Ok()):
+            case PlaneEntry(command=DeleteSegment(one), reply=Ok()):
                 listed.remove(one)
                 if all(each.range_id != one.range_id for each in listed):
                     return True
@@ -177,7 +181,7 @@ def run_with_holes(seed):
     )
     kinds = random.sample(list(KINDS), random.choice((13, 13, 12, 12, 11, 9, 6, 3)))
     skew = random.choice((0, 5, 50, 500, 5000))
-    header, *events, footer = log_of(run, kinds, skew, has_stamps=random.random() < 0.9)
+    header, *events, footer = event_log_lines(run, kinds, skew, has_stamps=random.random() < 0.9)
     whole = len(events)
     if random.random() < 0.25:
         events = events[random.randint(0, whole // 2) :]
@@ -206,10 +210,10 @@ def logs_to_cut(seed):
         if not skew:
             others = ["append", "fence", "copy", "seal", "read"]
             kinds = ["command", "produce", *random.sample(others, random.randint(0, 4))]
-        header, *events, _ = log_of(run, kinds, skew, has_stamps=False)
+        header, *events, _ = event_log_lines(run, kinds, skew, has_stamps=False)
         begin = random.choice((0, 0, random.randint(0, len(events) // 2)))
         logs.append([header, *events[begin:]])
-    header, *events, _ = log_of(run, KINDS, random.choice((0, 50)), has_stamps=False)
+    header, *events, _ = event_log_lines(run, KINDS, random.choice((0, 50)), has_stamps=False)
     nodes = sorted({each["node"] for each in events})
     random.shuffle(nodes)
     late = random.choice([each["node"] for each in events if each["event"] in {"command", "copy"}])
@@ -225,8 +229,8 @@ def first_alarming_cut(lines):
     To judge each prefix anew would take hundreds of times as long. So one judge reads the log, and
     a prefix is judged only where that judge holds a loss or a claim of which it has no doubt.
     """
-    report = Report()
-    judge = Judge(report)
+    report = LogReport()
+    judge = EventLogJudge(report)
     for event in events_in(map(write_line, lines), report):
         judge.take(event)
         if report.impossible or report.harm or has_verdict(judge.segments, report.margin):
@@ -240,18 +244,18 @@ def has_verdict(segments, margin):
     """Whether the end of the log would turn something that waits into an alarm."""
     known, claims = segments._facts, segments._claims  # noqa: SLF001
     for one, facts in known.items():
-        loss = next(chain(lasting_losses(facts, margin), open_losses(facts)), None)
-        if loss and not segments._unknown(one, facts, loss):  # noqa: SLF001
+        loss = next(chain(permanent_losses(facts, margin), provisional_losses(facts)), None)
+        if loss and not segments._why_undecided(one, facts, loss):  # noqa: SLF001
             return True
-    waiting = ((each, known.get(each.segment_id, Facts())) for each in claims)
-    return any(not (segments._is_supported(*one) or segments._doubt(*one)) for one in waiting)  # noqa: SLF001
+    waiting = ((each, known.get(each.segment_id, SegmentFacts())) for each in claims)
+    return any(not (segments._is_supported(*one) or segments._why_unsure(*one)) for one in waiting)  # noqa: SLF001
 
 
 def endless_log(segments):
     """The log of one cluster that never ends. Retention keeps so many segments, near 2^63."""
     shape = Shape(faults=("delay", "lose", "restart"))
-    schedule = replace(schedule_of("1", shape), settings=Settings(1, 3, 40, False, 0.04))
-    cluster, root = DetailedSimulation(schedule, [Local()] * 3), RangeId("t", 0)
+    schedule = replace(schedule_of("1", shape), settings=SeedSettings(1, 3, 40, False, 0.04))
+    cluster, root = DetailedSimulation(schedule, [LocalMember()] * 3), RangeId("t", 0)
     create_topics(cluster)
     for number in range(segments):
         one, start = SegmentId(root, number), HIGH + number
@@ -262,22 +266,22 @@ def endless_log(segments):
     open_frontends(cluster)
     cluster.judge = lambda *_, **__: cluster.facts.clear()  # the observer's notes would only grow
     actions = Actions(cluster)
-    yield next(log_of(cluster.run))
+    yield next(event_log_lines(cluster.run))
     yield from numbered(each for seed in count() for each in go_on(actions, seed, segments))
 
 
 def go_on(actions, seed, segments):
     """The events of some more actions, of which the cluster then keeps nothing."""
     cluster, run = actions.cluster, actions.cluster.run
-    for action in drawn(Dice(seed), run.schedule.shape, 40, cluster.time):
+    for action in draw_actions(Dice(seed), run.schedule.shape, 40, cluster.time):
         if action.name not in {"split", "merge", "history"}:
             cluster.advance(action.at)
-            begin(actions, action)
+            start_action(actions, action)
     for one in sorted(actions.listed.segments)[:-segments]:
         cluster.apply(DeleteSegment(one))
         cluster.remove(one, sorted(cluster.copies(one)))
-    cluster.write_down(is_in_call=False)
-    _, *events, _ = log_of(run)
+    cluster.flush_changes(is_in_call=False)
+    _, *events, _ = event_log_lines(run)
     cluster.world = replace(cluster.world, told=None)
     for kept in (run.steps, run.seen, run.acknowledged):
         kept.clear()

@@ -7,14 +7,14 @@ from typing import BinaryIO
 
 from malachi_model.checker.conform.channel import AnswerFun, DueFun, InProcess
 from malachi_model.checker.conform.messages import BYE, Level, Limits, Message
-from malachi_model.checker.conform.mismatches import Finding
+from malachi_model.checker.conform.mismatches import CallMismatch
 from malachi_model.checker.conform.pipes_and_sockets import Streams
-from malachi_model.checker.conform.reports.summary import claim_of
+from malachi_model.checker.conform.reports.summary import format_claim
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter, serve
-from malachi_model.checker.conform.session import Session, greet
-from malachi_model.checker.conform.steps import Call, Step, ViewOf
+from malachi_model.checker.conform.session import AdapterSession, greet
+from malachi_model.checker.conform.steps import BrokerCall, Step, ViewOf
 from malachi_model.checker.conform.suite_run import run_one
-from malachi_model.checker.model.calls.environment import Mode, world_of
+from malachi_model.checker.model.calls.environment import Mode, new_backend
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Record
 
@@ -44,7 +44,7 @@ class Wired:
 
     def close(self) -> None:
         """Say goodbye."""
-        self._streams.tell(BYE)
+        self._streams.notify(BYE)
         self._thread.join()
         for file in self._files:
             file.close()
@@ -59,7 +59,7 @@ class Wired:
             serve(adapter, heard, said)
 
 
-def opened(broker: str = "f1", **options: object) -> Call:
+def opened(broker: str = "f1", **options: object) -> BrokerCall:
     """A broker is opened on the control plane."""
     given: dict[str, object] = {
         "brokers": ("b1", "b2", "b3"),
@@ -71,18 +71,18 @@ def opened(broker: str = "f1", **options: object) -> Call:
         "placement_policy": "hard",
         "view": ViewOf(),
     }
-    return Call(broker, "open", {**given, **options})
+    return BrokerCall(broker, "open", {**given, **options})
 
 
-def created(topic: str = "t", bits: int = 4) -> Call:
+def created(topic: str = "t", bits: int = 4) -> BrokerCall:
     """A topic is created."""
-    return Call("f1", "create_topic", {"topic": topic, "bits": bits})
+    return BrokerCall("f1", "create_topic", {"topic": topic, "bits": bits})
 
 
-def produced(*keys: bytes, op: str = "produce", broker: str = "f1") -> Call:
+def produced(*keys: bytes, op: str = "produce", broker: str = "f1") -> BrokerCall:
     """Records with these keys are produced."""
     records = tuple(Record(key, b"value") for key in keys)
-    return Call(broker, op, {"topic": "t", "records": records})
+    return BrokerCall(broker, op, {"topic": "t", "records": records})
 
 
 def judged(
@@ -90,15 +90,15 @@ def judged(
     adapter: ReferenceAdapter | None = None,
     mode: Mode = "authoritative",
     level: Level = "L3",
-) -> Finding | None:
+) -> CallMismatch | None:
     """What comes of steps against an adapter in this process."""
     channel = InProcess(adapter or reference_adapter())
-    return Session(channel, greet(channel, QUICK), world_of(mode), level).run(steps)
+    return AdapterSession(channel, greet(channel, QUICK), new_backend(mode), level).run(steps)
 
 
 def claim(results):
     """What results show, by profile."""
-    return claim_of((each.level, each.lacks or each.scenario.spoken_for) for each in results)
+    return format_claim((each.level, each.lacks or each.scenario.spoken_for) for each in results)
 
 
 def run_all(bench, scenarios, level, *, shrink=True):

@@ -67,7 +67,9 @@ def simulated(manager):
 
 
 def _started(generation, wanted):
-    return servers.started(servers.Wanted(generation, **{"login": ("app", SECRET), **wanted}))
+    return servers.running_demo(
+        servers.DemoSettings(generation, **{"login": ("app", SECRET), **wanted})
+    )
 
 
 def listening(generation="G1", **wanted):
@@ -155,9 +157,9 @@ class Wire:
         """The fields of the next frame, or its error."""
         _, code, payload = frames.split(frames.RESPONSE, self.frame()[4:])
         return (
-            frames.decoded(frames.ERROR, payload)["reason"]
+            frames.decode_payload(frames.ERROR, payload)["reason"]
             if code
-            else frames.decoded(layout, payload)
+            else frames.decode_payload(layout, payload)
         )
 
     def ask(self, key, **fields):

@@ -10,8 +10,8 @@ effects. It answers the new frontend and the reply.
 from dataclasses import replace
 from functools import partial
 
-from malachi_model.checker.conform.faulty import BOTH, HEALS, PRODUCES, seen
-from malachi_model.checker.model.calls.calls import Passing
+from malachi_model.checker.conform.faulty import BOTH, HEALS, PRODUCES, broker_with_bug
+from malachi_model.checker.model.calls.calls import Forwarder
 from malachi_model.reference import ranges
 from malachi_model.spec.commands import SealSegment
 from malachi_model.spec.maps import Map
@@ -21,7 +21,9 @@ from malachi_model.spec.vocabulary import Cursor, Page
 
 def broker(name, mistake, *calls):
     title = mistake.__name__.upper().replace("_", "-")
-    return seen(name, title, calls, lambda call: partial(mistake, call), sentence=mistake.__doc__)
+    return broker_with_bug(
+        name, title, calls, lambda call: partial(mistake, call), sentence=mistake.__doc__
+    )
 
 
 def with_options(call, front, args, effects, **options):
@@ -49,7 +51,7 @@ def failure_acknowledged(call, front, args, effects):
         reply = effects.replicate(dispatch)
         return Appended(dispatch.last) if isinstance(reply, Failed) else reply
 
-    return call(front, args, Passing(effects, replicate=replicate))
+    return call(front, args, Forwarder(effects, replicate=replicate))
 
 
 def block_end_inclusive(call, front, args, effects):
@@ -70,7 +72,7 @@ def end_sealed_as_length(call, front, args, effects):
     def command(view, request):
         return effects.command(view, replace(request, length=args["end_offset"]))
 
-    return call(front, args, Passing(effects, command=command))
+    return call(front, args, Forwarder(effects, command=command))
 
 
 def seal_clears_all_rolls(call, front, args, effects):

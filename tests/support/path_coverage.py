@@ -5,7 +5,7 @@ from itertools import combinations
 
 from bench.scene_cases import domain_of
 from malachi_model.checker.prove.integers import Atom
-from malachi_model.checker.prove.paths import Path
+from malachi_model.checker.prove.paths import CodePath
 from malachi_model.checker.prove.solving import Clause, Solver, Values
 
 
@@ -17,7 +17,7 @@ def outside(domain: Iterable[Atom], conditions: Sequence[Clause]) -> Values | No
     solver.push(tuple(domain))
     for clause in conditions:
         solver.push(*((atom.negated,) for atom in clause))
-    return solver.fulfilled()
+    return solver.satisfying_values()
 
 
 def shared(domain: Iterable[Atom], conditions: Sequence[Clause]) -> tuple[int, int] | None:
@@ -30,7 +30,7 @@ def shared(domain: Iterable[Atom], conditions: Sequence[Clause]) -> tuple[int, i
     solver = Solver()
     solver.push(tuple(domain))
     for one, other in pairs:
-        if solver.fulfilled(*conditions[one], *conditions[other]) is not None:
+        if solver.satisfying_values(*conditions[one], *conditions[other]) is not None:
             return one, other
     return None
 
@@ -41,13 +41,13 @@ def _may_meet(conditions: Sequence[Clause], pair: tuple[int, int]) -> bool:
     return not any(atom.negated in other for atom in one)
 
 
-def uncovered(paths: Iterable[Path[object]]) -> Mapping[str, int] | None:
+def uncovered(paths: Iterable[CodePath[object]]) -> Mapping[str, int] | None:
     """Integers that none of these paths is for; none where they are for all of the domain."""
     some = tuple(paths)
     return outside(domain_of(some), [path.condition for path in some])
 
 
-def overlapping(paths: Iterable[Path[object]]) -> tuple[int, int] | None:
+def overlapping(paths: Iterable[CodePath[object]]) -> tuple[int, int] | None:
     """Two of these paths that are for the same integers; none where none are."""
     some = tuple(paths)
     return shared(domain_of(some), [path.condition for path in some])

@@ -6,12 +6,12 @@ It is the reference with other reads, a mended heal, and the mistakes that were 
 from dataclasses import replace
 
 from malachi_model.checker.conform.faulty import (
-    no_replicas_crashes,
+    crash_without_replicas,
+    hide_unknown_loss,
     stuck_before_empty,
-    unknown_loss_unsaid,
 )
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
-from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Passing, Run
+from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Forwarder, Run
 from malachi_model.checker.model.calls.operations import OPERATIONS, Operation, operation_with
 from malachi_model.checker.model.findings.remedies import head_moved_by_what_took
 from malachi_model.reference import rolling
@@ -25,7 +25,7 @@ PRODUCES = ("produce", "produce_plan")
 HISTORY = 1000
 
 
-class Careful(Passing):
+class Careful(Forwarder):
     """Asks for a whole page, or for all that is known to be there, and cuts it afterwards.
 
     An end below what is known to be stored is believed only once every replica has answered it.
@@ -92,11 +92,11 @@ def gone_segment_stays_owed(front: Frontend, args: Arguments, effects: Effects) 
 
 def newest() -> ReferenceAdapter:
     """The broker, ready to be judged."""
-    runs: dict[str, Run] = {op: no_replicas_crashes(OPERATIONS[op].run) for op in PRODUCES}
+    runs: dict[str, Run] = {op: crash_without_replicas(OPERATIONS[op].run) for op in PRODUCES}
     for op in READS:
-        runs[op] = no_replicas_crashes(careful(OPERATIONS[op].run))
+        runs[op] = crash_without_replicas(careful(OPERATIONS[op].run))
     runs["read"] = nothing_asked_for(stuck_before_empty(runs["read"]))
-    runs["read_consume"] = stuck_before_empty(unknown_loss_unsaid(runs["read_consume"]))
+    runs["read_consume"] = stuck_before_empty(hide_unknown_loss(runs["read_consume"]))
     runs |= {op: healed(op) for op in ("apply_heal", "apply_heal_reply")}
     runs["record_fence"] = gone_segment_stays_owed
     calls: dict[str, Operation] = {

@@ -11,10 +11,10 @@ from itertools import permutations
 
 from malachi_model.checker.model.cluster.open_search import OpenSpace
 from malachi_model.checker.model.cluster.stepping import Stepper
-from malachi_model.checker.model.scopes.naming import rules_of, world_named
+from malachi_model.checker.model.scopes.naming import rules_of, settings_named
 from malachi_model.checker.prove.durability import invariant
-from malachi_model.checker.prove.durability.invariant import NO_COPY, Copy, History
-from malachi_model.checker.prove.durability.scenes import premise_of
+from malachi_model.checker.prove.durability.invariant import NO_COPY, BrokerCopy, Lifetime
+from malachi_model.checker.prove.durability.scenes import precondition_of
 from malachi_model.checker.prove.durability.symbols import entry_of, number_of, numbers_of
 from malachi_model.reference.vnodes import merged
 from malachi_model.spec.commands import DeleteSegment, SealSegment, SetSegmentReplicas
@@ -22,7 +22,7 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended
 from malachi_model.spec.vocabulary import Dispatch, Roll
 
-NEVER = History(0, False, 0, (1, 2, 3), 0, 0, False, 0, False, False, (1, 2, 3), 0, None)
+NEVER = Lifetime(0, False, 0, (1, 2, 3), 0, 0, False, 0, False, False, (1, 2, 3), 0, None)
 
 
 def is_in_scope(task):
@@ -54,7 +54,7 @@ def after_a_step(past, control, disks):
 
 def with_copies(past, disks, segment_id):
     copies = {
-        number_of(broker): Copy(True, log.start, log.end, log.fenced)
+        number_of(broker): BrokerCopy(True, log.start, log.end, log.fenced)
         for broker, log in disks.get(segment_id, {}).items()
     }
     return replace(past.get(segment_id, NEVER), copy_at=lambda each: copies.get(each, NO_COPY))
@@ -64,7 +64,7 @@ def of_cluster(past, control, disks):
     """Yield each part of the invariant that is about the log and the copies, with its value."""
     known = {each: with_copies(past, disks, each) for each in {*past, *disks}}
     for segment_id, it in known.items():
-        yield from invariant.of_segment(it, numbers_of(disks.get(segment_id, ())))
+        yield from invariant.segment_facts(it, numbers_of(disks.get(segment_id, ())))
         newest = known[max(each for each in known if each.range_id == segment_id.range_id)]
         yield applied(invariant.the_newest_segment_stays_listed, it, newest)
         for log in disks.get(segment_id, {}).values():
@@ -126,7 +126,7 @@ def of_message(task):
             yield from of_roll(each)
             yield from ((answered, each.segment_id, number_of(each.primary), e) for e in rest[:1])
         elif isinstance(each, SealSegment | SetSegmentReplicas | DeleteSegment):
-            part, *given = premise_of(each)
+            part, *given = precondition_of(each)
             yield part, each.segment_id, *given
     if task.name in {"next_copy", "decide_failover"}:
         for segment_id, answer in task.given[-1]:
@@ -135,7 +135,7 @@ def of_message(task):
 
 def judge_search(name, **settings):
     """Return the number of states, how often each part was judged, and the parts that broke."""
-    world = world_named(name)
+    world = settings_named(name)
     script = replace(world.script, **settings)
     space = OpenSpace(script, world.faults, Stepper(script.setup, rules_of(name)))
     judged, broken, step = Counter(), set(), cache(after_a_step)

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from malachi_model.checker.model.cases.recordings import Trace, case_of_recording
+from malachi_model.checker.model.cases.recordings import Recording, case_of_recording
 
 
 def case_expecting(path):
@@ -19,7 +19,7 @@ def case_expecting(path):
 
 def expectations(path):
     """What was recorded of each call, as far as it is not as it was shown last."""
-    trace = Trace(path)
+    trace = Recording(path)
     trace.header()
     states, shown = {}, {"plane": {}, "store": {}}
     for call in trace.calls():

@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 
 from malachi_model.checker.prove.paths import Draw, Explorer, Value
-from malachi_model.checker.prove.proving import Obligation, Refuted
-from malachi_model.checker.prove.stand_ins import measuring
+from malachi_model.checker.prove.proving import Obligation, StepCounterexample
+from malachi_model.checker.prove.stand_ins import symbolic_lengths
 
 
 class Narrowed:
@@ -22,10 +22,10 @@ class Narrowed:
         return options[self.picks[name]] if name in self.picks else self.draw.pick(name, options)
 
 
-def refuted(stage: Obligation, law: str, picks: Mapping[str, int]) -> Refuted:
+def refuted(stage: Obligation, law: str, picks: Mapping[str, int]) -> StepCounterexample:
     """The first integers with which a law is false, among some shapes."""
     explorer = Explorer()
-    with measuring():
+    with symbolic_lengths():
         paths = explorer.paths(lambda: tuple(stage(Narrowed(explorer, picks))))
         for path in paths:
             claims = (each for taken in path.outcome for each in taken.claims)
@@ -33,5 +33,7 @@ def refuted(stage: Obligation, law: str, picks: Mapping[str, int]) -> Refuted:
                 for branch in explorer.branches(claim.holds):
                     if not branch.outcome:
                         paths.close()
-                        return Refuted({**path.picks, **branch.picks, **picks}, branch.witness)
+                        return StepCounterexample(
+                            {**path.picks, **branch.picks, **picks}, branch.witness
+                        )
     raise AssertionError(f"{law} is proved")

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from malachi_model.checker.support.differences import ABSENT, Difference, differences, shown
+from malachi_model.checker.support.differences import ABSENT, PathChange, differences, shown
 from malachi_model.reference.hashing import position_of
 from malachi_model.spec.maps import Map
 
@@ -34,21 +34,21 @@ def test_a_difference_is_named_by_its_whole_path() -> None:
     found = differences(before, after)
 
     assert found == (
-        Difference("edges[1].end", 2, 5),
-        Difference("owners[t][a]", "a", ABSENT),
-        Difference("owners[t][b]", ABSENT, "b"),
-        Difference("owners[u]", frozenset(), ABSENT),
-        Difference("owners[v]", ABSENT, frozenset()),
+        PathChange("edges[1].end", 2, 5),
+        PathChange("owners[t][a]", "a", ABSENT),
+        PathChange("owners[t][b]", ABSENT, "b"),
+        PathChange("owners[u]", frozenset(), ABSENT),
+        PathChange("owners[v]", ABSENT, frozenset()),
     )
 
 
 def test_a_longer_tuple_differs_where_the_shorter_ends() -> None:
-    assert differences((1,), (1, 2), "cp") == (Difference("cp[1]", ABSENT, 2),)
+    assert differences((1,), (1, 2), "cp") == (PathChange("cp[1]", ABSENT, 2),)
 
 
 def test_values_of_two_kinds_differ_as_a_whole() -> None:
-    assert differences(1, True, "x") == (Difference("x", 1, True),)
-    assert differences(Edge(0, 1), (0, 1), "x") == (Difference("x", Edge(0, 1), (0, 1)),)
+    assert differences(1, True, "x") == (PathChange("x", 1, True),)
+    assert differences(Edge(0, 1), (0, 1), "x") == (PathChange("x", Edge(0, 1), (0, 1)),)
 
 
 def test_a_value_is_shown_the_same_whatever_the_order_it_was_built_in() -> None:

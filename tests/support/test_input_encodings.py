@@ -15,14 +15,14 @@ from malachi_model.checker.support.inputs import (
     STRICT,
     WHOLE,
     UnreadableError,
-    patient_value_of,
+    parse_line,
+    parse_strictly,
+    parse_toml,
     read_batches,
+    read_json_lines,
     read_lines,
     read_text,
     read_toml,
-    read_values,
-    toml_of,
-    value_of,
 )
 
 SPELLINGS = {
@@ -72,7 +72,7 @@ def test_json_lines_say_the_same_in_every_spelling(
     written = [json.dumps(one, ensure_ascii=is_ascii, separators=separators) for one in lines]
     path = put(tmp_path, SPELLINGS[spelling]("".join(f"{line}\n" for line in written)))
 
-    found = list(read_values(path, decoder))
+    found = list(read_json_lines(path, decoder))
 
     assert [value for _, value, _ in found] == lines
     step = 3 if spelling == "blank lines" else 1
@@ -91,7 +91,7 @@ def test_a_file_of_many_blocks_is_read_whole(tmp_path: Path, spelling: str) -> N
     lines = [{"n": n, "text": "ä" * 300} for n in range(CHUNK // 100)]
     text = "".join(json.dumps(line, ensure_ascii=False) + "\n" for line in lines)
 
-    found = read_values(put(tmp_path, SPELLINGS[spelling](text)))
+    found = read_json_lines(put(tmp_path, SPELLINGS[spelling](text)))
 
     assert [value for _, value, _ in found] == lines
 
@@ -109,7 +109,7 @@ def test_the_quick_decoder_says_what_the_patient_one_says(
     line: str, decoder: json.JSONDecoder
 ) -> None:
     said = []
-    for read in (value_of, patient_value_of):
+    for read in (parse_line, parse_strictly):
         try:
             said.append(json.dumps(read(line.encode(), decoder)))
         except UnreadableError as error:
@@ -133,7 +133,7 @@ def test_what_is_no_json_is_named_with_its_line(
     tmp_path: Path, content: bytes, line: int, golden
 ) -> None:
     with pytest.raises(UnreadableError) as error:
-        list(read_values(put(tmp_path, content), longest=198))
+        list(read_json_lines(put(tmp_path, content), longest=198))
 
     assert error.value.line == line
     golden("run", error.value)
@@ -154,7 +154,7 @@ def test_what_is_no_toml_is_named_with_its_line(tmp_path: Path, content: bytes, 
     with pytest.raises(UnreadableError) as error:
         read_toml(path)
 
-    golden("run", error.value.located(path), path)
+    golden("run", error.value.with_location(path), path)
 
 
 @anywhere
@@ -194,17 +194,17 @@ def test_what_is_not_there_is_named(tmp_path: Path, golden) -> None:
 def test_any_bytes_are_read_or_refused(tmp_path: Path, content: bytes) -> None:
     path = put(tmp_path, content)
 
-    for read in (read_toml, lambda path: list(read_values(path))):
+    for read in (read_toml, lambda path: list(read_json_lines(path))):
         with suppress(UnreadableError):
             read(path)
 
 
 def test_a_number_that_ends_in_a_point_and_a_zero_is_whole() -> None:
-    numbers = value_of(b"[1.0, 1e3, -0.0, 1.5, 1e300, 7]")
+    numbers = parse_line(b"[1.0, 1e3, -0.0, 1.5, 1e300, 7]")
 
     assert json.dumps(numbers) == "[1, 1000, 0, 1.5, 1e+300, 7]"
 
 
 def test_a_text_that_ends_too_early_is_named() -> None:
     with pytest.raises(UnreadableError, match="not TOML"):
-        toml_of('a = "')
+        parse_toml('a = "')

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from malachi_model.checker.support.exits import Exit, explained
-from malachi_model.checker.support.processes import REQUEST, EndedError, side_by_side
+from malachi_model.checker.support.exits import Exit, error_line
+from malachi_model.checker.support.processes import REQUEST, WorkerDiedError, map_in_workers
 
 
 @pytest.fixture
@@ -31,14 +31,14 @@ def children() -> set[int]:
 def test_every_task_is_answered_once(count: int) -> None:
     tasks = range(100, 100 + count)
 
-    answers = dict(side_by_side(lambda task: task * task, tasks, workers=2))
+    answers = dict(map_in_workers(lambda task: task * task, tasks, workers=2))
 
     assert answers == {index: task * task for index, task in enumerate(tasks)}
 
 
 @pytest.mark.usefixtures("_as_if_alone")
 def test_two_workers_are_two_other_processes() -> None:
-    pids = dict(side_by_side(lambda _: os.getpid(), range(4), workers=2))
+    pids = dict(map_in_workers(lambda _: os.getpid(), range(4), workers=2))
 
     assert len(set(pids.values())) == 2
     assert os.getpid() not in pids.values()
@@ -47,7 +47,7 @@ def test_two_workers_are_two_other_processes() -> None:
 def test_a_process_with_threads_does_the_work_itself(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(threading, "active_count", lambda: 3)
 
-    pids = dict(side_by_side(lambda _: os.getpid(), range(3), workers=2))
+    pids = dict(map_in_workers(lambda _: os.getpid(), range(3), workers=2))
 
     assert set(pids.values()) == {os.getpid()}
 
@@ -57,7 +57,7 @@ def test_what_a_worker_raises_is_raised_here_and_no_worker_stays() -> None:
     before = children()
 
     with pytest.raises(ZeroDivisionError):
-        list(side_by_side(lambda task: 1 // task, [2, 1, 0, 3], workers=2))
+        list(map_in_workers(lambda task: 1 // task, [2, 1, 0, 3], workers=2))
 
     assert children() == before
 
@@ -65,7 +65,7 @@ def test_what_a_worker_raises_is_raised_here_and_no_worker_stays() -> None:
 @pytest.mark.usefixtures("_as_if_alone")
 def test_an_interrupt_ends_the_workers_and_keeps_what_came() -> None:
     before = children()
-    answers = side_by_side(lambda task: time.sleep(60 * task), [0, 1, 1, 1], workers=2)
+    answers = map_in_workers(lambda task: time.sleep(60 * task), [0, 1, 1, 1], workers=2)
 
     first = next(answers)
     REQUEST.is_made = True
@@ -77,7 +77,7 @@ def test_an_interrupt_ends_the_workers_and_keeps_what_came() -> None:
 
 @pytest.mark.usefixtures("_as_if_alone")
 def test_a_worker_that_is_killed_is_not_taken_for_one_that_is_done(golden) -> None:
-    with golden.raises("check", EndedError) as raised:
-        list(side_by_side(lambda _: os.kill(os.getpid(), signal.SIGKILL), range(4), workers=2))
+    with golden.raises("check", WorkerDiedError) as raised:
+        list(map_in_workers(lambda _: os.kill(os.getpid(), signal.SIGKILL), range(4), workers=2))
 
-    assert explained(raised.value)[1] is Exit.UNFINISHED
+    assert error_line(raised.value)[1] is Exit.UNFINISHED

@@ -9,7 +9,7 @@ Each docstring begins with the clause that the mistake breaks.
 from dataclasses import replace
 
 from malachi_model.checker.conform.faulty import BOTH, HEALS, PRODUCES
-from malachi_model.checker.model.calls.calls import Passing
+from malachi_model.checker.model.calls.calls import Forwarder
 from malachi_model.reference import ranges
 from malachi_model.reference.frontend import without
 from malachi_model.spec.commands import SetSegmentReplicas
@@ -28,7 +28,7 @@ def planned_offsets_reported(call, front, args, effects):
         planned.append(Placement(dispatch.range_id, dispatch.first, dispatch.last))
         return effects.replicate(dispatch)
 
-    after, reply = call(front, args, Passing(effects, replicate=replicate))
+    after, reply = call(front, args, Forwarder(effects, replicate=replicate))
     return after, Produced(tuple(planned)) if isinstance(reply, Produced) else reply
 
 
@@ -52,7 +52,7 @@ def second_seal_keeps_own_end(call, front, args, effects):
         view, reply = effects.command(view, request)
         return view, Ok() if isinstance(reply, AlreadySealed) else reply
 
-    return call(front, args, Passing(effects, command=command))
+    return call(front, args, Forwarder(effects, command=command))
 
 
 def seal_keeps_head(call, front, args, effects):

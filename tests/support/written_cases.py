@@ -5,9 +5,9 @@ from xml.etree import ElementTree as ET
 
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import parse, written
-from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.exporting import export_case
-from malachi_model.checker.model.cases.scope_cases import case_of, stage_of
+from malachi_model.checker.model.cases.scope_cases import case_model, case_of
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.sequence_diagrams import scene_of, sequence_diagram, sequence_svg
@@ -15,11 +15,11 @@ from malachi_model.checker.search.report import Trace
 from malachi_model.checker.tools.explorer import subjects
 from malachi_model.checker.tools.explorer.links import link_of
 from malachi_model.checker.tools.explorer.open_run import Walk
-from malachi_model.checker.tools.explorer.screens import Request, screen_for
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, screen_for
 from tests.support.diagram_grammar import faults_of
 
 
-def verdict_of(trace: Trace, world: World) -> str:
+def verdict_of(trace: Trace, world: Setup) -> str:
     """What comes of the case that a trace is written as.
 
     Its diagram and its picture are valid. Its calls, which every finding has, lead where the trace
@@ -28,7 +28,7 @@ def verdict_of(trace: Trace, world: World) -> str:
     scope = scope_named(world.scope)
     assert scope is not None
     case = parse(written(case_of(trace, world, scope.show, "case")))
-    scene = scene_of(stage_of(world).model, trace, scope.roles)
+    scene = scene_of(case_model(world).model, trace, scope.roles)
     assert faults_of(sequence_diagram(scene, ["the end"])) == []
     ET.fromstring(sequence_svg(scene, "case", ["the end"]))  # noqa: S314 - our own
     exported = export_case(case)
@@ -45,7 +45,7 @@ def verdict_of(trace: Trace, world: World) -> str:
 def assert_explorer_plays(name: str, trace: Trace) -> None:
     """The link to a defect or a finding leads through the states that the search found."""
     with patch.object(subjects, "search", return_value=Mock(trace=trace)):  # once is enough
-        screen = screen_for(Request(name, at=len(trace.moves)))
+        screen = screen_for(ScreenRequest(name, at=len(trace.moves)))
     walk, shown = Walk(link_of(screen.link)), screen.sides[0].violations[0]
     assert walk.notices == []
     assert [each.parts for each in walk.past] == [trace.initial, *(e.parts for e in trace.moves)]

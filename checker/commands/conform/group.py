@@ -6,33 +6,35 @@ from pathlib import Path
 
 import click
 
-from malachi_model.checker.commands.conform.run import limit, misspoken, run, today, unstarted
+from malachi_model.checker.commands.conform.run import (
+    bad_welcome_error,
+    limit_option,
+    run,
+    start_error,
+    today,
+)
 from malachi_model.checker.commands.core.run_and_replay import replay
 from malachi_model.checker.commands.observe.history import history
 from malachi_model.checker.commands.observe.live import demo_server, live
 from malachi_model.checker.commands.observe.trace import trace
-from malachi_model.checker.commands.options import Once, repair_options
+from malachi_model.checker.commands.options import StrictGroup, repair_options
 from malachi_model.checker.conform.channel import ChannelError
-from malachi_model.checker.conform.configuration import Adapter
+from malachi_model.checker.conform.configuration import AdapterSpec
 from malachi_model.checker.conform.coverage import coverage
 from malachi_model.checker.conform.defensive import DEFENSIVE
-from malachi_model.checker.conform.diagnosis import caught as where_caught
+from malachi_model.checker.conform.diagnosis import first_catch as where_caught
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
-from malachi_model.checker.conform.known_failures import KnownError, loose_lines, read_known
+from malachi_model.checker.conform.known_failures import KnownError, read_known, unscoped_warning
 from malachi_model.checker.conform.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.pipes_and_sockets import StartError
-from malachi_model.checker.conform.reports.event_stream import (
-    EventsError,
-    differing,
-    judged_in_both,
-    read,
-)
-from malachi_model.checker.conform.reports.summary import claim_in_words, pasted
-from malachi_model.checker.conform.scenarios import shipped, shipped_named
+from malachi_model.checker.conform.reports import event_stream
+from malachi_model.checker.conform.reports.event_stream import read
+from malachi_model.checker.conform.reports.summary import claim_in_words, shell_command
+from malachi_model.checker.conform.scenarios import shipped_named, shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
 from malachi_model.checker.conform.skeletons import ALIASES, CONFIG, SKELETONS, configuration
-from malachi_model.checker.conform.steps import Call
-from malachi_model.checker.conform.suite_run import Bench, Played
+from malachi_model.checker.conform.steps import BrokerCall
+from malachi_model.checker.conform.suite_run import Bench, PlayResult
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
@@ -45,7 +47,7 @@ FEW = 6
 """`conform list --caught` counts the defects that a run of at most this many calls shows."""
 
 
-@click.group(cls=Once)
+@click.group(cls=StrictGroup)
 def conform() -> None:
     """Test a frontend in any language against the reference, or test a running cluster."""
 
@@ -91,11 +93,11 @@ def serve_command(*, tcp: bool, wrong: str | None, repairs: tuple[str, ...]) -> 
     is_flag=True,
     help="Use TCP, not standard input and output. The adapter gets the address in its environment.",
 )
-@limit("start_ms", Limits().start_ms, "How long the adapter may take to start.")
+@limit_option("start_ms", Limits().start_ms, "How long the adapter may take to start.")
 def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
     """Check that the adapter PROGRAM starts, opens a frontend and creates a topic."""
     limits = replace(Limits(), start_ms=start_ms)
-    adapter = Adapter(argv, tcp=tcp)
+    adapter = AdapterSpec(argv, tcp=tcp)
     bench = adapter.bench(limits)
     try:
         welcome = bench.welcome()
@@ -104,11 +106,11 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
         if missing := sorted(FIRST - welcome.ops):
             said = f"the adapter does not have {', '.join(missing)}, so no call was made"
             raise CommandError(f"{said}: list them in `ops` of its welcome", Exit.UNDETERMINED)
-        played = smoked(bench)
+        played = run_smoke_test(bench)
     except StartError as error:
-        raise unstarted(error) from None
+        raise start_error(error) from None
     except ChannelError as error:
-        raise misspoken(error, adapter, bench) from None
+        raise bad_welcome_error(error, adapter, bench) from None
     finally:
         bench.close()
     if played.finding is None:
@@ -119,11 +121,13 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
     return Exit.BROKEN
 
 
-def smoked(bench: Bench) -> Played:
+def run_smoke_test(bench: Bench) -> PlayResult:
     """Run the smoke test: open a frontend and create a topic. Only the replies are checked."""
     name = "core-a-topic-is-created-with-one-range"
     scenario = shipped_named(name)
-    first = tuple(step for step in scenario.steps if isinstance(step, Call) and step.op in FIRST)
+    first = tuple(
+        step for step in scenario.steps if isinstance(step, BrokerCall) and step.op in FIRST
+    )
     return bench.play(scenario, first, "L1")
 
 
@@ -145,31 +149,31 @@ def smoked(bench: Bench) -> Played:
 def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
     """List the built-in scenarios with their clauses, and the calls of each profile."""
     if caught:
-        return say_where_caught()
+        return print_catching_scenarios()
     if wrong:
         for broker in FAULTY_BROKERS:
             hole = f": the reference itself, with its hole {broker.hole}" if broker.hole else ""
             say(f"{broker.name:<5} {broker.title} ({', '.join(broker.calls)}){hole}")
         return Exit.OK
     if is_covered:
-        for kind in coverage(shipped()):
+        for kind in coverage(shipped_scenarios()):
             for line in kind.lines():
                 say(line)
         return Exit.OK
-    for scenario in shipped():
+    for scenario in shipped_scenarios():
         clauses = ", ".join(scenario.clauses)
         say(f"{scenario.id:<60} {'+'.join(scenario.spoken_for):<18} {clauses}")
     for profile in PROFILES:
         ops = [each.name for each in OPERATIONS.values() if each.profile == profile]
         say(f"{profile}: {', '.join(ops)}")
     say(f"{DEFENSIVE}: the scenarios with inputs that no caller and no control plane produce")
-    say(f"{len(shipped())} scenarios; `run --walks` adds random ones")
+    say(f"{len(shipped_scenarios())} scenarios; `run --walks` adds random ones")
     return Exit.OK
 
 
-def say_where_caught() -> int:
+def print_catching_scenarios() -> int:
     """Print the scenario that catches each defective broker; return a failure code if none does."""
-    every = [(broker, where_caught(broker, shipped())) for broker in FAULTY_BROKERS]
+    every = [(broker, where_caught(broker, shipped_scenarios())) for broker in FAULTY_BROKERS]
     say(f"{'':<5} {'defect':<34} level calls shrunk scenario")
     for broker, found in every:
         where = (
@@ -207,7 +211,7 @@ def init_command(lang: str, folder: Path) -> None:
     except OSError as error:
         raise CommandError(f"{error.filename} cannot be written: {error.strerror}") from None
     say(f"wrote {' and '.join(found)}; next:")
-    say(f"  {pasted(['malachi-model', 'conform', 'run', '--config', str(folder / CONFIG)])}")
+    say(f"  {shell_command(['malachi-model', 'conform', 'run', '--config', str(folder / CONFIG)])}")
 
 
 @conform.command("known")
@@ -222,7 +226,7 @@ def known_command(path: Path) -> int:
     for each in found:
         until = f"until {each.until}" if day <= each.until else f"EXPIRED on {each.until}"
         say(printable(f"{each.id}: {each.signature} {until}, {each.issue}: {each.reason}"))
-    for line in loose_lines(found):
+    for line in unscoped_warning(found):
         say(line)
     if not found:
         raise CommandError(f"{path} lists no failure", Exit.NOTHING)
@@ -242,15 +246,15 @@ def diff_command(before: Path, after: Path) -> int:
     """
     try:
         old, new = read(before), read(after)
-    except EventsError as error:
+    except event_stream.EventsError as error:
         raise CommandError(str(error)) from None
     if not old.results and not new.results:
         raise CommandError(f"{before} and {after} hold no results to compare", Exit.NOTHING)
-    changed = list(differing(old, new))
+    changed = list(event_stream.difference_lines(old, new))
     for line in changed:
         say(printable(line))
     levels = " -> ".join(claim_in_words(str(each.footer["claim"])) for each in (old, new))
-    compared = judged_in_both(old, new)
+    compared = event_stream.count_decided_in_both(old, new)
     say(f"{counted(compared, 'scenario')} judged in both runs")
     say(printable(f"{counted(len(changed), 'scenario')} changed; level reached: {levels}"))
     if changed:

@@ -12,34 +12,23 @@ import click
 from click.core import ParameterSource
 
 from malachi_model.checker.commands.options import repair_options
+from malachi_model.checker.conform import configuration, parallel, selection
 from malachi_model.checker.conform.channel import ChannelError, transcript
-from malachi_model.checker.conform.configuration import (
-    NAMES_ADAPTER,
-    Adapter,
-    bounded,
-    is_file,
-    read,
-)
+from malachi_model.checker.conform.configuration import NAMES_ADAPTER, AdapterSpec, is_file, read
 from malachi_model.checker.conform.defensive import DEFENSIVE
-from malachi_model.checker.conform.exhaustive import SOURCES, exhaustive
-from malachi_model.checker.conform.hashes import foreign_hashes
+from malachi_model.checker.conform.exhaustive import SOURCES, exhaustive_suite
+from malachi_model.checker.conform.hashes import hash_defects
 from malachi_model.checker.conform.known_failures import (
-    Known,
+    CheckedResult,
+    KnownFailure,
     KnownFailures,
-    Mistake,
-    Weighed,
-    known_failures_of,
-    listed,
-    weigh,
+    SharedDefect,
+    compare_with_known,
+    index_entries,
+    known_failures_toml,
 )
 from malachi_model.checker.conform.messages import LEVELS, Level, Limits, Welcome
-from malachi_model.checker.conform.parallel import (
-    MakeBench,
-    Placed,
-    WorkerError,
-    rarely_collecting,
-    run_shared,
-)
+from malachi_model.checker.conform.parallel import MakeBench, Placed, WorkerError
 from malachi_model.checker.conform.pipes_and_sockets import NO_MESSAGE, StartError
 from malachi_model.checker.conform.reports import (
     event_stream,
@@ -52,24 +41,18 @@ from malachi_model.checker.conform.reports import (
 from malachi_model.checker.conform.reports.summary import Rerun, Summary
 from malachi_model.checker.conform.reports.terminal import last_lines
 from malachi_model.checker.conform.scenarios import Scenario, UnwritableError, case_of
-from malachi_model.checker.conform.selection import (
-    Settings,
-    is_named,
-    known_failures,
-    profiles_named,
-    refuse_unmatched,
-)
-from malachi_model.checker.conform.suite_run import Bench, is_out_of_reach, run_one
+from malachi_model.checker.conform.selection import ConformSettings, id_matches, profiles_named
+from malachi_model.checker.conform.suite_run import Bench, needs_missing_hash, run_one
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cases.case_files import written
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
-from malachi_model.checker.support.output import complain, deliver, progress_line, say
+from malachi_model.checker.support.output import complain, flush_stdout, progress_line, say
 from malachi_model.checker.support.wording import printable
 
 
 @dataclass(frozen=True, slots=True)
-class Reports:
+class ReportPaths:
     """The paths of the requested reports. Fields are named after the options of `conform run`."""
 
     events_path: Path | None = None
@@ -82,7 +65,7 @@ class Reports:
     write_known: Path | None = None
 
     @property
-    def tell_messages(self) -> bool:
+    def need_messages(self) -> bool:
         """Whether a requested report needs the messages exchanged with the adapter."""
         return self.html_path is not None or self.transcript_path is not None
 
@@ -97,14 +80,14 @@ class Reports:
         paths = {"--known": known_path, **{f"--{n.replace('_', '-')}": path for n, path in named}}
         taken: dict[object, str] = {}
         for option, path in paths.items():
-            if path is not None and (place := place_of(path)) is not None:
+            if path is not None and (place := file_identity(path)) is not None:
                 other = taken.setdefault(place, option)
                 if other != option and (other, option) != ("--known", "--write-known"):
                     said = f"{other} and {option} name one file, {path}: give each its own"
                     raise CommandError(said)
 
 
-def place_of(path: Path) -> object:
+def file_identity(path: Path) -> object:
     """Return a key that is equal for all paths of one file; None for a special file."""
     if path.is_file():
         status = path.stat()
@@ -113,18 +96,18 @@ def place_of(path: Path) -> object:
 
 
 @dataclass(frozen=True, slots=True)
-class Earlier:
+class EarlierKnown:
     """The list of known failures as it was before this run, and today's date."""
 
-    known: tuple[Known, ...]
+    known: tuple[KnownFailure, ...]
     today: date
 
 
-def report(
-    reports: Reports,
+def write_reports(
+    reports: ReportPaths,
     summary: Summary,
     stream: event_stream.Writer,
-    earlier: Earlier,
+    earlier: EarlierKnown,
     *,
     is_verbose: bool,
 ) -> None:
@@ -132,17 +115,17 @@ def report(
 
     A report that cannot be written does not prevent the others.
     """
-    for line in told(summary, is_verbose=is_verbose):
+    for line in terminal_lines(summary, is_verbose=is_verbose):
         say(printable(line))
     write_files(reports, summary, stream, earlier)
 
 
 def write_files(
-    reports: Reports, summary: Summary, stream: event_stream.Writer, earlier: Earlier
+    reports: ReportPaths, summary: Summary, stream: event_stream.Writer, earlier: EarlierKnown
 ) -> None:
     """Write each requested report file; raise CommandError at the end if any failed."""
     unwritten = []
-    for path, write in writers(reports, summary, stream, earlier):
+    for path, write in report_writers(reports, summary, stream, earlier):
         try:
             write(path)
         except (OSError, ValueError) as error:
@@ -152,30 +135,32 @@ def write_files(
         raise CommandError("; ".join(unwritten), worst([summary.exit, Exit.USAGE]))
 
 
-def told(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
+def terminal_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     """Yield the lines of the terminal report, with annotations under GitHub Actions."""
     if os.environ.get("GITHUB_ACTIONS") == "true":
         yield from markdown.annotations(summary)
     yield from terminal.lines(summary, is_verbose=is_verbose)
 
 
-def writers(
-    reports: Reports, summary: Summary, stream: event_stream.Writer, earlier: Earlier
+def report_writers(
+    reports: ReportPaths, summary: Summary, stream: event_stream.Writer, earlier: EarlierKnown
 ) -> Iterator[tuple[Path, Callable[[Path], object]]]:
     """Yield the path of each requested report, with the function that writes it."""
     ways: tuple[tuple[Path | None, Callable[[Path], object]], ...] = (
         (reports.events_path, lambda _: stream.end(summary)),
-        (reports.markdown_path, lambda path: put(path, markdown.text(summary))),
-        (reports.sarif_path, lambda path: put(path, sarif.text(summary))),
+        (reports.markdown_path, lambda path: write_report(path, markdown.text(summary))),
+        (reports.sarif_path, lambda path: write_report(path, sarif.text(summary))),
         (reports.transcript_path, lambda path: path.write_bytes(b"".join(transcripts(summary)))),
         (reports.junit_path, lambda path: junit.write(summary, path)),
-        (reports.html_path, lambda path: put(path, page.html(summary))),
-        (reports.save, lambda path: save(path, summary)),
+        (reports.html_path, lambda path: write_report(path, page.html(summary))),
+        (reports.save, lambda path: save_failures(path, summary)),
         (
             reports.write_known,
-            lambda path: put(
+            lambda path: write_report(
                 path,
-                known_failures_of(summary.weighed, summary.mistakes, earlier.known, earlier.today),
+                known_failures_toml(
+                    summary.weighed, summary.mistakes, earlier.known, earlier.today
+                ),
             ),
         ),
     )
@@ -184,7 +169,7 @@ def writers(
             yield path, write
 
 
-def put(path: Path, text: str) -> None:
+def write_report(path: Path, text: str) -> None:
     """Write a report as UTF-8, escaping any invalid characters that an adapter sent."""
     path.write_text(text, "utf-8", errors="backslashreplace")
 
@@ -196,7 +181,7 @@ def transcripts(summary: Summary) -> Iterator[bytes]:
         yield transcript(each.result.lines)
 
 
-def save(folder: Path, summary: Summary) -> None:
+def save_failures(folder: Path, summary: Summary) -> None:
     """Save each failing run as a case that can be played again."""
     folder.mkdir(parents=True, exist_ok=True)
     for each in summary.weighed:
@@ -219,10 +204,12 @@ def save(folder: Path, summary: Summary) -> None:
 OUT = click.Path(path_type=Path, dir_okay=False)
 
 
-def limit(option: str, default: int, said: str) -> Callable[[Callable[..., int]], Any]:
+def limit_option(option: str, default: int, said: str) -> Callable[[Callable[..., int]], Any]:
     """Return a click option that takes an integer within limits."""
     name = f"--{option.replace('_', '-')}"
-    return click.option(name, type=bounded(option), default=default, show_default=True, help=said)
+    return click.option(
+        name, type=configuration.bounded_type(option), default=default, show_default=True, help=said
+    )
 
 
 @click.command(context_settings={"ignore_unknown_options": True})
@@ -260,7 +247,7 @@ def limit(option: str, default: int, said: str) -> Callable[[Callable[..., int]]
     type=click.Path(path_type=Path, exists=True),
     help="Run these cases and recordings, or folders of them, instead of the built-in scenarios.",
 )
-@limit("walks", 3, "How many random runs to add for each profile.")
+@limit_option("walks", 3, "How many random runs to add for each profile.")
 @click.option("--seed", default=0, show_default=True, help="The seed of the first random run.")
 @click.option(
     "--exhaustive",
@@ -306,9 +293,9 @@ def limit(option: str, default: int, said: str) -> Callable[[Callable[..., int]]
     is_flag=True,
     help="Also list each scenario that needs a call which the adapter lacks.",
 )
-@limit("start_ms", Limits().start_ms, "How long the adapter may take to start.")
-@limit("turn_ms", Limits().turn_ms, "How long the adapter may take to answer.")
-@limit(
+@limit_option("start_ms", Limits().start_ms, "How long the adapter may take to start.")
+@limit_option("turn_ms", Limits().turn_ms, "How long the adapter may take to answer.")
+@limit_option(
     "effects",
     Limits().effects,
     "The maximum number of effects (requests to the control plane or a store) in one call.",
@@ -323,69 +310,69 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
     mismatch; 2 the adapter did not start, or an option or file is wrong; 3 the adapter lacks calls
     that scenarios need, or none passed; 4 interrupted; 5 a selection matches no scenario.
     """
-    asked = asked_for(with_configuration(given))
+    asked = collect_options(with_configuration(given))
     if asked.config is not None:
         say(f"configuration: {printable(str(asked.config))}")
-        deliver()
+        flush_stdout()
     asked.reports.refuse_shared(asked.known_path)
     if asked.jobs < 1 or (asked.jobs > 1 and asked.adapter.address is not None):
         raise CommandError("-j must be 1 or more, and exactly 1 with --connect")
-    refuse_unknown(asked.scopes)
-    known = known_failures(asked.known_path)
-    before = Earlier((*known, *earlier_list(asked.reports.write_known)), today())
+    refuse_unknown_scopes(asked.scopes)
+    known = selection.known_failures(asked.known_path)
+    before = EarlierKnown((*known, *read_earlier_known(asked.reports.write_known)), today())
     every = asked.available()
-    refuse_unmatched(known, every)
-    make = partial(asked.adapter.bench, asked.limits, keep_lines=asked.reports.tell_messages)
+    selection.refuse_unmatched(known, every)
+    make = partial(asked.adapter.bench, asked.limits, keep_lines=asked.reports.need_messages)
     bench = make()
     try:
-        with rarely_collecting():
-            found = judged(asked, bench, make, every, listed(known))
+        with parallel.rarely_collecting():
+            found = play_selected(asked, bench, make, every, index_entries(known))
     except StartError as error:
-        nothing = nothing_judged(asked, error, len(asked.chosen(every)))
+        nothing = empty_results(asked, error, len(asked.chosen(every)))
         write_files(asked.reports, *nothing, before)
-        raise unstarted(error) from None
+        raise start_error(error) from None
     finally:
         bench.close()
     summary, trouble = found.summary, found.trouble
     if isinstance(trouble, KeyboardInterrupt):
         complain(summary.interruption)
-    report(asked.reports, summary, found.stream, before, is_verbose=asked.verbose)
+    write_reports(asked.reports, summary, found.stream, before, is_verbose=asked.verbose)
     if isinstance(trouble, WorkerError):
         raise trouble
     if isinstance(trouble, StartError):
-        raise unstarted(trouble, summary)
+        raise start_error(trouble, summary)
     if summary.exit is Exit.NOTHING and not summary.weighed and not summary.left_out:
-        raise CommandError(f"no scenario is selected{by(asked)}", Exit.NOTHING)
+        raise CommandError(f"no scenario is selected{selection_phrase(asked)}", Exit.NOTHING)
     return summary.exit
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Asked(Settings):
-    """The options of `conform run`, including those that are not part of `Settings`."""
+class RunOptions(ConformSettings):
+    """The options of `conform run`, including those that are not part of `ConformSettings`."""
 
-    reports: Reports
+    reports: ReportPaths
     scopes: tuple[str, ...]
     jobs: int
     no_shrink: bool
     verbose: bool
 
 
-def asked_for(given: dict[str, Any]) -> Asked:
-    """Collect the command-line options into an `Asked`."""
+def collect_options(given: dict[str, Any]) -> RunOptions:
+    """Collect the command-line options into a `RunOptions`."""
     left = dict(given)
-    named = {name: left[name] for name in Adapter.__dataclass_fields__}
+    named = {name: left[name] for name in AdapterSpec.__dataclass_fields__}
     left = {name: left[name] for name in left.keys() - named.keys() | {"repairs"}}
-    written = {name: left.pop(name) for name in Reports.__dataclass_fields__}
-    adapter = Adapter(**named)
+    written = {name: left.pop(name) for name in ReportPaths.__dataclass_fields__}
+    adapter = AdapterSpec(**named)
     rerun = rerun_of(given, adapter)
-    return Asked(adapter=adapter, reports=Reports(**written), rerun=rerun, **left)
+    return RunOptions(adapter=adapter, reports=ReportPaths(**written), rerun=rerun, **left)
 
 
 DECIDING = {"files", "scopes", "level", "no_shrink", "known_path", "start_ms", "turn_ms", "effects"}
 """The options that affect which scenarios exist, or what their results are."""
 
 
-def rerun_of(given: dict[str, Any], adapter: Adapter) -> Rerun:
+def rerun_of(given: dict[str, Any], adapter: AdapterSpec) -> Rerun:
     """Return the command line that replays one scenario with this run's configuration.
 
     With `--exhaustive` it also repeats `--profile`, because the generated scenarios are numbered
@@ -397,15 +384,15 @@ def rerun_of(given: dict[str, Any], adapter: Adapter) -> Rerun:
 
     options = [] if given["config"] is None else ["--config", str(given["config"])]
     for each in click.get_current_context().command.params:
-        if each.name in deciding and is_said(each.name):
+        if each.name in deciding and is_on_command_line(each.name):
             value = given[each.name]
             for one in value if isinstance(value, tuple) else (value,):
                 options += [each.opts[0]] if one is True else [each.opts[0], str(one)]
     if repairs := given["repairs"]:
         options += repair_arguments(repairs)
-    if any(map(is_said, ("argv", "address", "reference"))):
+    if any(map(is_on_command_line, ("argv", "address", "reference"))):
         return Rerun(tuple(options), adapter.arguments)
-    return Rerun(tuple(options), ("--tcp",) if is_said("tcp") else ())
+    return Rerun(tuple(options), ("--tcp",) if is_on_command_line("tcp") else ())
 
 
 def repair_arguments(repairs: tuple[str, ...]) -> list[str]:
@@ -413,22 +400,22 @@ def repair_arguments(repairs: tuple[str, ...]) -> list[str]:
     return ["--repaired"] if len(repairs) == len(REPAIRS) else ["--repairs", ",".join(repairs)]
 
 
-def by(asked: Asked) -> str:
+def selection_phrase(asked: RunOptions) -> str:
     """Return the user's selection options for a message, such as " by --only roll-*", or ""."""
     named = {"--scenarios": asked.files, "--profile": asked.profiles, "--only": asked.only}
     said = [f"{option} {each}" for option, several in named.items() for each in several]
     return f" by {', '.join(said)}" if said else ""
 
 
-def earlier_list(path: Path | None) -> tuple[Known, ...]:
+def read_earlier_known(path: Path | None) -> tuple[KnownFailure, ...]:
     """Read the list of known failures that will be rewritten, so that its reasons are kept.
 
     A file that is not such a list raises an error and is not overwritten.
     """
-    return known_failures(path if path is not None and path.is_file() else None)
+    return selection.known_failures(path if path is not None and path.is_file() else None)
 
 
-def refuse_unknown(scopes: tuple[str, ...]) -> None:
+def refuse_unknown_scopes(scopes: tuple[str, ...]) -> None:
     """Raise an error for a scope whose transitions cannot be tested exhaustively."""
     for scope in scopes:
         if scope not in SOURCES:
@@ -436,7 +423,7 @@ def refuse_unknown(scopes: tuple[str, ...]) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Judged:
+class RunResults:
     """The results of all scenarios, or of those played before the run was cut off."""
 
     summary: Summary
@@ -445,35 +432,41 @@ class Judged:
     """The exception that ended the run early, if any."""
 
 
-def judged(
-    asked: Asked, bench: Bench, make: MakeBench, available: list[Scenario], known: KnownFailures
-) -> Judged:
+def play_selected(
+    asked: RunOptions,
+    bench: Bench,
+    make: MakeBench,
+    available: list[Scenario],
+    known: KnownFailures,
+) -> RunResults:
     """Play the selected scenarios and return their results."""
-    welcome = welcomed(asked.adapter, bench)
+    welcome = read_welcome(asked.adapter, bench)
     level = asked.level or welcome.level
     if level == "L3" and welcome.capabilities.opaque:
         hidden = ", ".join(sorted(welcome.capabilities.opaque))
         complain(f"not compared, as the adapter cannot show it: {hidden}")
-    exhausted = [exhaustive(each, welcome, profiles_named(asked.profiles)) for each in asked.scopes]
+    exhausted = [
+        exhaustive_suite(each, welcome, profiles_named(asked.profiles)) for each in asked.scopes
+    ]
     every = [one for each in exhausted for one in each.scenarios]
-    scenarios = [*asked.chosen(available), *(one for one in every if is_named(one, asked.only))]
-    left_out = [one.id for one in scenarios if is_out_of_reach(welcome, one)]
+    scenarios = [*asked.chosen(available), *(one for one in every if id_matches(one, asked.only))]
+    left_out = [one.id for one in scenarios if needs_missing_hash(welcome, one)]
     scenarios = [one for one in scenarios if one.id not in left_out]
-    found: dict[int, Weighed] = {}
+    found: dict[int, CheckedResult] = {}
     stream = event_stream.Writer(asked.reports.events_path, welcome.implementation, level)
     trouble: KeyboardInterrupt | WorkerError | StartError | None = None
-    probed, hashes = None, list[Mistake]()
+    probed, hashes = None, list[SharedDefect]()
     try:
-        scenarios = demanding(asked, bench, scenarios, level)
+        scenarios = with_demanded_repairs(asked, bench, scenarios, level)
         with progress_line() as show:
-            for place, result in placed(asked, bench, make, scenarios, level):
-                found[place] = weigh(result, known, today())
+            for place, result in play_scenarios(asked, bench, make, scenarios, level):
+                found[place] = compare_with_known(result, known, today())
                 stream.add(place, found[place])
                 if show is not None:
                     show(f"{len(found)}/{len(scenarios)} {result.scenario.id}")
         if not asked.only and any(each.result.outcome == "pass" for each in found.values()):
             probed = bench.probe(level)
-        hashes += foreign_hashes(bench, [each.result for each in found.values()], level)
+        hashes += hash_defects(bench, [each.result for each in found.values()], level)
     except (KeyboardInterrupt, WorkerError, StartError) as error:
         trouble = error
     weighed = tuple(found[place] for place in sorted(found))
@@ -494,11 +487,11 @@ def judged(
         tuple(hashes),
         tuple(known.values()),
     )
-    return Judged(summary, stream, trouble)
+    return RunResults(summary, stream, trouble)
 
 
-def demanding(
-    asked: Asked, bench: Bench, scenarios: list[Scenario], level: Level
+def with_demanded_repairs(
+    asked: RunOptions, bench: Bench, scenarios: list[Scenario], level: Level
 ) -> list[Scenario]:
     """Return the scenarios, each with the repairs that the tested frontend must follow in it.
 
@@ -512,8 +505,8 @@ def demanding(
     return [replace(each, demanded=each.demanded | asked.demanded - lacking) for each in scenarios]
 
 
-def nothing_judged(
-    asked: Asked, error: StartError, count: int
+def empty_results(
+    asked: RunOptions, error: StartError, count: int
 ) -> tuple[Summary, event_stream.Writer]:
     """Return an empty summary and event stream for an adapter that did not start.
 
@@ -533,25 +526,22 @@ def nothing_judged(
     return summary, event_stream.Writer(asked.reports.events_path, name, level)
 
 
-def files_of(asked: Asked) -> tuple[Path, ...]:
+def files_of(asked: RunOptions) -> tuple[Path, ...]:
     """Return the run's configuration file and the files named in the adapter's command."""
     folder = asked.adapter.folder or Path()
     adapter = tuple(folder / each for each in asked.adapter.argv if is_file(folder / each))
     return adapter if asked.config is None else (asked.config, *adapter)
 
 
-def welcomed(adapter: Adapter, bench: Bench) -> Welcome:
-    """Return the adapter's first message, its `Welcome`.
-
-    Raises StartError if it does not answer.
-    """
+def read_welcome(adapter: AdapterSpec, bench: Bench) -> Welcome:
+    """Return the adapter's first message, its `Welcome`. Raises StartError if none comes."""
     try:
         return bench.welcome()
     except ChannelError as error:
-        raise misspoken(error, adapter, bench) from None
+        raise bad_welcome_error(error, adapter, bench) from None
 
 
-def misspoken(error: ChannelError, adapter: Adapter, bench: Bench) -> CommandError:
+def bad_welcome_error(error: ChannelError, adapter: AdapterSpec, bench: Bench) -> CommandError:
     """Return the command error for an adapter whose first message is wrong."""
     said = f"{error.outcome}: the adapter {error}"
     if NO_MESSAGE in said and adapter.argv and not adapter.tcp:
@@ -559,11 +549,8 @@ def misspoken(error: ChannelError, adapter: Adapter, bench: Bench) -> CommandErr
     return CommandError(said, Exit.BROKEN, last_lines(bench.complaints()))
 
 
-def unstarted(error: StartError, summary: Summary | None = None) -> CommandError:
-    """Return the command error for an adapter that cannot be started.
-
-    This is not reported as a failure of the tested frontend.
-    """
+def start_error(error: StartError, summary: Summary | None = None) -> CommandError:
+    """Return the command error (not a test failure) for an adapter that cannot be started."""
     if summary is None:
         said, code = f"{error}; no broker was judged", Exit.USAGE
     else:
@@ -571,8 +558,8 @@ def unstarted(error: StartError, summary: Summary | None = None) -> CommandError
     return CommandError(said, code, last_lines(error.complaints))
 
 
-def placed(
-    asked: Asked, bench: Bench, make: MakeBench, scenarios: list[Scenario], level: Level
+def play_scenarios(
+    asked: RunOptions, bench: Bench, make: MakeBench, scenarios: list[Scenario], level: Level
 ) -> Iterator[Placed]:
     """Play the scenarios in this process or in workers, and yield each result with its index."""
     shrink = not asked.no_shrink
@@ -581,7 +568,7 @@ def placed(
             yield place, run_one(bench, scenario, level, shrink=shrink)
         return
     bench.close()
-    yield from run_shared(make, scenarios, level, asked.jobs, shrink=shrink)
+    yield from parallel.run_in_workers(make, scenarios, level, asked.jobs, shrink=shrink)
 
 
 def today() -> date:
@@ -606,11 +593,11 @@ def with_configuration(given: dict[str, Any]) -> dict[str, Any]:
     return merged | {
         name: value
         for name, value in read(path).items()
-        if name not in left_out and not is_said(name)
+        if name not in left_out and not is_on_command_line(name)
     }
 
 
-def is_said(name: str) -> bool:
+def is_on_command_line(name: str) -> bool:
     """Return whether an option or argument was given on the command line."""
     context = click.get_current_context()
     source = context.get_parameter_source(name)

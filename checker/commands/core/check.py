@@ -5,17 +5,8 @@ from typing import Any
 
 import click
 
-from malachi_model.checker.commands.options import (
-    FILE,
-    Format,
-    format_option,
-    number,
-    out_option,
-    repair_options,
-    search_options,
-    seconds,
-    sharing_options,
-)
+from malachi_model.checker.commands import options
+from malachi_model.checker.commands.options import FILE, seconds
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.support.exits import Exit, worst
 from malachi_model.checker.support.processes import cores
@@ -39,8 +30,8 @@ from malachi_model.checker.support.shards import Shard
     type=Level,
     help="Search every scope. It takes hours.",
 )
-@repair_options
-@number("--max-states", said="Stop a scope after about this many states.")
+@options.repair_options
+@options.int_option("--max-states", said="Stop a scope after about this many states.")
 @click.option("--max-seconds", type=seconds, help="Stop a scope after this many seconds.")
 @click.option(
     "--data",
@@ -56,7 +47,7 @@ from malachi_model.checker.support.shards import Shard
     is_flag=True,
     help="First check that the rules and invariants are deterministic.",
 )
-@number(
+@options.int_option(
     "--all-shortest",
     "most_traces",
     metavar="N",
@@ -82,23 +73,20 @@ from malachi_model.checker.support.shards import Shard
     help="Skip this invariant, to see what else breaks. May be repeated.",
 )
 @click.option(
-    "--no-cache",
-    "is_fresh",
-    is_flag=True,
-    help="Search everything again, and store no verdict.",
+    "--no-cache", "is_fresh", is_flag=True, help="Search everything again, and store no verdict."
 )
-@search_options
-@sharing_options(
+@options.search_options
+@options.sharing_options(
     "Split each scope `open-*` without a recorded size into N parts. By default, one"
     " with 4 acts or more gets a part for each shard, or else for each thread of the"
     " scheduler's workers."
 )
-@out_option
+@options.out_option
 @click.option("--junit", type=FILE, metavar="FILE", help="Write the results as a JUnit file.")
 @click.option(
     "--markdown", type=FILE, metavar="FILE", help="Write a page for the summary of a CI job."
 )
-@format_option
+@options.format_option
 def check(
     names: tuple[str, ...],
     level: Level | None,
@@ -118,7 +106,7 @@ def check(
     folder: Path | None,
     junit: Path | None,
     markdown: Path | None,
-    form: Format,
+    form: options.Format,
     **given: Any,  # noqa: ANN401 - the options of a search
 ) -> int:
     """Check every invariant in every reachable state of each SCOPE.
@@ -141,8 +129,8 @@ def check(
             "saved cases are checked against all invariants: leave out --without"
         )
     chosen = check_run.with_repairs(repairs, chosen, are_named=bool(names)) if repairs else chosen
-    chosen = check_run.leaving_out(without, chosen) if without else chosen
-    run = check_run.Run(form, given, max_states, max_seconds, folder)
+    chosen = check_run.without_invariants(without, chosen) if without else chosen
+    run = check_run.CheckRun(form, given, max_states, max_seconds, folder)
     if address is not None or shard or parts:
         from malachi_model.checker.commands.tools.shared_check import SharedRun  # noqa: PLC0415 - rarely needed
 
@@ -158,9 +146,11 @@ def check(
             "--junit": junit,
             "--markdown": markdown,
         }
-        refuse_for_symbolic({"--audit": is_audited, "--all-shortest": most_traces, **files}, given)
+        check_symbolic_options(
+            {"--audit": is_audited, "--all-shortest": most_traces, **files}, given
+        )
         run = check_run.SymbolicRun(form, given, max_states, max_seconds)
-        chosen = run.offered(chosen, are_named=bool(names))
+        chosen = run.supported_scopes(chosen, are_named=bool(names))
     elif given["symmetry"]:
         for scope in chosen:
             check_run.options_for(scope.build(), None, given)
@@ -171,7 +161,7 @@ def check(
     run.is_brief = form == "text" and not (is_verbose or junit)
     chosen = run.share_of(chosen)
     try:
-        run.go_through(chosen)
+        run.search_all(chosen)
     except BaseException:
         run.exits.append(Exit.UNFINISHED)  # the files must not show a pass, or an earlier run
         raise
@@ -181,13 +171,17 @@ def check(
         if junit is not None or markdown is not None:
             from malachi_model.checker.commands.core.check_ci import publish  # noqa: PLC0415 - slow to import
 
-            word = f"{run.word} in {shard}, a part of the check" if shard else run.word
+            word = (
+                f"{run.display_verdict} in {shard}, a part of the check"
+                if shard
+                else run.display_verdict
+            )
             results = run.reports, run.expected, run.unsearched(chosen)
             publish(*results, word, junit_file=junit, markdown_file=markdown)
     return worst(run.exits)
 
 
-def refuse_for_symbolic(asked: dict[str, object], given: dict[str, Any]) -> None:
+def check_symbolic_options(asked: dict[str, object], given: dict[str, Any]) -> None:
     """Raise a usage error for options that cannot be combined with `--data symbolic`."""
     names = ("spill", "checkpoint", "symmetry", "reduction", "resume")
     for option, value in {**asked, **{f"--{name}": given[name] for name in names}}.items():

@@ -5,20 +5,15 @@ from pathlib import Path
 
 from junitparser import Skipped, TestCase
 
-from malachi_model.checker.commands.core.check_report import (
-    Searched,
-    applied,
-    broken_laws,
-    changes_of,
-    why_undetermined,
-)
-from malachi_model.checker.commands.core.check_summary import left_open, not_searched
-from malachi_model.checker.conform.reports.markdown import escaped
+from malachi_model.checker.commands.core import check_report
+from malachi_model.checker.commands.core.check_report import Searched, changes_of
+from malachi_model.checker.commands.core.check_summary import not_searched_lines, undecided_lines
+from malachi_model.checker.conform.reports.markdown import escape
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.citations import keeping, place_of_law
-from malachi_model.checker.report.counterexamples import told
-from malachi_model.checker.report.expectations import Expected
-from malachi_model.checker.report.severity import harm_of
+from malachi_model.checker.report.citations import implementers, place_of_invariant
+from malachi_model.checker.report.counterexamples import trace_report
+from malachi_model.checker.report.expectations import DefectsAndFindings
+from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.support.ci_formats import annotation, case_of, failed, junit_xml
 from malachi_model.checker.support.output import write_file
@@ -33,7 +28,7 @@ AS_RECORDED = "its size and goals are as recorded"
 
 def publish(
     searched: Searched,
-    expected: Expected | None,
+    expected: DefectsAndFindings | None,
     unsearched: Unsearched,
     verdict: str,
     *,
@@ -44,11 +39,11 @@ def publish(
     if junit_file is not None:
         write_file(junit_file, junit(searched, expected, unsearched))
     if markdown_file is not None:
-        lines = page(searched, expected, unsearched, verdict)
+        lines = markdown_summary(searched, expected, unsearched, verdict)
         write_file(markdown_file, "".join(f"{line}\n" for line in lines))
 
 
-def junit(searched: Searched, expected: Expected | None, unsearched: Unsearched) -> str:
+def junit(searched: Searched, expected: DefectsAndFindings | None, unsearched: Unsearched) -> str:
     """Return JUnit XML with a suite per scope and a test per invariant.
 
     Defects and findings get suites of their own, and so does all that was not searched.
@@ -58,7 +53,7 @@ def junit(searched: Searched, expected: Expected | None, unsearched: Unsearched)
         changes = [failed(each, "changed") for each in changes_of(scope, report)]
         results = changes or ([Skipped(STOPPED)] if report.stopped_by is not None else [])
         size = case_of(AS_RECORDED, scope.name, *results, seconds=report.seconds)
-        suites[scope.name] = [*(_law_case(scope, report, law) for law in report.laws), size]
+        suites[scope.name] = [*(_invariant_case(scope, report, law) for law in report.laws), size]
     for kind in ("defects", "findings") if expected is not None else ():
         suites[kind] = []
         for each in getattr(expected, kind).caught:
@@ -70,64 +65,70 @@ def junit(searched: Searched, expected: Expected | None, unsearched: Unsearched)
     return junit_xml(suites)
 
 
-def _law_case(scope: Scope, report: Report, law: LawReport) -> TestCase:
+def _invariant_case(scope: Scope, report: Report, law: LawReport) -> TestCase:
+    """Return the JUnit test case for one invariant in one scope."""
     case, trace = case_of(f"{law.name} [{law.clause}]", scope.name), report.trace
     if law.verdict == "broken":
-        text = told(scope, trace, scope.command) if trace and trace.law.name == law.name else ""
+        text = (
+            trace_report(scope, trace, scope.command)
+            if trace and trace.law.name == law.name
+            else ""
+        )
         case.result = [failed(law.sentence, law.clause, text)]
     elif law.verdict == "unfinished":
         case.result = [Skipped(STOPPED)]
-    elif (reason := why_undetermined(report)) is not None:
+    elif (reason := check_report.why_undetermined(report)) is not None:
         case.result = [Skipped(f"the scope shows nothing: {reason}")]
     elif law.but_for:
         case.system_out = f"holds but for {', '.join(law.but_for)}"
     return case
 
 
-def page(
-    searched: Searched, expected: Expected | None, unsearched: Unsearched, verdict: str
+def markdown_summary(
+    searched: Searched, expected: DefectsAndFindings | None, unsearched: Unsearched, verdict: str
 ) -> Iterator[str]:
     """Yield the lines of the Markdown summary of a check."""
     states = sum(report.states for _, report in searched)
     yield f"## Invariants: {verdict}"
     yield ""
     yield f"{counted(len(searched), 'scope')} searched with {counted(states, 'state')}."
-    laws = {name for _, report in searched for name in applied(report)}
+    laws = {name for _, report in searched for name in check_report.applied_invariants(report)}
     yield f"{counted(len(laws), 'invariant')} applied."
-    if left := [*left_open(searched), *not_searched(unsearched)]:
-        yield from ("", "### Without a verdict", "", *(f"- {escaped(each)}" for each in left))
+    if left := [*undecided_lines(searched), *not_searched_lines(unsearched)]:
+        yield from ("", "### Without a verdict", "", *(f"- {escape(each)}" for each in left))
     known = [(scope, ", ".join(report.but_for)) for scope, report in searched if report.but_for]
     if known:
         yield from ("", "Known findings occurred, which do not fail the check:", "")
-        yield from (f"- {escaped(scope.name)} (mode {scope.mode}): {said}" for scope, said in known)
-    for broken in broken_laws(searched):
+        yield from (f"- {escape(scope.name)} (mode {scope.mode}): {said}" for scope, said in known)
+    for broken in check_report.broken_invariants(searched):
         law, command = broken.law, broken.scope.command
-        yield from ("", f"### {escaped(law.name)} \\[{law.clause}\\]", "")
-        yield f"{harm_of(law.clause).sentence} {escaped(_sentence(law))}"
-        yield from ("", "```text", told(broken.scope, broken.trace, command), "```")
+        yield from ("", f"### {escape(law.name)} \\[{law.clause}\\]", "")
+        yield f"{severity_of(law.clause).sentence} {escape(_sentence(law))}"
+        yield from ("", "```text", trace_report(broken.scope, broken.trace, command), "```")
     changed = [(scope, each) for scope, report in searched for each in changes_of(scope, report)]
     if changed:
         yield from ("", "### Not as recorded", "")
-        yield from (f"- {escaped(f'{scope.name}: {each}')}" for scope, each in changed)
+        yield from (f"- {escape(f'{scope.name}: {each}')}" for scope, each in changed)
     if expected is not None:
         for found in (expected.defects, expected.findings):
-            yield from (f"- {escaped(each.problem)}" for each in found.caught if each.problem)
+            yield from (f"- {escape(each.problem)}" for each in found.caught if each.problem)
 
 
 def annotations(searched: Searched, unsearched: Unsearched) -> Iterator[str]:
     """Yield a GitHub annotation for each broken invariant, and for the work without a verdict."""
-    for broken in broken_laws(searched):
+    for broken in check_report.broken_invariants(searched):
         law = broken.law
-        place = next(iter(keeping(law.clause)), None) or place_of_law(law.name)
+        place = next(iter(implementers(law.clause)), None) or place_of_invariant(law.name)
         where = {} if place is None else {"file": place.file, "line": place.line}
         steps = "; ".join(
             f"{number}. {move.label}" for number, move in enumerate(broken.trace.moves, 1)
         )
         said = f"{_sentence(law)}\n{steps}\n{broken.scope.command}"
         yield annotation("error", said, **where, title=f"{law.clause}: {law.name}")
-    for line in (*left_open(searched), *not_searched(unsearched)):
+    for line in (*undecided_lines(searched), *not_searched_lines(unsearched)):
         yield annotation("warning", line, title="Without a verdict")
 
 
 def _sentence(law: LawReport) -> str:
+    """Return the sentence of an invariant's clause, or else the invariant's own."""
     return next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)

@@ -7,22 +7,22 @@ from textwrap import fill, shorten
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.scopes.counts import count_problem
-from malachi_model.checker.model.scopes.naming import findings_in, parsed
+from malachi_model.checker.model.scopes.naming import findings_in, parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.sizes import first_depth
-from malachi_model.checker.model.scopes.vacuity import idle_problems, may_be_idle, why_idle
-from malachi_model.checker.report.counterexamples import shown_by, told, trace_json
-from malachi_model.checker.report.severity import harm_of
-from malachi_model.checker.search.audit import Complaint
+from malachi_model.checker.model.scopes.sizes import first_depth_differing
+from malachi_model.checker.model.scopes.vacuity import idle_problems, why_idle, why_unmet
+from malachi_model.checker.report.counterexamples import displayed_trace, trace_json, trace_report
+from malachi_model.checker.report.severity import severity_of
+from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
-from malachi_model.checker.support.differences import changes
+from malachi_model.checker.support.differences import diff_lines
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import clauses
 from malachi_model.spec.premises import laws_read
 
 if TYPE_CHECKING:
-    from malachi_model.checker.prove.symbolic_search import Result
-    from malachi_model.checker.report.expectations import Expected
+    from malachi_model.checker.prove.symbolic_search import SymbolicResult
+    from malachi_model.checker.report.expectations import DefectsAndFindings
 
 
 def size_problem(scope: Scope, report: Report) -> str | None:
@@ -35,7 +35,7 @@ def size_problem(scope: Scope, report: Report) -> str | None:
     counted = report.states, report.transitions, report.depth
     if counted == pinned:
         return None
-    where = first_depth(scope, report)
+    where = first_depth_differing(scope, report)
     return (
         f"{counted[0]:,} states, {counted[1]:,} transitions and depth {counted[2]}, "
         f"where {pinned[0]:,}, {pinned[1]:,} and {pinned[2]} are on record"
@@ -55,7 +55,7 @@ def problem_of(scope: Scope, report: Report) -> str | None:
     return "; ".join(each for each in found if each is not None) or None
 
 
-def applied(report: Report) -> set[str]:
+def applied_invariants(report: Report) -> set[str]:
     """Return the names of the invariants whose precondition held in at least one case."""
     return {law.name for law in report.laws if law.met != 0 and law.cases != 0}
 
@@ -66,7 +66,7 @@ def why_undetermined(report: Report) -> str | None:
         return None
     if report.states == 1:
         return "no step changes anything in it"
-    return None if applied(report) else "no invariant applies in it"
+    return None if applied_invariants(report) else "no invariant applies in it"
 
 
 def verdict_of(report: Report) -> str:
@@ -74,7 +74,7 @@ def verdict_of(report: Report) -> str:
     return report.verdict if why_undetermined(report) is None else "undetermined"
 
 
-def weighed(scope: Scope, report: Report) -> Report:
+def with_milder_verdict(scope: Scope, report: Report) -> Report:
     """Return a scope's report, with a milder verdict if the user chose the scope's bounds.
 
     Such a scope has no recorded size, and may be too small to reach each goal state and to fire
@@ -86,15 +86,15 @@ def weighed(scope: Scope, report: Report) -> Report:
     return replace(report, verdict="holds")
 
 
-def law_lines(scope: Scope, report: Report) -> Iterator[str]:
+def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield a report line for each invariant, each reachability goal, and any other failure."""
     for law in report.laws:
         word = with_findings(law.verdict, law.but_for)
-        yield (f"{word:<10} [{law.clause}] {law.name}{in_cases(law)}{when_met(scope, law)}")
+        yield (f"{word:<10} [{law.clause}] {law.name}{cases_note(law)}{met_note(scope, law)}")
     for hole, times in report.known:
         yield f"{'let pass':<10} the hole {hole}: {counted(times, 'step')} with a breach"
     for goal in report.goals:
-        yield f"{'reached' if goal.reached else 'not reached':<10} {goal.name}{in_states(goal)}"
+        yield f"{'reached' if goal.reached else 'not reached':<10} {goal.name}{states_phrase(goal)}"
     for name in report.dead_rules:
         yield f"dead       the rule {name} never fires"
     for name in report.woken_rules:
@@ -106,17 +106,17 @@ def with_findings(verdict: str, findings: Sequence[str]) -> str:
     return f"holds but for {', '.join(findings)}" if findings and verdict == "holds" else verdict
 
 
-def in_cases(law: LawReport) -> str:
+def cases_note(law: LawReport) -> str:
     """Return a phrase with the number of cases in which an invariant was checked."""
     return "" if law.cases is None else f": {counted(law.cases, 'case')}"
 
 
-def when_met(scope: Scope, law: LawReport) -> str:
+def met_note(scope: Scope, law: LawReport) -> str:
     """Return a phrase on how often an invariant's precondition held, or why it never did."""
     if law.met is None:
         return ""
     if law.met == 0:
-        reason = why_idle(scope.name, law.name) or may_be_idle(law.name)
+        reason = why_idle(scope.name, law.name) or why_unmet(law.name)
         return f"; its precondition never holds here{reason and f': {reason}'}"
     number = f"{'' if law.is_all else 'at least '}{law.met:,}"
     return (
@@ -126,7 +126,7 @@ def when_met(scope: Scope, law: LawReport) -> str:
     )
 
 
-def in_states(goal: GoalReport) -> str:
+def states_phrase(goal: GoalReport) -> str:
     """Return a phrase with the number of states that satisfy a reachability goal."""
     if not goal.states:
         return ""
@@ -143,7 +143,7 @@ def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
         f"{held} of {counted(len(report.laws), 'invariant')} hold, "
         f"{reached} of {counted(len(report.goals), 'goal')} reached{felt}"
     )
-    for line in law_lines(scope, report):
+    for line in invariant_lines(scope, report):
         if not line.startswith(("holds", "reached")):
             yield line
 
@@ -167,7 +167,7 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
         "depth": report.depth,
         "seconds": round(report.seconds, 3),
         "engine": report.engine,
-        "laws": [law_json(scope, law) for law in report.laws],
+        "laws": [invariant_json(scope, law) for law in report.laws],
         "goals": [goal_json(goal) for goal in report.goals],
         "bounds": [asdict(bound) for bound in report.bounds],
         "dead_rules": list(report.dead_rules),
@@ -175,18 +175,18 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
         "stopped_by": report.stopped_by,
         "problem": problem,
     }
-    if word_of(scope, report) == "changed":
+    if display_verdict(scope, report) == "changed":
         content["changed"] = True
     if report.known:
         content["holes"] = dict(report.known)
     if scope.without:
         content["without"] = list(scope.without)
     if report.trace is not None:
-        content["trace"] = trace_json(shown_by(scope, report.trace))
+        content["trace"] = trace_json(displayed_trace(scope, report.trace))
     return content
 
 
-def law_json(scope: Scope, law: LawReport) -> dict[str, object]:
+def invariant_json(scope: Scope, law: LawReport) -> dict[str, object]:
     """Return the JSON report entry for one invariant."""
     content: dict[str, object] = {"name": law.name, "clause": law.clause, "verdict": law.verdict}
     if law.but_for:
@@ -195,7 +195,7 @@ def law_json(scope: Scope, law: LawReport) -> dict[str, object]:
         content["cases"] = law.cases
     if law.met is not None:
         content |= {"met": law.met, "is_all_met": law.is_all}
-    reason = why_idle(scope.name, law.name) or may_be_idle(law.name) if law.met == 0 else ""
+    reason = why_idle(scope.name, law.name) or why_unmet(law.name) if law.met == 0 else ""
     return content | {"idle": reason} if reason else content
 
 
@@ -208,14 +208,14 @@ def goal_json(goal: GoalReport) -> dict[str, object]:
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class ExtraAnalyses:
     """The results of optional extra analyses of one scope, in addition to its report."""
 
-    complaints: tuple[Complaint, ...] | None = None
+    complaints: tuple[AuditError, ...] | None = None
     """The problems that `--audit` found in the model; None if no audit was requested."""
     traces: tuple[Trace, ...] = ()
     """The shortest counterexamples, if more than one was requested."""
-    symbolic: "Result | None" = None
+    symbolic: "SymbolicResult | None" = None
     """The additional results of a symbolic search."""
     difference: tuple[str, ...] = ()
     """Lines that show the first new and the first missing state, if the scope's size changed."""
@@ -228,7 +228,7 @@ class Seen:
         if self.complaints is not None:
             added["complaints"] = [each._asdict() for each in self.complaints]
         if self.traces:
-            added["traces"] = [trace_json(shown_by(scope, trace)) for trace in self.traces]
+            added["traces"] = [trace_json(displayed_trace(scope, trace)) for trace in self.traces]
         if self.difference:
             added["difference"] = list(self.difference)
         if self.parts is not None:
@@ -251,7 +251,7 @@ class Seen:
             yield "  audit: rules and invariants answered the same when asked again"
         for number, trace in enumerate(self.traces, 1):
             yield f"shortest counterexample {number} of {len(self.traces)}:"
-            yield told(scope, trace, command)
+            yield trace_report(scope, trace, command)
 
 
 WIDTH = 100
@@ -270,7 +270,7 @@ Searched = Sequence[tuple[Scope, Report]]
 
 
 @dataclass(frozen=True, slots=True)
-class Broken:
+class BrokenInvariant:
     """A broken invariant, and the scope with its shortest counterexample."""
 
     law: LawReport
@@ -280,7 +280,7 @@ class Broken:
     """All scopes in which the invariant is broken."""
 
 
-def broken_laws(searched: Searched) -> tuple[Broken, ...]:
+def broken_invariants(searched: Searched) -> tuple[BrokenInvariant, ...]:
     """Return the broken invariants, sorted by harm and then by counterexample length."""
     found: dict[str, list[tuple[int, int, Scope, Trace]]] = {}
     for index, (scope, report) in enumerate(searched):
@@ -290,20 +290,26 @@ def broken_laws(searched: Searched) -> tuple[Broken, ...]:
     laws = []
     for places in found.values():
         _, _, scope, trace = min(places, key=lambda each: each[:2])
-        laws.append(Broken(trace.law, scope, trace, tuple(each[2].name for each in places)))
-    return tuple(sorted(laws, key=_rank))
+        laws.append(
+            BrokenInvariant(trace.law, scope, trace, tuple(each[2].name for each in places))
+        )
+    return tuple(sorted(laws, key=_sort_key))
 
 
-def _rank(broken: Broken) -> tuple[bool, int, int]:
+def _sort_key(broken: BrokenInvariant) -> tuple[bool, int, int]:
     """Return the sort key of a broken invariant.
 
     Invariants of harm come first: they show the damage that the others only make possible.
     """
     module = getattr(laws_read().get(broken.law.name), "__module__", "")
-    return not module.endswith(".laws.harm"), harm_of(broken.law.clause), len(broken.trace.moves)
+    return (
+        not module.endswith(".laws.harm"),
+        severity_of(broken.law.clause),
+        len(broken.trace.moves),
+    )
 
 
-def listed(heading: str, names: Sequence[str]) -> str:
+def names_line(heading: str, names: Sequence[str]) -> str:
     """Return one line with a heading, as many names as fit, and the number of the other names."""
     line = heading
     for shown in range(len(names), 0, -1):
@@ -313,11 +319,8 @@ def listed(heading: str, names: Sequence[str]) -> str:
     return line
 
 
-def wrapped(text: str, indent: str = "") -> str:
-    """Wrap a sentence at `WIDTH`, and indent all lines but the first.
-
-    Names and commands are not split.
-    """
+def wrap_sentence(text: str, indent: str = "") -> str:
+    """Wrap a sentence at `WIDTH` with a hanging indent, without splitting names or commands."""
     first, command, rest = text.partition("malachi-model ")
     glued = first + f"{command}{rest}".replace(" ", "\0")
     return fill(
@@ -331,11 +334,11 @@ def wrapped(text: str, indent: str = "") -> str:
 
 
 def differences(
-    searched: Searched, expected: "Expected | None", *, is_whole: bool = False
+    searched: Searched, expected: "DefectsAndFindings | None", *, is_whole: bool = False
 ) -> Iterator[str]:
     """Yield the ways in which scopes, defects and findings differ from their recorded results.
 
-    Unless `is_whole` is set, long lists are cut short.
+    Unless `is_integer` is set, long lists are cut short.
     """
     changed = [
         (scope.name, each) for scope, report in searched for each in changes_of(scope, report)
@@ -346,36 +349,29 @@ def differences(
     shown = changed if is_whole else [] if is_broken else changed[:MOST]
     for name, each in shown:
         said = f"changed: {name}: {each}"
-        yield wrapped(said if is_whole else shorten(said, LONGEST, placeholder=" ... (add -v)"))
+        yield wrap_sentence(
+            said if is_whole else shorten(said, LONGEST, placeholder=" ... (add -v)")
+        )
     if rest := [*dict.fromkeys(name for name, _ in changed[len(shown) :])]:
-        yield listed(f"{counted(len(names), 'scope')} changed; -v says how in: ", rest)
+        yield names_line(f"{counted(len(names), 'scope')} changed; -v says how in: ", rest)
     if expected is None:
         return
     for kind, found in (("defects", expected.defects), ("findings", expected.findings)):
         problems = [each.problem for each in found.caught if each.problem is not None]
         if problems and is_broken:
-            yield wrapped(
+            yield wrap_sentence(
                 f"{len(problems)} of {len(found.caught)} {kind} end otherwise than recorded;"
                 f" look at them once every invariant holds: malachi-model {kind}"
             )
             continue
         told_here = problems if is_whole else problems[:MOST]
-        yield from (wrapped(f"changed: {each}") for each in told_here)
+        yield from (wrap_sentence(f"changed: {each}") for each in told_here)
         if more := len(problems) - len(told_here):
             yield f"and {more} more of the {kind}: malachi-model {kind}"
 
 
-def headlines(searched: Searched, expected: "Expected | None") -> Iterator[str]:
-    """Yield a summary of all failures that fits on one screen; nothing if there are none."""
-    yield from differences(searched, expected)
-    yield from failure(searched)
-
-
 def changes_of(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield each way in which a scope differs from its recorded results.
-
-    Yield nothing if an invariant is broken in the scope.
-    """
+    """Yield how a scope differs from its recorded results, unless an invariant is broken in it."""
     if report.trace is not None:
         return
     problem = problem_of(scope, report)
@@ -387,41 +383,43 @@ def changes_of(scope: Scope, report: Report) -> Iterator[str]:
         yield from (f"the rule {name} fires, and is declared dead" for name in report.woken_rules)
 
 
-def failure(searched: Searched, *, is_whole: bool = False) -> Iterator[str]:
+def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str]:
     """Yield the last lines of a failed check, which show the broken invariants, if there are any.
 
     The most harmful broken invariant comes last, with its shortest run, and the others are named
-    before it. With `is_whole`, a long run is printed with all that each step changes.
+    before it. With `is_integer`, a long run is printed with all that each step changes.
     """
-    laws = broken_laws(searched)
+    laws = broken_invariants(searched)
     if not laws:
         return
     first, *others = laws
     shown = others if len(others) <= MOST + 1 else others[:MOST]
     for each in shown:
-        yield listed(f"also broken: {each.law.name} [{each.law.clause}] in ", each.scopes)
+        yield names_line(f"also broken: {each.law.name} [{each.law.clause}] in ", each.scopes)
     if len(shown) < len(others):
         yield f"also broken: {len(others) - len(shown)} more invariants; -v lists them"
     law, scope = first.law, first.scope
-    steps, is_abridged = _steps(shown_by(scope, first.trace), is_whole=is_whole)
+    steps, is_abridged = _counterexample_lines(
+        displayed_trace(scope, first.trace), is_whole=is_whole
+    )
     count = counted(len(first.trace.moves), "step")
     which = " to the most harmful one" if others else ""
     yield from ("", f"The shortest run{which} has {count}, in {scope.name}:", *steps, "")
     yield f"broken: {law.name} [{law.clause}]"
     sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
-    yield wrapped(f"Rule: {sentence}", "  ")
-    yield f"  Harm: {harm_of(law.clause).sentence}"
+    yield wrap_sentence(f"Rule: {sentence}", "  ")
+    yield f"  Harm: {severity_of(law.clause).sentence}"
     if more := [name for name in first.scopes if name != scope.name]:
-        yield listed("  Also in: ", more)
-    yield from known_of(scope, law.name) if scope.size is None else ()
+        yield names_line("  Also in: ", more)
+    yield from known_finding_hint(scope, law.name) if scope.size is None else ()
     yield f"To see what else breaks, add --without {law.name}"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
 
 
-def _steps(trace: Trace, *, is_whole: bool) -> tuple[list[str], bool]:
+def _counterexample_lines(trace: Trace, *, is_whole: bool) -> tuple[list[str], bool]:
     """Return the lines of a counterexample, and whether some of its state changes are left out."""
     states = [trace.initial, *(move.parts for move in trace.moves)]
-    changed = [changes(before, after) for before, after in pairwise(states)]
+    changed = [diff_lines(before, after) for before, after in pairwise(states)]
     is_abridged = not is_whole and sum(map(len, changed)) > ROOM
     if is_abridged:
         changed = [*((),) * (len(changed) - 1), changed[-1][:MOST]]
@@ -433,24 +431,24 @@ def _steps(trace: Trace, *, is_whole: bool) -> tuple[list[str], bool]:
     return [*lines, *filter(None, [trace.remark])], is_abridged
 
 
-def table(searched: Searched) -> Iterator[str]:
+def table_rows(searched: Searched) -> Iterator[str]:
     """Yield a table row for each searched scope."""
     width = max((len(scope.name) for scope, _ in searched), default=0)
     for scope, report in searched:
         size = f"{report.states:>11,} states, depth {report.depth:>2}"
         laws = counted(len(report.laws), "invariant")
         laws = laws if report.trace is None else report.trace.law.name
-        word = word_of(scope, report)
+        word = display_verdict(scope, report)
         named = f"{scope.name:<{width}}  {scope.mode or '':<13}"
-        yield f"{named}{size}  {time_of(report):>7}  {word}: {laws}"
+        yield f"{named}{size}  {format_duration(report):>7}  {word}: {laws}"
 
 
-def time_of(report: Report) -> str:
+def format_duration(report: Report) -> str:
     """Format the duration of a search, or return `cached`."""
     return "cached" if report.is_cached else f"{report.seconds:.1f} s"
 
 
-def word_of(scope: Scope, report: Report) -> str:
+def display_verdict(scope: Scope, report: Report) -> str:
     """Return a search's verdict, or `changed` if it only differs from its recorded results."""
     is_changed = any(changes_of(scope, report))
     return "changed" if is_changed else with_findings(verdict_of(report), report.but_for)
@@ -464,33 +462,35 @@ def _heading(scope: Scope, report: Report) -> Iterator[str]:
     """
     mode = f", mode {scope.mode}{' (production)' * (scope.mode == 'raft')}" if scope.mode else ""
     yield (
-        f"{scope.name}: {word_of(scope, report)}, "
+        f"{scope.name}: {display_verdict(scope, report)}, "
         f"{counted(report.states, 'state')}, {counted(report.transitions, 'transition')}, "
-        f"depth {report.depth}{mode}, {time_of(report)}"
+        f"depth {report.depth}{mode}, {format_duration(report)}"
     )
-    yield from (wrapped(each, "  ") for each in changes_of(scope, report))
+    yield from (wrap_sentence(each, "  ") for each in changes_of(scope, report))
     if report.stopped_by is not None:
         yield f"  stopped by {report.stopped_by}: what was searched holds, the rest is open"
 
 
-def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> Iterator[str]:
+def detail_lines(
+    scope: Scope, report: Report, seen: ExtraAnalyses, *, is_verbose: bool
+) -> Iterator[str]:
     """Yield the report of a scope that the user named: a summary line, and a line for each problem.
 
     With `is_verbose`, add its counterexample and each invariant, goal and bound.
     """
     yield from _heading(scope, report)
     if is_verbose and report.trace is not None and not seen.traces:
-        yield told(scope, report.trace, scope.command)
+        yield trace_report(scope, report.trace, scope.command)
     yield from seen.lines(scope, scope.command)
     goals, rules = sum(not goal.reached for goal in report.goals), len(report.dead_rules)
     if is_verbose:
-        yield from (f"  {line}" for line in (*law_lines(scope, report), *bound_lines(report)))
+        yield from (f"  {line}" for line in (*invariant_lines(scope, report), *bound_lines(report)))
     elif report.verdict == "holds" and (goals or rules):
         missed = f"{counted(goals, 'goal')} not reached, {counted(rules, 'rule')} never fired"
         yield f"  within these bounds: {missed}; -v lists them"
 
 
-def known_of(scope: Scope, law: str) -> Iterator[str]:
+def known_finding_hint(scope: Scope, law: str) -> Iterator[str]:
     """Yield a hint that a broken invariant may be a known finding, with the findings' names.
 
     These are the findings that the scope was written to show, or else all that break the invariant.
@@ -500,15 +500,17 @@ def known_of(scope: Scope, law: str) -> Iterator[str]:
 
     own = [name for name, each in STATUSES.items() if is_script_of(scope, each.scope)]
     if names := own or [each.name for each in FINDINGS if each.law == law]:
-        yield listed("  This may be a known finding (`malachi-model explain ID`): ", names)
+        yield names_line("  This may be a known finding (`malachi-model explain ID`): ", names)
 
 
 def is_script_of(scope: Scope, name: str) -> bool:
     """Return whether a scope runs the same script as the scope `name`, with any settings."""
-    return parsed(scope.name).world == parsed(name).world
+    return parse_name(scope.name).world == parse_name(name).world
 
 
-def symbolic_lines(scope: Scope, report: Report, seen: Seen, *, is_whole: bool) -> Iterator[str]:
+def symbolic_lines(
+    scope: Scope, report: Report, seen: ExtraAnalyses, *, is_whole: bool
+) -> Iterator[str]:
     """Yield the text report of one symbolic search."""
     result = seen.symbolic
     assert result is not None, f"{scope.name} was searched with unknown integers"
@@ -523,11 +525,11 @@ def symbolic_lines(scope: Scope, report: Report, seen: Seen, *, is_whole: bool) 
         f" others; {counted(result.regions, 'set')} of integers told apart, by"
         f" {counted(result.questions, 'question')} to the solver"
     )
-    for line in law_lines(scope, report) if is_whole else summary_lines(scope, report):
+    for line in invariant_lines(scope, report) if is_whole else summary_lines(scope, report):
         yield f"  {line}"
     if report.stopped_by is not None:
         yield f"  stopped by {report.stopped_by}: what was searched holds, the rest is open"
     yield from (f"  {line}" for line in bound_lines(report))
     if report.trace is not None:
         yield f"with {', '.join(f'{name} = {value:,}' for name, value in result.numbers.items())}:"
-        yield told(scope, report.trace, f"malachi-model check --data symbolic {scope.name}")
+        yield trace_report(scope, report.trace, f"malachi-model check --data symbolic {scope.name}")

@@ -10,36 +10,14 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from malachi_model.checker.commands.core.check_report import (
-    Seen,
-    applied,
-    as_json,
-    details,
-    differences,
-    failure,
-    problem_of,
-    size_problem,
-    symbolic_lines,
-    table,
-    weighed,
-    why_undetermined,
-)
-from malachi_model.checker.commands.core.check_summary import (
-    but_for,
-    left_open,
-    not_searched,
-    passed,
-)
+from malachi_model.checker.commands.core import check_report, check_summary
+from malachi_model.checker.commands.core.check_report import detail_lines, differences
+from malachi_model.checker.commands.core.check_summary import holes_phrase
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.mechanisms.settings import World
+from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.counts import record_counts
-from malachi_model.checker.model.scopes.naming import (
-    is_scripted,
-    is_written,
-    parsed,
-    rules_of,
-    world_named,
-)
+from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
 from malachi_model.checker.model.scopes.scopes import (
@@ -49,31 +27,23 @@ from malachi_model.checker.model.scopes.scopes import (
     scope_named,
 )
 from malachi_model.checker.model.scopes.sizes import record_sizes
-from malachi_model.checker.model.scopes.symbolic_scopes import refusal
-from malachi_model.checker.report.counterexamples import Kept, keep
+from malachi_model.checker.model.scopes.symbolic_scopes import why_refused
+from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
 from malachi_model.checker.report.modes import mode_in_words
 from malachi_model.checker.search.audit import audit
-from malachi_model.checker.search.compiled.memory import resident
+from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Progress, ProgressFun, Report, Trace
-from malachi_model.checker.search.traces import all_shortest
-from malachi_model.checker.support.exits import CommandError, Exit, explained, unknown_name, worst
-from malachi_model.checker.support.output import (
-    Show,
-    complain,
-    deliver,
-    progress_line,
-    say,
-    watched,
-    writable,
-    write_json,
-)
+from malachi_model.checker.search.traces import all_shortest_traces
+from malachi_model.checker.support import output
+from malachi_model.checker.support.exits import CommandError, Exit, error_line, unknown_name, worst
+from malachi_model.checker.support.output import Show, complain
 from malachi_model.checker.support.processes import REQUEST
-from malachi_model.checker.support.wording import MistakeError, counted
+from malachi_model.checker.support.wording import DataFileError, counted
 
 if TYPE_CHECKING:
-    from malachi_model.checker.report.expectations import Expected, Record
+    from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
 
 VERDICTS = {
     Exit.OK: "holds",
@@ -92,7 +62,7 @@ def options_for(model: Model, expected_states: int | None, given: dict[str, Any]
     if given["symmetry"] and given["reduction"]:
         raise CommandError("--symmetry and --reduction do not go together: take one of them")
     if given["checkpoint"] is not None:
-        writable(given["checkpoint"])
+        output.make_folder(given["checkpoint"])
     return Options(expected_states=expected_states, warn=complain, **given)
 
 
@@ -118,7 +88,7 @@ def with_repairs(
     """
     names = []
     for scope in scopes:
-        if are_named or (is_scripted(scope.name) and _is_for(repairs, scope)):
+        if are_named or (is_scripted(scope.name) and _accepts_repairs(repairs, scope)):
             name, refusing = repaired_scope(scope, repairs)
             names.append(name)
             if refusing:
@@ -126,14 +96,14 @@ def with_repairs(
     return scopes_named(names)
 
 
-def _is_for(repairs: Collection[str], scope: Scope) -> bool:
+def _accepts_repairs(repairs: Collection[str], scope: Scope) -> bool:
     """Return whether all repairs that a scope already has are among the requested repairs."""
-    return parsed(scope.name).repairs <= {*repairs}
+    return naming.parse_name(scope.name).repairs <= {*repairs}
 
 
-def leaving_out(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
+def without_invariants(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
     """Return the scopes with the named invariants removed from their checks."""
-    from malachi_model.checker.model.defects.seeding import built_without, names_of  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.defects.seeding import build_without, names_of  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
 
     known = set(all_invariants())
@@ -143,28 +113,28 @@ def leaving_out(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, 
         if law not in known:
             raise unknown_name("invariant", law, sorted(known), "malachi-model check SCOPE -v")
     return tuple(
-        replace(scope, build=partial(built_without, scope.build, laws), without=laws)
+        replace(scope, build=partial(build_without, scope.build, laws), without=laws)
         for scope in scopes
     )
 
 
-def states_in(scope: Scope) -> float:
+def recorded_states(scope: Scope) -> float:
     """Return the recorded number of states of a scope; infinity if there is none."""
     return scope.size.states if scope.size else math.inf
 
 
 def job_of(scope: Scope) -> Job:
     """Return the job that searches a scope on one core."""
-    return Job(scope.build, scope.name, states_in(scope) <= PLAIN_STATES)
+    return Job(scope.build, scope.name, recorded_states(scope) <= PLAIN_STATES)
 
 
-def kinds_of(scopes: Sequence[Scope], records: "Sequence[Record]") -> list[str]:
-    """Return what each search is of, in the words of the summary: a scope, defect or finding."""
+def search_kinds(scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]") -> list[str]:
+    """Return for each search whether it is of a scope, a defect or a finding."""
     return ["scope"] * len(scopes) + [record.kind for record in records]
 
 
 @dataclass(slots=True)
-class Run:
+class CheckRun:
     """One run of `check`: its settings, its searches and their results so far."""
 
     form: Format
@@ -191,8 +161,8 @@ class Run:
     searches: Searches = field(default_factory=Searches)
     is_named: bool = False
     """Whether the user named the scopes. Each result is then printed as soon as it is ready."""
-    seen: dict[str, Seen] = field(default_factory=dict)
-    expected: "Expected | None" = None
+    seen: dict[str, check_report.ExtraAnalyses] = field(default_factory=dict)
+    expected: "DefectsAndFindings | None" = None
     ahead: dict[str, Report] = field(default_factory=dict)
     """The reports of the scopes that were already searched in parallel, by scope name."""
     reports: list[tuple[Scope, Report]] = field(default_factory=list)
@@ -206,10 +176,12 @@ class Run:
     @property
     def invariants(self) -> int:
         """The number of invariants whose precondition held in at least one scope."""
-        return len({name for _, report in self.reports for name in applied(report)})
+        return len(
+            {name for _, report in self.reports for name in check_report.applied_invariants(report)}
+        )
 
     @property
-    def word(self) -> str:
+    def display_verdict(self) -> str:
         """The verdict for display: `changed` if no invariant broke, but recorded results differ."""
         is_broken = any(report.trace for _, report in self.reports) or any(
             each.complaints for each in self.seen.values()
@@ -217,7 +189,7 @@ class Run:
         return "changed" if worst(self.exits) is Exit.BROKEN and not is_broken else self.verdict
 
     @property
-    def is_ordinary(self) -> bool:
+    def can_use_cache(self) -> bool:
         """Whether cached reports can be used, because no option changes how scopes are searched."""
         asked = [value for name, value in self.given.items() if name != "workers"]
         return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
@@ -237,12 +209,12 @@ class Run:
         """Return the scopes that this run searches: all of them. `SharedRun` overrides this."""
         return tuple(scopes)
 
-    def side_by_side(self, scopes: Sequence[Scope]) -> list[Scope]:
+    def parallel_scopes(self, scopes: Sequence[Scope]) -> list[Scope]:
         """Return the scopes that are small enough to be searched in parallel, one per core."""
-        moderate = [each for each in scopes if each.is_moderate and self.is_ordinary]
+        moderate = [each for each in scopes if each.is_moderate and self.can_use_cache]
         return moderate if len(moderate) > 1 else []
 
-    def records(self) -> "list[Record]":
+    def records(self) -> "list[ExpectedSearch]":
         """Return the defects and findings that this run searches."""
         if not self.has_records:
             return []
@@ -251,7 +223,7 @@ class Run:
         return expected_records()
 
     def reports_of(
-        self, scopes: Sequence[Scope], records: "Sequence[Record]"
+        self, scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]"
     ) -> Generator[tuple[int, Report], None, None]:
         """Search scopes, defects and findings, and yield each report as its search ends.
 
@@ -259,46 +231,50 @@ class Run:
         """
         jobs = [*map(job_of, scopes), *(record.job for record in records)]
         with closing(self.searches.all(jobs, self.given["workers"])) as answers:
-            yield from watched(answers, kinds_of(scopes, records))
+            yield from output.watched(answers, search_kinds(scopes, records))
 
-    def go_through(self, scopes: Sequence[Scope]) -> None:
+    def search_all(self, scopes: Sequence[Scope]) -> None:
         """Search the scopes, the defects and the findings, until done or interrupted."""
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
-            expected = self.look_ahead(self.side_by_side(scopes))
+            expected = self.search_in_parallel(self.parallel_scopes(scopes))
             if REQUEST.is_made:  # what has finished is reported
                 scopes = sorted(scopes, key=lambda each: each.name not in self.ahead)
-            if all(self.go(scope) for scope in scopes) and expected is not None:
+            if all(self.check_scope(scope) for scope in scopes) and expected is not None:
                 self.expected = expected
                 self.exits.extend(expected.exits)
-            self.ask_for_evidence(scopes)
-            moved = [each for each in self.reports if size_problem(*each)]
-            if moved and self.word == "changed" and not (self.is_named or REQUEST.is_made):
-                self.locate(*min(moved, key=lambda each: each[1].states))
+            self.require_evidence(scopes)
+            moved = [each for each in self.reports if check_report.size_problem(*each)]
+            if (
+                moved
+                and self.display_verdict == "changed"
+                and not (self.is_named or REQUEST.is_made)
+            ):
+                self.locate_size_change(*min(moved, key=lambda each: each[1].states))
 
-    def ask_for_evidence(self, scopes: Sequence[Scope]) -> None:
+    def require_evidence(self, scopes: Sequence[Scope]) -> None:
         """Prevent exit code 0 if no scope is selected, or if nothing was checked in some scope."""
         if not scopes:
             complain("no scope is selected: `malachi-model scopes` lists them")
             self.exits.append(Exit.NOTHING)
         for scope, report in self.reports:
-            if (reason := why_undetermined(report)) is not None:
+            if (reason := check_report.why_undetermined(report)) is not None:
                 complain(f"{scope.name} shows nothing: {reason}")
                 self.exits.append(Exit.UNDETERMINED)
 
-    def locate(self, scope: Scope, report: Report) -> None:
+    def locate_size_change(self, scope: Scope, report: Report) -> None:
         """Find the first new and the first missing state of a scope whose size changed."""
-        from malachi_model.checker.tools.compare.changed_sizes import first_states  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.tools.compare.changed_sizes import state_change_lines  # noqa: PLC0415 - slow to import
 
-        found = first_states(scope, report)
+        found = state_change_lines(scope, report)
         self.seen[scope.name] = replace(self.seen[scope.name], difference=found)
 
-    def look_ahead(self, scopes: Sequence[Scope]) -> "Expected | None":
+    def search_in_parallel(self, scopes: Sequence[Scope]) -> "DefectsAndFindings | None":
         """Search scopes in parallel, the largest first, and then defects and findings."""
         if not scopes and not self.has_records:
             return None
-        from malachi_model.checker.report.expectations import expected_of  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.report.expectations import split_results  # noqa: PLC0415 - slow to import
 
-        scopes, records = sorted(scopes, key=states_in, reverse=True), self.records()
+        scopes, records = sorted(scopes, key=recorded_states, reverse=True), self.records()
         ends: dict[int, Report] = {}
         with closing(self.reports_of(scopes, records)) as answers:
             for at, report in answers:
@@ -310,9 +286,9 @@ class Run:
                 if is_last and self.is_brief and any(each.trace for each in self.ahead.values()):
                     return None
         is_reached = self.has_records and (len(self.ahead) == len(scopes) or not REQUEST.is_made)
-        return expected_of(records, ends) if is_reached else None
+        return split_results(records, ends) if is_reached else None
 
-    def go(self, scope: Scope) -> bool:
+    def check_scope(self, scope: Scope) -> bool:
         """Search one scope, and return whether the run should continue."""
         if REQUEST.is_made and scope.name not in self.ahead:
             complain(f"interrupted before {scope.name}")
@@ -320,13 +296,13 @@ class Run:
             return False
         is_done = scope.name in self.ahead and not self.is_audited
         try:
-            with nullcontext() if is_done else progress_line() as show:
-                report = self.searched(scope, show)
+            with nullcontext() if is_done else output.progress_line() as show:
+                report = self.search_scope(scope, show)
         except (Exception, KeyboardInterrupt) as error:
-            if not self.reports or isinstance(error, MistakeError):
+            if not self.reports or isinstance(error, DataFileError):
                 raise
             # What the scopes before it came to is not lost with this one.
-            line, code = explained(error)
+            line, code = error_line(error)
             complain(f"{scope.name}: {line}")
             self.exits.append(code)
             return False
@@ -334,73 +310,76 @@ class Run:
         is_asked = (
             self.is_recording
             or not scope.size
-            or (self.is_named and not size_problem(scope, report))
+            or (self.is_named and not check_report.size_problem(scope, report))
         )
-        if is_asked and report.verdict == "holds" and is_written(scope.name):
+        if is_asked and report.verdict == "holds" and naming.is_fixed_script(scope.name):
             from malachi_model.checker.model.scopes.building import refuse_unmet_faults  # noqa: PLC0415 - slow to import
 
             refuse_unmet_faults(
-                scope.name, world_named(scope.name) or World(), rules_of(scope.name)
+                scope.name,
+                naming.settings_named(scope.name) or World(),
+                naming.rules_of(scope.name),
             )
         if self.is_recording and record_sizes({scope.name: report}):
             scope = replace(scope, size=Size(report.states, report.transitions, report.depth))
             record_counts(scope, report)
         self.reports.append((scope, report))
-        self.keep(scope, report)
-        if self.is_named and size_problem(scope, report):
-            self.locate(scope, report)
+        self.save_counterexamples(scope, report)
+        if self.is_named and check_report.size_problem(scope, report):
+            self.locate_size_change(scope, report)
         self.exits.append(self.exit_of(scope, report))
-        if self.form == "text" and self.is_told(scope):
+        if self.form == "text" and self.prints_at_once(scope):
             for line in self.details(scope, report):
-                say(line)
-            deliver()
+                output.say(line)
+            output.flush_stdout()
         if report.stopped_by == "interrupt":
             complain(f"interrupted in {scope.name}")
             return False
         return True
 
-    def is_told(self, _scope: Scope) -> bool:
+    def prints_at_once(self, _scope: Scope) -> bool:
         """Return whether a scope's result is printed as soon as its search ends."""
         return self.is_named
 
     def exit_of(self, scope: Scope, report: Report) -> Exit:
         """Return the exit code for the search of one scope."""
-        if report.verdict == "broken" or problem_of(scope, report) is not None:
+        if report.verdict == "broken" or check_report.problem_of(scope, report) is not None:
             return Exit.BROKEN
         return Exit.UNFINISHED if report.verdict == "unfinished" else Exit.OK
 
-    def keep(self, scope: Scope, report: Report) -> None:
+    def save_counterexamples(self, scope: Scope, report: Report) -> None:
         """Write the counterexamples of one scope to the output folder, if there is one."""
         if self.folder is None or report.trace is None:
             return
-        from malachi_model.checker.model.cases.case_types import World  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.model.cases.case_types import Setup  # noqa: PLC0415 - slow to import
 
         traces = self.seen[scope.name].traces or (report.trace,)
         for place, trace in enumerate(traces, 1):
             name = scope.name if len(traces) == 1 else f"{scope.name}-{place}"
-            named = (name, scope.sentence, World(scope.name))
-            keep(self.folder, Kept(*named, scope.build(), scope, trace))
+            named = (name, scope.sentence, Setup(scope.name))
+            save_trace(self.folder, SavedTrace(*named, scope.build(), scope, trace))
 
     def report_of(self, scope: Scope, show: Show | None) -> Report:
         """Return the report of one scope. If it was not searched yet, search it now."""
 
-        def how(model: Model) -> Report:
+        def run_search(model: Model) -> Report:
+            """Search a model with the limits and options of this run."""
             return search(
                 model,
                 max_states=self.max_states,
                 max_seconds=self.max_seconds,
-                progress=progress_to(show, scope.name),
+                progress=progress_callback(show, scope.name),
                 options=options_for(model, scope.size.states if scope.size else None, self.given),
             )
 
         if scope.name in self.ahead:
             return self.ahead[scope.name]
-        if not self.is_ordinary:
-            return how(scope.build())
+        if not self.can_use_cache:
+            return run_search(scope.build())
         job = Job(scope.build)
-        return self.searches.cached(job) or self.searches.searched(job, how)
+        return self.searches.cached(job) or self.searches.run_job(job, run_search)
 
-    def searched(self, scope: Scope, show: Show | None) -> Report:
+    def search_scope(self, scope: Scope, show: Show | None) -> Report:
         """Search one scope and return its report.
 
         Audit its model and find further counterexamples, if the user asked for that.
@@ -410,32 +389,32 @@ class Run:
         self.exits.append(Exit.BROKEN if complaints else Exit.OK)
         traces: tuple[Trace, ...] = ()
         if report.trace is not None and self.most_traces > 1:
-            traces = all_shortest(scope.build(), report.trace, self.most_traces)
-        self.seen[scope.name] = Seen(complaints, traces)
-        return weighed(scope, report)
+            traces = all_shortest_traces(scope.build(), report.trace, self.most_traces)
+        self.seen[scope.name] = check_report.ExtraAnalyses(complaints, traces)
+        return check_report.with_milder_verdict(scope, report)
 
     def details(self, scope: Scope, report: Report) -> Iterator[str]:
         """Yield the text report of one scope."""
-        return details(scope, report, self.seen[scope.name], is_verbose=self.is_verbose)
+        return detail_lines(scope, report, self.seen[scope.name], is_verbose=self.is_verbose)
 
     def finish(self, skipped: Sequence[Scope]) -> None:
         """Print the final report after the last search."""
         if self.form == "json":
             content = {
                 "scopes": [
-                    as_json(scope, report) | self.seen[scope.name].as_json(scope)
+                    check_report.as_json(scope, report) | self.seen[scope.name].as_json(scope)
                     for scope, report in self.reports
                 ],
                 "unsearched": [name for each in self.unsearched(skipped).values() for name in each],
                 "verdict": self.verdict,
                 "invariants_applied": self.invariants,
             }
-            write_json("check", content | self.added())
+            output.write_json("check", content | self.extra_json())
         else:
             for line in self.lines(skipped):
-                say(line)
+                output.say(line)
 
-    def added(self) -> dict[str, object]:
+    def extra_json(self) -> dict[str, object]:
         """Return the additional fields of the JSON report."""
         return {} if self.expected is None else self.expected.as_json()
 
@@ -449,28 +428,30 @@ class Run:
         They include the differences from recorded results, and the searches without a verdict.
         """
         if self.is_verbose:
-            yield from table(self.reports)
+            yield from check_report.table_rows(self.reports)
         for scope, report in self.reports:
             seen = self.seen[scope.name]
             if seen.complaints or seen.traces or seen.parts:
-                yield from details(scope, report, seen, is_verbose=False)
+                yield from detail_lines(scope, report, seen, is_verbose=False)
         yield from differences(self.reports, self.expected, is_whole=self.is_verbose)
         for seen in self.seen.values():
             yield from ("", *seen.difference, "") if seen.difference else ()
-        yield from left_open(self.reports)
+        yield from check_summary.undecided_lines(self.reports)
 
     def totals(self) -> str:
         """Return the line with the verdict, and the numbers of scopes, states and invariants."""
         totals = [counted(len(self.reports), "scope")]
         totals += [counted(sum(report.states for _, report in self.reports), "state")]
         totals += [counted(self.invariants, "invariant")]
-        word = self.word + (but_for(self.reports, self.expected) if self.word == "holds" else "")
+        word = self.display_verdict + (
+            holes_phrase(self.reports, self.expected) if self.display_verdict == "holds" else ""
+        )
         return f"{word}: {'searched ' * (self.verdict == 'broken')}{', '.join(totals)}"
 
     def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
         """Yield the text report. It ends with the verdict, or with the invariant that broke."""
         unsearched = self.unsearched(skipped)
-        is_cut_short = self.is_brief and self.expected is None and self.word == "broken"
+        is_cut_short = self.is_brief and self.expected is None and self.display_verdict == "broken"
         if os.environ.get("GITHUB_ACTIONS") == "true":
             # Imported for a CI alone: what it needs takes a quarter of a second.
             from malachi_model.checker.commands.core.check_ci import annotations  # noqa: PLC0415 - see above
@@ -482,18 +463,22 @@ class Run:
         if has_rows and any(scope.mode == "authoritative" for scope, _ in self.reports):
             yield f"mode {mode_in_words('authoritative')}"
         if self.verdict == "holds":
-            yield from passed(self.reports, self.expected)
+            yield from check_summary.passed_lines(self.reports, self.expected)
             yield from (
                 () if has_rows else ("A row for each scope:         malachi-model check -v", "")
             )
-        elif self.word == "changed" and any(size_problem(*each) for each in self.reports):
+        elif self.display_verdict == "changed" and any(
+            check_report.size_problem(*each) for each in self.reports
+        ):
             names = [scope.name for scope, _ in self.reports if self.is_named]
             command = " ".join(["malachi-model check", *names, "--record"])
             yield f"If that is meant, record the sizes: {command}"
         yield from (f"{scope.name}: not searched" for scope in skipped if has_rows)
         told = {"scopes"} if has_rows else set()
         told |= {"defects", "findings"} if is_cut_short else set()
-        yield from not_searched({kind: unsearched[kind] for kind in unsearched if kind not in told})
+        yield from check_summary.not_searched_lines(
+            {kind: unsearched[kind] for kind in unsearched if kind not in told}
+        )
         if self.has_records and is_cut_short:
             yield "defects and findings: not searched while an invariant is broken; -v does it"
         for scope, _ in self.reports[:1]:
@@ -501,42 +486,44 @@ class Run:
         yield self.totals()
         yield from self.notices()
         is_alone = self.is_named and len(self.reports) == 1
-        yield from failure(self.reports, is_whole=is_alone and not self.is_verbose)
+        yield from check_report.failure_lines(
+            self.reports, is_whole=is_alone and not self.is_verbose
+        )
 
 
-class SymbolicRun(Run):
+class SymbolicRun(CheckRun):
     """A run of `check --data symbolic`, in which batch sizes and byte counts are unknowns."""
 
     refused: Mapping[str, str] = MappingProxyType({})
     """For each scope that cannot be searched symbolically, the reason."""
 
-    def offered(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
+    def supported_scopes(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
         """Return the scopes that can be searched symbolically, adapted for display.
 
         Raises CommandError if the user named one that cannot.
         """
-        from malachi_model.checker.prove.unknown_batches import shown  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.prove.unknown_batches import symbolic_scope  # noqa: PLC0415 - slow to import
 
-        self.refused = {each.name: why for each in scopes if (why := refusal(each)) is not None}
+        self.refused = {each.name: why for each in scopes if (why := why_refused(each)) is not None}
         for name, why in self.refused.items() if are_named else ():
             raise CommandError(f"{name} is not searched with --data symbolic: {why}")
-        return tuple(shown(each) for each in scopes if each.name not in self.refused)
+        return tuple(symbolic_scope(each) for each in scopes if each.name not in self.refused)
 
     @property
-    def is_ordinary(self) -> bool:
+    def can_use_cache(self) -> bool:
         """Always False: a symbolic search never uses a cached report."""
         return False
 
-    def searched(self, scope: Scope, show: Show | None) -> Report:
+    def search_scope(self, scope: Scope, show: Show | None) -> Report:
         """Search one scope symbolically and return its report."""
         from malachi_model.checker.prove.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
 
-        limits = Limits(self.max_states, self.max_seconds, progress_to(show, scope.name))
+        limits = Limits(self.max_states, self.max_seconds, progress_callback(show, scope.name))
         found = search_all_integers(scope.build(), limits, self.given["memory"])
-        self.seen[scope.name] = Seen(symbolic=found)
-        return weighed(scope, found.report)
+        self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
+        return check_report.with_milder_verdict(scope, found.report)
 
-    def is_told(self, _scope: Scope) -> bool:
+    def prints_at_once(self, _scope: Scope) -> bool:
         """Return True: each result is printed as soon as its search ends."""
         return True
 
@@ -547,9 +534,9 @@ class SymbolicRun(Run):
     def details(self, scope: Scope, report: Report) -> Iterator[str]:
         """Yield the text report of one scope, with each invariant if details were requested."""
         is_whole = self.is_verbose or self.is_named
-        return symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)
+        return check_report.symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)
 
-    def added(self) -> dict[str, object]:
+    def extra_json(self) -> dict[str, object]:
         """Return the additional fields of the JSON report."""
         refused = [{"name": name, "reason": why} for name, why in self.refused.items()]
         return {"data": "symbolic", "refused": refused}
@@ -565,7 +552,7 @@ class SymbolicRun(Run):
         yield f"{self.verdict}: {', '.join(totals)}"
 
 
-def progress_to(show: Show | None, name: str) -> ProgressFun | None:
+def progress_callback(show: Show | None, name: str) -> ProgressFun | None:
     """Return a callback that shows the progress of the named search; None if `show` is None."""
     return None if show is None else lambda far: show(progress_text(name, far))
 
@@ -576,5 +563,5 @@ def progress_text(name: str, progress: Progress) -> str:
     return (
         f"{name}: layer {progress.layer}, {progress.states:,} states, {speed:,.0f} states/s, "
         f"frontier {progress.frontier:,}, {progress.rule_calls:,} calls of rules, "
-        f"{progress.hit_share:.2%} table hits, {resident() >> 20:,} MB"
+        f"{progress.hit_share:.2%} table hits, {resident_bytes() >> 20:,} MB"
     )

@@ -3,15 +3,15 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.commands.core.check_report import Searched, listed, why_undetermined
+from malachi_model.checker.commands.core.check_report import Searched, names_line, why_undetermined
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.findings.holes import CAUSES, Cause
-from malachi_model.checker.model.scopes.naming import parsed
+from malachi_model.checker.model.findings.holes import CAUSES, Hole
+from malachi_model.checker.model.scopes.naming import parse_name
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.laws import harm, producing
 
 if TYPE_CHECKING:
-    from malachi_model.checker.report.expectations import Expected
+    from malachi_model.checker.report.expectations import DefectsAndFindings
 
 LOSSES = frozenset(
     each.__name__
@@ -27,7 +27,7 @@ Breaches = set[tuple[str, str]]
 """Known violations, as pairs of an invariant and the hole or finding that breaks it."""
 
 
-def breaches_in(searched: Searched, expected: "Expected | None" = None) -> Breaches:
+def known_violations(searched: Searched, expected: "DefectsAndFindings | None" = None) -> Breaches:
     """Return the known violations that occurred in the scopes, or in the searches for findings."""
     laws = (law for _, report in searched for law in report.laws)
     found = {(law.name, name) for law in laws for name in law.but_for}
@@ -35,24 +35,21 @@ def breaches_in(searched: Searched, expected: "Expected | None" = None) -> Breac
     return found | {(each.caught_by, each.record.name) for each in findings if each.caught_by}
 
 
-def holes_of(breaches: Breaches) -> list[Cause]:
+def holes_of(breaches: Breaches) -> list[Hole]:
     """Return the holes that cause some of these violations, the most important first."""
     names = {name for _, name in breaches}
     return [hole for hole in CAUSES if names & {hole.name, *hole.variants}]
 
 
-def but_for(searched: Searched, expected: "Expected | None") -> str:
+def holes_phrase(searched: Searched, expected: "DefectsAndFindings | None") -> str:
     """Return a phrase such as ` apart from 2 known holes`; an empty string if no hole occurred."""
-    holes = holes_of(breaches_in(searched, expected))
+    holes = holes_of(known_violations(searched, expected))
     return f" apart from {counted(len(holes), 'known hole')}" if holes else ""
 
 
-def passed(searched: Searched, expected: "Expected | None") -> Iterator[str]:
-    """Yield the summary sentences of a check that passed.
-
-    Each sentence is based on a search that this run made.
-    """
-    breaches = breaches_in(searched, expected)
+def passed_lines(searched: Searched, expected: "DefectsAndFindings | None") -> Iterator[str]:
+    """Yield the summary sentences of a check that passed, each based on a search of this run."""
+    breaches = known_violations(searched, expected)
     holes = holes_of(breaches)
     losing = holes_of({(law, name) for law, name in breaches if law in LOSSES})
     if holes:
@@ -63,7 +60,7 @@ def passed(searched: Searched, expected: "Expected | None") -> Iterator[str]:
         yield f"{which} lost acknowledged records, or hid them from consumers."
     if holes and searched:
         yield "Outside the known holes, no invariant breaks in any scope that was searched."
-    yield from _repaired(searched)
+    yield from _repaired_lines(searched)
     if expected is not None:
         if defects := len(expected.defects.caught):
             yield f"Seeded defects (bugs put in to test the check): {defects} of {defects} caught."
@@ -76,18 +73,18 @@ def passed(searched: Searched, expected: "Expected | None") -> Iterator[str]:
         yield f"The shortest run of one:      malachi-model explain {example}"
 
 
-def _repaired(searched: Searched) -> Iterator[str]:
+def _repaired_lines(searched: Searched) -> Iterator[str]:
     """Yield a summary of the searches of the repaired protocol, if there were any."""
-    repaired = [each for each in searched if parsed(each[0].name).repairs == REPAIRS.keys()]
-    if left := holes_of(breaches_in(repaired)):
-        yield listed("The repaired protocol still has holes: ", [each.name for each in left])
+    repaired = [each for each in searched if parse_name(each[0].name).repairs == REPAIRS.keys()]
+    if left := holes_of(known_violations(repaired)):
+        yield names_line("The repaired protocol still has holes: ", [each.name for each in left])
     elif repaired:
         states = counted(sum(report.states for _, report in repaired), "state")
         scopes = counted(len(repaired), "scope")
         yield f"The repaired protocol holds, with no hole, in {scopes} ({states})."
 
 
-def left_open(searched: Searched) -> Iterator[str]:
+def undecided_lines(searched: Searched) -> Iterator[str]:
     """Yield a line for each reason why searches gave no verdict, with the names of their scopes."""
     scopes: dict[str, list[str]] = {}
     for scope, report in searched:
@@ -95,9 +92,9 @@ def left_open(searched: Searched) -> Iterator[str]:
             scopes.setdefault(f"stopped by {report.stopped_by}", []).append(scope.name)
         elif (reason := why_undetermined(report)) is not None:
             scopes.setdefault(f"undecided, as {reason}", []).append(scope.name)
-    return (listed(f"{reason}: ", names) for reason, names in scopes.items())
+    return (names_line(f"{reason}: ", names) for reason, names in scopes.items())
 
 
-def not_searched(names: Mapping[str, Sequence[str]]) -> Iterator[str]:
+def not_searched_lines(names: Mapping[str, Sequence[str]]) -> Iterator[str]:
     """Yield a line each for the scopes, the defects and the findings that were not searched."""
-    return (listed(f"{kind} not searched: ", some) for kind, some in names.items())
+    return (names_line(f"{kind} not searched: ", some) for kind, some in names.items())

@@ -9,18 +9,11 @@ import click
 from malachi_model.checker.commands.options import Format, format_option, out_option
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.defects.harms import harm_of, why_harmless
-from malachi_model.checker.report.expectations import (
-    Caught,
-    Searched,
-    keep_all,
-    named,
-    record_of,
-    search_recorded,
-    write_text,
-)
+from malachi_model.checker.report import expectations
+from malachi_model.checker.report.expectations import RecordResult, record_of, select_named
 from malachi_model.checker.support.exits import Exit, worst
 from malachi_model.checker.support.output import complain, say, write_json
-from malachi_model.checker.support.processes import cores, side_by_side
+from malachi_model.checker.support.processes import cores, map_in_workers
 from malachi_model.checker.support.wording import counted
 
 
@@ -92,12 +85,12 @@ def defects(  # noqa: C901 - one case for each option
             raise click.UsageError(f"--look looks at every invariant: leave out {names[0]}")
         from malachi_model.checker.tools.traceability import necessity_report  # noqa: PLC0415 - not of the core
 
-        show = necessity_report.show_only if is_only else necessity_report.show_negated
-        return necessity_report.look() if is_looking else show(names, form)
-    searched = search_recorded(
-        [record_of(each) for each in named("defect", names, DEFECTS, defect_named)]
+        show = necessity_report.report_necessity if is_only else necessity_report.report_negations
+        return necessity_report.rewrite_necessity() if is_looking else show(names, form)
+    searched = expectations.search_recorded(
+        [record_of(each) for each in select_named("defect", names, DEFECTS, defect_named)]
     )
-    keep_all(searched.caught, folder)
+    expectations.save_all(searched.caught, folder)
     if is_compared:
         from malachi_model.checker.commands.proofs import strength  # noqa: PLC0415 - not of the core
     compared = strength.compare(searched) if is_compared else []
@@ -111,9 +104,9 @@ def defects(  # noqa: C901 - one case for each option
             content["strength"] = [each.as_json() for each in compared]
         write_json("defects", content)
     elif is_compared:
-        strength.write_compared(compared)
+        strength.write_comparisons(compared)
     else:
-        write_text(searched.caught, is_told=bool(names))
+        expectations.write_text(searched.caught, is_told=bool(names))
         total = counted(len(searched.caught), "defect")
         say(f"{total}, {counted(len(searched.missed), 'survivor')}")
     return worst([searched.exit, *(Exit.BROKEN for each in compared if each.is_weaker)])
@@ -121,9 +114,9 @@ def defects(  # noqa: C901 - one case for each option
 
 def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
     """Search for a run in which each defect breaks a guarantee to clients; print the results."""
-    chosen = named("defect", names, DEFECTS, defect_named)
-    found = dict(side_by_side(harm_of, chosen, cores()))
-    caught: list[Caught] = []
+    chosen = select_named("defect", names, DEFECTS, defect_named)
+    found = dict(map_in_workers(harm_of, chosen, cores()))
+    caught: list[RecordResult] = []
     harmless: dict[str, str] = {}
     for place, defect in enumerate(chosen):
         if (harm := found[place]) is None:
@@ -131,20 +124,20 @@ def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
             continue
         scope, trace = harm
         shown = replace(defect, scope=scope, caught_by=trace.law.name, steps=len(trace.moves))
-        caught.append(Caught(replace(record_of(shown), options=" --harm"), trace, 0))
-    keep_all(caught, folder)
+        caught.append(RecordResult(replace(record_of(shown), options=" --harm"), trace, 0))
+    expectations.save_all(caught, folder)
     survivors = [name for name, reason in harmless.items() if not reason]
     stale = [each.name for each in chosen if why_harmless(each) and each.name not in harmless]
     for name in stale:
         complain(f"{name} harms clients, but harms.toml lists it as harmless: remove it there")
     if form == "json":
-        rows = Searched(tuple(caught), ()).rows()
+        rows = expectations.RecordResults(tuple(caught), ()).rows()
         write_json(
             "defects",
             {"defects": rows, "harmless": harmless, "survivors": survivors, "unsearched": []},
         )
     else:
-        write_text(caught, is_told=bool(names))
+        expectations.write_text(caught, is_told=bool(names))
         for name, reason in harmless.items():
             say(f"{name} shows no harm: {reason or 'AND NO REASON IS LISTED in harms.toml'}")
         say(f"{counted(len(chosen), 'defect')}, harm shown for {len(caught)}")

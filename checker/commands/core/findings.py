@@ -12,37 +12,26 @@ from malachi_model.checker.model.defects.defects import CORRECTED
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS, assumption_named
 from malachi_model.checker.model.findings.findings import (
     FINDINGS,
-    Closed,
     Finding,
+    RemedyResult,
     finding_named,
+    remedy_scopes,
     try_remedy,
-    worlds_of,
 )
 from malachi_model.checker.model.findings.holes import ASSUMED
-from malachi_model.checker.model.findings.suspicions import PLACES, Searched, Sound
+from malachi_model.checker.model.findings.suspicions import PLACES, CleanScope, SuspectedArea
 from malachi_model.checker.model.findings.today import HOLES, STATUSES, VERSION, Status, status_of
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.report import expectations
 from malachi_model.checker.report.checklist import checklist
-from malachi_model.checker.report.expectations import (
-    keep_all,
-    named,
-    record_of,
-    search_recorded,
-    write_text,
-)
+from malachi_model.checker.report.expectations import write_text
 from malachi_model.checker.report.exunit.elixir_files import exunit_files
-from malachi_model.checker.report.exunit.todays_runs import Run, shortest_run
+from malachi_model.checker.report.exunit.todays_runs import HarmfulRun, shortest_run
 from malachi_model.checker.report.hole_overview import overview
+from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit, worst
-from malachi_model.checker.support.output import (
-    complain,
-    on_two_cores,
-    say,
-    writable,
-    write_file,
-    write_json,
-)
+from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.wording import counted
 
 
@@ -96,13 +85,13 @@ def findings(
         if names or folder is not None or are_closed:
             said = "--places tells all places, and takes no FINDING, --remedies or --out"
             raise CommandError(said)
-        return show_places(form)
+        return show_searched_areas(form)
     for name in sorted(CORRECTED.keys() & map(str.upper, names)):
         said = f"{name} was a bug in the reference, and is corrected"
         raise CommandError(f"{said}: `malachi-model defects {CORRECTED[name]}` shows its run")
     variants = {hole.name: tuple(hole.variants) for hole in HOLES}
     names = tuple(each for name in names for each in variants.get(name.lower(), (name,)))
-    chosen = named("finding", names, FINDINGS, finding_named)
+    chosen = expectations.select_named("finding", names, FINDINGS, finding_named)
     if are_closed:
         if folder is not None:
             raise CommandError("--remedies keeps no counterexamples: leave out --out")
@@ -110,13 +99,13 @@ def findings(
     statuses = [STATUSES[each.name] for each in chosen if each.name in STATUSES]
     if tests is not None:
         return write_tests(statuses, tests)
-    searched = search_recorded([record_of(each) for each in chosen])
-    is_listed = searched.unsearched or searched_today(statuses) is not None
+    searched = expectations.search_recorded([expectations.record_of(each) for each in chosen])
+    is_listed = searched.unsearched or search_with_todays_callers(statuses) is not None
     code = worst([searched.exit, Exit.OK if is_listed else Exit.BROKEN])
-    keep_all(searched.caught, folder)
+    expectations.save_all(searched.caught, folder)
     if form == "json":
         content = {"gone": searched.missed, "unsearched": searched.unsearched}
-        write_json("findings", {"findings": searched.rows(), **content, **causes_json(chosen)})
+        write_json("findings", {"findings": searched.rows(), **content, **holes_json(chosen)})
         return code
     for line in () if names else overview(is_whole=is_whole):
         say(line)
@@ -126,7 +115,7 @@ def findings(
     return code
 
 
-def searched_today(statuses: Sequence[Status]) -> dict[str, Run] | None:
+def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulRun] | None:
     """Search whether each finding can happen with the callers that today's Malachi has.
 
     Return the runs that harm clients, keyed by finding. If a result contradicts `today.toml`, print
@@ -138,7 +127,7 @@ def searched_today(statuses: Sequence[Status]) -> dict[str, Run] | None:
     ]
     for each in wrong:
         found = "no invariant breaks" if each.is_reachable else "an invariant breaks"
-        complain(
+        output.complain(
             f"{each.finding} is listed as {each.verdict} in today.toml, but {found} in {each.scope}"
         )
     return None if wrong else {name: run for name, run in runs.items() if run}
@@ -152,15 +141,15 @@ def write_tests(statuses: Sequence[Status], folder: Path) -> Exit:
         raise CommandError(
             f"none of these findings has a test: name some of {having}", Exit.NOTHING
         )
-    runs = searched_today(tested)
+    runs = search_with_todays_callers(tested)
     if runs is None:
         return Exit.BROKEN
-    files = {writable(folder) / name: text for name, text in exunit_files(runs).items()}
+    files = {output.make_folder(folder) / name: text for name, text in exunit_files(runs).items()}
     for path, text in files.items():
         if path.exists() and not (path.is_file() and path.read_bytes() == text.encode()):
             raise CommandError(f"{path} exists and differs: remove it, or name another folder")
     for path, text in files.items():
-        write_file(path, text)
+        output.write_file(path, text)
     holes = [each for each in HOLES if runs.keys() & each.variants]
     for hole in holes:
         say(f"{hole.name:<20}{', '.join(each for each in hole.variants if each in runs)}")
@@ -175,7 +164,7 @@ def write_tests(statuses: Sequence[Status], folder: Path) -> Exit:
     return Exit.OK
 
 
-def causes_json(chosen: Sequence[Finding]) -> dict[str, object]:
+def holes_json(chosen: Sequence[Finding]) -> dict[str, object]:
     """Return the JSON fields for the holes and the violated assumptions of some findings."""
     names = {each.name for each in chosen}
     holes = [each for each in HOLES if names.intersection(each.variants)]
@@ -202,11 +191,13 @@ def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
 
     The searches run on two cores, and stop at an interrupt.
     """
-    tasks = [(finding, scope) for finding in chosen for scope in worlds_of(finding)]
-    found, untried = on_two_cores(_tried, tasks, lambda task: f"{task[0].name} in {task[1]}")
+    tasks = [(finding, scope) for finding in chosen for scope in remedy_scopes(finding)]
+    found, untried = output.run_in_parallel(
+        _try_remedy_task, tasks, lambda task: f"{task[0].name} in {task[1]}"
+    )
     tried = [(tasks[index][0], closed) for index, closed in found.items()]
     for finding in (each for each in chosen if each.remedy is None and len(chosen) < len(FINDINGS)):
-        complain(f"{finding.name} has no remedy: try `check {finding.scope} --repaired`")
+        output.complain(f"{finding.name} has no remedy: try `check {finding.scope} --repaired`")
     if form == "json":
         rows = [remedy_json(finding, closed) for finding, closed in tried]
         write_json("remedies", {"remedies": rows, "untried": list(untried)})
@@ -220,11 +211,12 @@ def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
     return Exit.OK if tried else Exit.NOTHING
 
 
-def _tried(task: tuple[Finding, str]) -> Closed | None:
+def _try_remedy_task(task: tuple[Finding, str]) -> RemedyResult | None:
+    """Try one finding's remedy in one scope; the arguments come as one tuple."""
     return try_remedy(*task)
 
 
-def remedy_lines(tried: Sequence[tuple[Finding, Closed]]) -> Iterator[str]:
+def remedy_lines(tried: Sequence[tuple[Finding, RemedyResult]]) -> Iterator[str]:
     """Yield a line for each remedy in each scope, and the cost of each remedy."""
     told: set[str] = set()
     yield "These rules are tried alone, and conflict. Adopt the repairs: malachi-model spec repairs"
@@ -244,7 +236,7 @@ def remedy_lines(tried: Sequence[tuple[Finding, Closed]]) -> Iterator[str]:
     yield f"{said}, {counted(len(tried), 'world')} searched, {bad} not as declared"
 
 
-def remedy_json(finding: Finding, closed: Closed) -> dict[str, object]:
+def remedy_json(finding: Finding, closed: RemedyResult) -> dict[str, object]:
     """Return the result of one remedy in one scope as a JSON object."""
     remedy = finding.remedy
     return {
@@ -253,21 +245,21 @@ def remedy_json(finding: Finding, closed: Closed) -> dict[str, object]:
         "rule": "" if remedy is None else remedy.rule,
         "scope": closed.scope,
         "states": closed.states,
-        "falls": sorted(remedy.falling_in(closed.scope, finding.scope) if remedy else ()),
+        "falls": sorted(remedy.failing_in(closed.scope, finding.scope) if remedy else ()),
         "problems": list(closed.problems),
     }
 
 
-def show_places(form: Format) -> Exit:
+def show_searched_areas(form: Format) -> Exit:
     """Print each area of the protocol that was searched for findings.
 
     Each comes with its findings, and with the scopes that showed no further ones.
     """
     if form == "json":
-        write_json("places", {"places": [place_json(place) for place in PLACES]})
+        write_json("places", {"places": [area_json(place) for place in PLACES]})
         return Exit.OK
     for place in PLACES:
-        for line in place_lines(place):
+        for line in area_lines(place):
             say(line)
         say("")
     say(
@@ -277,7 +269,7 @@ def show_places(form: Format) -> Exit:
     return Exit.OK
 
 
-def place_lines(place: Searched) -> Iterator[str]:
+def area_lines(place: SuspectedArea) -> Iterator[str]:
     """Yield the report lines for one area of the protocol that was searched for findings."""
     yield f"{place.name}: {place.sentence}"
     for finding in (each for each in FINDINGS if each.name in place.findings):
@@ -287,13 +279,13 @@ def place_lines(place: Searched) -> Iterator[str]:
     for sound in place.sound:
         scope = scope_of(sound)
         closed = f" with the rule that closes {sound.closed_by}" if sound.closed_by else ""
-        states = counted(states_of(sound), "state")
+        states = counted(recorded_states(sound), "state")
         yield f"  sound      {scope.name}{closed}, {states}: {sound.what}"
         for bound, text in scope.build().bounds.items():
             yield f"               {bound}: {text}"
 
 
-def place_json(place: Searched) -> dict[str, object]:
+def area_json(place: SuspectedArea) -> dict[str, object]:
     """Return one area of the protocol that was searched for findings, as a JSON object."""
     return {
         "name": place.name,
@@ -305,7 +297,7 @@ def place_json(place: Searched) -> dict[str, object]:
                 "scope": each.scope,
                 "what": each.what,
                 "closed_by": each.closed_by,
-                "states": states_of(each),
+                "states": recorded_states(each),
                 "bounds": dict(scope_of(each).build().bounds),
             }
             for each in place.sound
@@ -313,14 +305,14 @@ def place_json(place: Searched) -> dict[str, object]:
     }
 
 
-def scope_of(sound: Sound) -> Scope:
+def scope_of(sound: CleanScope) -> Scope:
     """Return the `Scope` for an entry in the list of scopes that showed no new finding."""
     scope = scope_named(sound.scope)
     assert scope is not None, f"{sound.scope} is a scope"
     return scope
 
 
-def states_of(sound: Sound) -> int:
+def recorded_states(sound: CleanScope) -> int:
     """Return the number of states of a scope whose search showed no new finding."""
     if sound.states is not None:
         return sound.states
@@ -349,8 +341,8 @@ def assumptions(names: tuple[str, ...], is_checklist: bool, form: Format) -> int
             raise CommandError("--checklist prints one page, and takes no ASSUMPTION or --format")
         say("\n".join(checklist()))
         return Exit.OK
-    chosen = named("assumption", names, ASSUMPTIONS, assumption_named)
-    searched = search_recorded([record_of(each) for each in chosen])
+    chosen = expectations.select_named("assumption", names, ASSUMPTIONS, assumption_named)
+    searched = expectations.search_recorded([expectations.record_of(each) for each in chosen])
     if form == "json":
         rows = [
             {

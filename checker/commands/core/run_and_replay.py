@@ -9,19 +9,19 @@ from typing import Any
 
 import click
 
-from malachi_model.checker.commands.file_verdicts import Outcome
+from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.commands.options import FOLDER, Format, format_option
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.call_cases import run_case
-from malachi_model.checker.model.cases.case_files import located, parse, read
-from malachi_model.checker.model.cases.case_types import CaseResult, WorldCase
+from malachi_model.checker.model.cases.case_files import locate_error, parse, read
+from malachi_model.checker.model.cases.case_types import CaseResult, ScopeCase
 from malachi_model.checker.model.cases.deviations import DeviationsError
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, replay_paths
-from malachi_model.checker.report.counterexamples import keep_exported
+from malachi_model.checker.report.counterexamples import save_exported
 from malachi_model.checker.support.exits import CommandError, Exit, worst
 from malachi_model.checker.support.output import complain, progress_line
-from malachi_model.checker.support.wording import counted, printable, shortened
+from malachi_model.checker.support.wording import counted, cut_middle, printable
 
 SUFFIX = ".toml"
 SHOWN = 20
@@ -52,24 +52,22 @@ def run_command(paths: tuple[str, ...], is_told: bool, folder: Path | None, form
 
 def run_cases(
     paths: Sequence[str], copies: Mapping[str, Path], *, is_told: bool, folder: Path | None
-) -> Outcome:
-    """Run case files, and folders of them.
+) -> JudgeOutcome:
+    """Run case files and folders. `copies` maps each pipe to a file with its content."""
+    run = CaseRunner(folder)
+    for path in case_files(paths, run):
+        run.run_case(path, copies.get(str(path), path))
 
-    `copies` maps each pipe to a temporary file with its content.
-    """
-    run = Run(folder)
-    for path in files_of(paths, run):
-        run.go(path, copies.get(str(path), path))
-
-    def content() -> dict[str, object]:
+    def json_report() -> dict[str, object]:
+        """Return the JSON report of all cases."""
         files = [as_json(path, result) for path, result in run.results]
         return {"files": files, "unreadable": run.unreadable, "verdict": run.verdict}
 
     lines = (line for each in run.results for line in report_of(*each, is_told=is_told))
-    return Outcome(run.exit, "run", content, chain(lines, [run.summary]))
+    return JudgeOutcome(run.exit, "run", json_report, chain(lines, [run.summary]))
 
 
-class Run:
+class CaseRunner:
     """Runs cases one after the other and collects their results."""
 
     def __init__(self, folder: Path | None) -> None:
@@ -78,7 +76,7 @@ class Run:
         self.unreadable: list[str] = []
         self.empty: list[str] = []
 
-    def go(self, path: Path, content: Path) -> None:
+    def run_case(self, path: Path, content: Path) -> None:
         """Run the case in the file `content`. Error messages call that file `path`."""
         written = ""
         try:
@@ -86,11 +84,11 @@ class Run:
             case = parse(written)
             self.results.append((path, run_case(case)))
             if self.folder is not None:
-                has_defect = isinstance(case, WorldCase) and case.world.defect is not None
-                keep_exported(self.folder, path.stem, export_case(case), has_defect=has_defect)
+                has_defect = isinstance(case, ScopeCase) and case.world.defect is not None
+                save_exported(self.folder, path.stem, export_case(case), has_defect=has_defect)
         except MalformedError as error:
-            self.unreadable.append(located(path, written, error))
-            complain(shortened(self.unreadable[-1]))
+            self.unreadable.append(locate_error(path, written, error))
+            complain(cut_middle(self.unreadable[-1]))
 
     @property
     def exit(self) -> Exit:
@@ -104,7 +102,7 @@ class Run:
         """A phrase with the number of cases run, and of unreadable files if there are any."""
         cases, files = counted(len(self.results), "case"), counted(len(self.unreadable), "file")
         if self.results:
-            cases += f" ({amount_of([result for _, result in self.results])})"
+            cases += f" ({checked_phrase([result for _, result in self.results])})"
         if not self.unreadable:
             return cases
         return f"{files}, beside {cases}" if self.results else files
@@ -116,7 +114,7 @@ class Run:
             return f"{self.verdict}: {self.told}"
         results = [result for _, result in self.results]
         failed = sum(each.verdict not in EXITS for each in results)
-        said = f"failed: {failed:,} of {counted(len(results), 'case')} ({amount_of(results)})"
+        said = f"failed: {failed:,} of {counted(len(results), 'case')} ({checked_phrase(results)})"
         files = counted(len(self.unreadable), "file")
         return f"{said}; unreadable: {files}" if self.unreadable else said
 
@@ -127,7 +125,7 @@ class Run:
         return (words | {Exit.UNDETERMINED: "undecided"}).get(self.exit, "empty")
 
 
-def amount_of(results: Sequence[CaseResult]) -> str:
+def checked_phrase(results: Sequence[CaseResult]) -> str:
     """Return a phrase with the number of steps, and other counts, that these runs checked."""
     steps = counted(sum(len(each.taken) for each in results), "step")
     said = f"{steps}, {counted(sum(each.expectations for each in results), 'expectation')}"
@@ -138,7 +136,7 @@ def amount_of(results: Sequence[CaseResult]) -> str:
     return f"{said}, {sum(each.succeeded for each in outcomes):,} of {writes} succeeded"
 
 
-def files_of(paths: Sequence[str], run: Run) -> Iterator[Path]:
+def case_files(paths: Sequence[str], run: CaseRunner) -> Iterator[Path]:
     """Yield the case files that the paths name, with the files of each folder sorted."""
     if "" in paths:
         raise CommandError("a PATH is empty: name a case or a folder of them (. is this one)")
@@ -167,7 +165,7 @@ def report_of(path: Path, result: CaseResult, *, is_told: bool) -> Iterator[str]
     taken, steps = len(result.taken), len(result.case.steps)
     whole = counted(steps, "step") if taken == steps else f"{taken} of {counted(steps, 'step')}"
     for line in lines_of(path, result, whole, is_told=is_told):
-        yield printable(shortened(line))
+        yield printable(cut_middle(line))
 
 
 def lines_of(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> Iterator[str]:
@@ -235,11 +233,8 @@ def replay(paths: tuple[str, ...], form: Format) -> int:
 
 def replay_recordings(
     paths: Sequence[str], copies: Mapping[str, Path], repairs: Sequence[str] = ()
-) -> Outcome:
-    """Replay recordings, and folders of them.
-
-    `copies` maps each pipe to a temporary file with its content.
-    """
+) -> JudgeOutcome:
+    """Replay recordings and folders. `copies` maps each pipe to a file with its content."""
     try:
         with progress_line() as show:
             found = replay_paths(
@@ -249,12 +244,12 @@ def replay_recordings(
             )
     except DeviationsError as error:
         raise CommandError(str(error)) from None
-    result = renamed(found, {str(copy): name for name, copy in copies.items()})
-    complaints = [shortened(each.text()) for each in (*result.malformed, *result.unselected)]
+    result = with_file_names(found, {str(copy): name for name, copy in copies.items()})
+    complaints = [cut_middle(each.text()) for each in (*result.malformed, *result.unselected)]
     complaints += [f"warning: {each.text()}" for each in result.without_footer[:WARNED]]
     if (more := len(result.without_footer) - WARNED) > 0:
         complaints.append(f"warning: {more} more recordings have no footer")
-    return Outcome(
+    return JudgeOutcome(
         Exit(result.exit_code),
         "replay",
         lambda: {key: each for key, each in result.as_json().items() if key != "schema"},
@@ -264,7 +259,7 @@ def replay_recordings(
     )
 
 
-def renamed(result: ReplayResult, names: Mapping[str, str]) -> ReplayResult:
+def with_file_names(result: ReplayResult, names: Mapping[str, str]) -> ReplayResult:
     """Return the result of a replay, with the file names in `names` replaced for the report."""
     rows: dict[str, Any] = {
         row: tuple(replace(one, file=names.get(one.file, one.file)) for one in getattr(result, row))
@@ -276,7 +271,7 @@ def renamed(result: ReplayResult, names: Mapping[str, str]) -> ReplayResult:
 def replay_lines(result: ReplayResult) -> Iterator[str]:
     """Yield the differences that a replay found, then the counts."""
     for difference in result.differences[:SHOWN]:
-        yield from map(shortened, difference.text().split("\n"))
+        yield from map(cut_middle, difference.text().split("\n"))
     if len(result.differences) > SHOWN:
         yield f"and {len(result.differences) - SHOWN} more calls that differ (--format json)"
     for stale in result.stale:

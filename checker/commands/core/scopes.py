@@ -3,10 +3,10 @@
 import click
 
 from malachi_model.checker.commands.options import Format, format_option
-from malachi_model.checker.model.scopes.naming import world_named
+from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
-from malachi_model.checker.model.scopes.symbolic_scopes import refusal
+from malachi_model.checker.model.scopes.symbolic_scopes import why_refused
 from malachi_model.checker.report.modes import MEANINGS, mode_in_words
 from malachi_model.checker.support.output import say, write_json
 
@@ -23,13 +23,13 @@ MARKS: dict[Level | None, str] = {
 def scopes(form: Format) -> None:
     """List the scopes that `check` can search: their sizes, and what each is for."""
     if form == "json":
-        write_json("scopes", {"scopes": [described(scope) for scope in SCOPES]})
+        write_json("scopes", {"scopes": [scope_json(scope) for scope in SCOPES]})
         return
     width = max(len(scope.name) for scope in SCOPES)
     for scope in SCOPES:
         marks = MARKS[scope.level] + "s" * bool(symmetries_of(scope)) + "d" * is_symbolic(scope)
         named = f"{scope.name:<{width}}  {scope.mode or '':<13}"
-        say(f"{marks:<2} {named}  {size_of(scope)}  {scope.sentence}")
+        say(f"{marks:<2} {named}  {format_size(scope)}  {scope.sentence}")
     say("* searched by `malachi-model check`; + added by --deep, x by --exhaustive")
     say("s can be searched with --symmetry, d with --data symbolic")
     for mode in MEANINGS:
@@ -42,15 +42,15 @@ def symmetries_of(scope: Scope) -> list[str]:
     Scopes that are composed of behaviours have none. Their models are slow to build, so they are
     not built here.
     """
-    return [] if world_named(scope.name) else [each.name for each in scope.build().symmetries]
+    return [] if settings_named(scope.name) else [each.name for each in scope.build().symmetries]
 
 
 def is_symbolic(scope: Scope) -> bool:
     """Return whether a scope can be searched with symbolic integers."""
-    return refusal(scope) is None
+    return why_refused(scope) is None
 
 
-def size_of(scope: Scope) -> str:
+def format_size(scope: Scope) -> str:
     """Format the recorded size of a scope as a table column."""
     if scope.size is None:
         return f"{'size not known':>38}"
@@ -58,7 +58,7 @@ def size_of(scope: Scope) -> str:
     return f"{size.states:>12,} states {size.transitions:>12,} steps, depth {size.depth:>2}"
 
 
-def described(scope: Scope) -> dict[str, object]:
+def scope_json(scope: Scope) -> dict[str, object]:
     """Return the JSON listing entry for a scope."""
     size = scope.size
     return {

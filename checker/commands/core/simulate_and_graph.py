@@ -6,34 +6,28 @@ from typing import Literal
 
 import click
 
+from malachi_model.checker.commands import options
 from malachi_model.checker.commands.core.check_run import scopes_named
-from malachi_model.checker.commands.options import (
-    FILE,
-    FOLDER,
-    Format,
-    format_option,
-    formats,
-    number,
-    seconds,
-)
-from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.commands.options import FILE, FOLDER, formats, int_option, seconds
+from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.scope_cases import NO_LAW
 from malachi_model.checker.model.scopes.naming import findings_in
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.counterexamples import Kept, keep, shown_by, told, trace_json
+from malachi_model.checker.report import counterexamples
+from malachi_model.checker.report.counterexamples import SavedTrace
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.graph import (
     Graph,
-    around,
     as_dot,
     as_graphml,
     as_json,
-    projected,
-    reachable,
-    where,
+    project_graph,
+    reachable_graph,
+    subgraph_around,
+    subgraph_where,
 )
 from malachi_model.checker.search.simulation import WalkReport, simulate
-from malachi_model.checker.search.traces import trace_by
+from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import (
@@ -48,9 +42,9 @@ from malachi_model.checker.support.wording import counted, unknown
 
 @click.command("simulate")
 @click.argument("name", metavar="SCOPE")
-@number("--walks", default=100, said="How many walks to take.")
-@number("--steps", default=1_000, said="The maximum length of a walk.")
-@number("--seed", default=0, least=0, said="The same seed gives the same walks on any machine.")
+@int_option("--walks", default=100, said="How many walks to take.")
+@int_option("--steps", default=1_000, said="The maximum length of a walk.")
+@int_option("--seed", default=0, least=0, said="The same seed gives the same walks on any machine.")
 @click.option("--max-seconds", type=seconds, help="Stop after this many seconds.")
 @click.option(
     "--out",
@@ -59,7 +53,7 @@ from malachi_model.checker.support.wording import counted, unknown
     help="Save the failing walk, or else the longest, in this folder: as a case (.toml), as"
     " a recording (.jsonl), and as states in the Informal Trace Format (.itf.json).",
 )
-@format_option
+@options.format_option
 def simulate_command(
     name: str,
     walks: int,
@@ -67,7 +61,7 @@ def simulate_command(
     seed: int,
     max_seconds: float | None,
     folder: Path | None,
-    form: Format,
+    form: options.Format,
 ) -> int:
     """Take random walks through SCOPE, and check every invariant after each step.
 
@@ -77,7 +71,8 @@ def simulate_command(
     (scope,) = scopes_named([name])
     with progress_line() as show:
 
-        def shown(begun: int, taken: int) -> None:
+        def show_progress(begun: int, taken: int) -> None:
+            """Show which walk is running, and how many steps have been taken."""
             if show is not None:
                 show(f"{scope.name}: walk {begun:,} of {walks:,}, {counted(taken, 'step')}")
 
@@ -87,10 +82,10 @@ def simulate_command(
             steps=steps,
             seed=seed,
             max_seconds=max_seconds,
-            progress=shown,
+            progress=show_progress,
         )
     if folder is not None:
-        keep_walk(folder, scope, report)
+        save_walk(folder, scope, report)
     again = f"malachi-model simulate {scope.name} --walks {walks} --steps {steps} --seed {seed}"
     if form == "json":
         write_json("simulate", walk_json(scope, report))
@@ -103,14 +98,16 @@ def simulate_command(
     return Exit.OK if report.steps else Exit.UNDETERMINED
 
 
-def keep_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
+def save_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
     """Save the walk that breaks an invariant, or else the longest walk."""
     model = scope.build()
-    trace = report.trace or trace_by(model, report.longest, NO_LAW)
+    trace = report.trace or trace_of_moves(model, report.longest, NO_LAW)
     if not trace.moves and report.trace is None:
         complain(f"{scope.name}: no walk took a step, so there is none to write")
         return
-    keep(folder, Kept(scope.name, scope.sentence, World(scope.name), model, scope, trace))
+    counterexamples.save_trace(
+        folder, SavedTrace(scope.name, scope.sentence, Setup(scope.name), model, scope, trace)
+    )
 
 
 def write_walk(scope: Scope, report: WalkReport, again: str) -> None:
@@ -135,7 +132,7 @@ def write_walk(scope: Scope, report: WalkReport, again: str) -> None:
         return
     kept = counted(len(report.trace.moves), "step")
     say(f"  a walk of {counted(report.walked or 0, 'step')} broke an invariant; {kept} are enough:")
-    say(told(scope, report.trace, again))
+    say(counterexamples.trace_report(scope, report.trace, again))
 
 
 def walk_json(scope: Scope, report: WalkReport) -> dict[str, object]:
@@ -154,7 +151,9 @@ def walk_json(scope: Scope, report: WalkReport) -> dict[str, object]:
     }
     if report.trace is not None:
         content["walked"] = report.walked
-        content["trace"] = trace_json(shown_by(scope, report.trace))
+        content["trace"] = counterexamples.trace_json(
+            counterexamples.displayed_trace(scope, report.trace)
+        )
     return content
 
 
@@ -164,7 +163,7 @@ GraphFormat = Literal["dot", "graphml", "json"]
 @click.command("graph")
 @click.argument("name", metavar="SCOPE")
 @formats("dot", "graphml", "json", said="DOT for Graphviz, GraphML for yEd and Gephi, or JSON.")
-@number("--depth", least=0, said="Only states at most this many steps from the initial state.")
+@int_option("--depth", least=0, said="Only states at most this many steps from the initial state.")
 @click.option(
     "--where",
     "wheres",
@@ -172,7 +171,7 @@ GraphFormat = Literal["dot", "graphml", "json"]
     metavar="PART=VALUE",
     help="Only states in which this part has this value. May be given several times.",
 )
-@number(
+@int_option(
     "--around",
     "radius",
     least=0,
@@ -192,7 +191,7 @@ GraphFormat = Literal["dot", "graphml", "json"]
     is_flag=True,
     help="With --project: merge two states only if their futures look the same too.",
 )
-@number("--max-states", default=20_000, said="Fail if the graph has more states.")
+@int_option("--max-states", default=20_000, said="Fail if the graph has more states.")
 @click.option("-o", "--output", type=FILE, help="Write to this file instead of standard output.")
 def graph_command(
     name: str,
@@ -224,9 +223,9 @@ def graph_command(
         )
     if parts:
         for part in parts:
-            check_part(graph, part)
-        graph = projected(graph, parts, is_minimised=is_minimised)
-    text = written(graph, form)
+            check_variable(graph, part)
+        graph = project_graph(graph, parts, is_minimised=is_minimised)
+    text = serialise_graph(graph, form)
     if output is None:
         say(text, nl=False)
     else:
@@ -236,7 +235,7 @@ def graph_command(
 
 def whole_graph(scope: Scope, depth: int | None, max_states: int) -> Graph:
     """Return a scope's state graph up to `depth`; raise an error if it is too large."""
-    graph = reachable(scope.build(), max_states=max_states, max_depth=depth, show=scope.show)
+    graph = reachable_graph(scope.build(), max_states=max_states, max_depth=depth, show=scope.show)
     if len(graph.nodes) > max_states:
         raise CommandError(
             f"{scope.name} has more than {max_states:,} states:"
@@ -251,8 +250,8 @@ def where_shown(graph: Graph, condition: str) -> Graph:
     part, sign, value = condition.partition("=")
     if not sign:
         raise CommandError(f"--where {condition!r} is not of the form PART=VALUE")
-    check_part(graph, part)
-    return where(graph, lambda parts: shown(parts[part]) == value)
+    check_variable(graph, part)
+    return subgraph_where(graph, lambda parts: shown(parts[part]) == value)
 
 
 def near_counterexample(scope: Scope, graph: Graph, radius: int) -> Graph:
@@ -260,10 +259,10 @@ def near_counterexample(scope: Scope, graph: Graph, radius: int) -> Graph:
     trace = search(scope.build()).trace
     if trace is None:
         raise CommandError(f"{scope.name} has no counterexample to look around", Exit.NOTHING)
-    return around(graph, shown_by(scope, trace), radius)
+    return subgraph_around(graph, counterexamples.displayed_trace(scope, trace), radius)
 
 
-def check_part(graph: Graph, part: str) -> None:
+def check_variable(graph: Graph, part: str) -> None:
     """Raise CommandError if the states of a graph have no state variable with this name."""
     known = [] if not graph.nodes else list(graph.nodes[0].parts)
     if part not in known:
@@ -271,7 +270,7 @@ def check_part(graph: Graph, part: str) -> None:
         raise CommandError(said if listed in said else f"{said} (the states show {listed})")
 
 
-def written(graph: Graph, form: GraphFormat) -> str:
+def serialise_graph(graph: Graph, form: GraphFormat) -> str:
     """Serialise a graph in the given format."""
     match form:
         case "dot":

@@ -11,9 +11,9 @@ from typing import Literal
 import click
 
 from malachi_model.checker.commands.options import formats
-from malachi_model.checker.report.spec_lookup import PAGES, Found, find_all, names
+from malachi_model.checker.report.spec_lookup import PAGES, LookupResult, find_all, names
 from malachi_model.checker.support.exits import CommandError, unknown_name
-from malachi_model.checker.support.output import is_watched, say, write_json
+from malachi_model.checker.support.output import is_terminal, say, write_json
 from malachi_model.spec.clauses import Clause, clauses
 
 Form = Literal["text", "json", "markdown", "html"]
@@ -63,9 +63,9 @@ def spec_command(
     it.
     """
     if is_kept:
-        from malachi_model.checker.tools.traceability.properties import keep_properties  # noqa: PLC0415 - as below
+        from malachi_model.checker.tools.traceability.properties import report_properties  # noqa: PLC0415 - as below
 
-        return keep_properties(wanted, form)
+        return report_properties(wanted, form)
     if is_trace or is_break:
         # Only here: reading a chapter needs neither worlds nor mutants.
         from malachi_model.checker.tools.traceability.clauses import break_clauses, trace_clauses  # noqa: PLC0415
@@ -78,7 +78,7 @@ def spec_command(
         content = {"found": [asdict(each) for each in found], "names": list(names())}
         write_json("spec", content)
         return 0
-    show("\n\n".join(text_of(each) for each in found) if found else contents())
+    print_markdown("\n\n".join(format_lookup(each) for each in found) if found else contents())
     return 0
 
 
@@ -90,19 +90,20 @@ def contents() -> str:
         lines.append(f"- `{name}`" + (f": {count} clauses" if count else ""))
     for kind in ("functions", "commands", "replies"):
         named = sorted({each for clause in clauses() for each in getattr(clause, kind)})
-        lines += ["", f"{kind.capitalize()}: {_listed(named)}."]
+        lines += ["", f"{kind.capitalize()}: {_join_words(named)}."]
     told = "`malachi-model spec NAME` shows a page, a clause, or what is said of a name or a word."
     return "\n".join([*lines, "", told])
 
 
-def text_of(found: Found) -> str:
+def format_lookup(found: LookupResult) -> str:
     """Format the result of a lookup as Markdown."""
     if found.kind == "page":
         return found.text.strip()
     return "\n\n".join(_sections(found))
 
 
-def _sections(found: Found) -> Iterator[str]:
+def _sections(found: LookupResult) -> Iterator[str]:
+    """Yield the Markdown paragraphs that present the result of a lookup."""
     if found.kind != "clause":
         yield f"# {found.kind} `{found.name}`"
         if found.text:
@@ -123,17 +124,18 @@ def clause_sections(clause: Clause) -> Iterator[str]:
         ("Replies", clause.replies),
         ("Properties", clause.properties),
     )
-    said = " ".join(f"{name}: {_listed(words)}." for name, words in trailers if words)
+    said = " ".join(f"{name}: {_join_words(words)}." for name, words in trailers if words)
     yield f"{said} Chapter: {clause.chapter}.".strip()
 
 
-def _listed(words: Sequence[str]) -> str:
+def _join_words(words: Sequence[str]) -> str:
+    """Join words with commas."""
     return ", ".join(words)
 
 
-def show(text: str) -> None:
+def print_markdown(text: str) -> None:
     """Print Markdown: rendered on a terminal, and unchanged into a pipe."""
-    if not is_watched():
+    if not is_terminal():
         say(text)
         return
     # Only here: whatever needs no formatting starts without it.

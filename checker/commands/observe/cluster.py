@@ -10,24 +10,22 @@ from typing import Any
 
 import click
 
-from malachi_model.checker.commands.conform.run import misspoken, repair_arguments, today, unstarted
-from malachi_model.checker.commands.options import (
-    FILE,
-    FOLDER,
-    Format,
-    format_option,
-    number,
-    repair_options,
-    sharing_options,
+from malachi_model.checker.commands import options
+from malachi_model.checker.commands.conform.run import (
+    bad_welcome_error,
+    repair_arguments,
+    start_error,
+    today,
 )
+from malachi_model.checker.commands.options import FILE, FOLDER
 from malachi_model.checker.conform import configuration
 from malachi_model.checker.conform.channel import ChannelError
-from malachi_model.checker.conform.configuration import Adapter
+from malachi_model.checker.conform.configuration import AdapterSpec
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.conform.pipes_and_sockets import StartError
-from malachi_model.checker.conform.reports.summary import pasted
+from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.selection import known_failures
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.model.calls.environment import Mode
@@ -37,31 +35,25 @@ from malachi_model.checker.model.calls.terms import MalformedError, write_line
 from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.observe.logs.log_format import KINDS, MODES
+from malachi_model.checker.observe.simulation import implementations
 from malachi_model.checker.observe.simulation.campaign import (
     Campaign,
     Damage,
-    Failure,
+    SeedFailure,
     Seeds,
     ranges_of,
     remedies_for,
 )
-from malachi_model.checker.observe.simulation.event_log import log_of
-from malachi_model.checker.observe.simulation.implementations import Local, Member, Remote
-from malachi_model.checker.observe.simulation.known_failures import departures_of
-from malachi_model.checker.observe.simulation.run_text import story_of
-from malachi_model.checker.observe.simulation.saving import case_of_departure, case_of_hole
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
+from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
+from malachi_model.checker.observe.simulation.known_failures import known_mismatches
+from malachi_model.checker.observe.simulation.run_text import run_lines
+from malachi_model.checker.observe.simulation.saving import case_of_hole, case_of_mismatch
 from malachi_model.checker.observe.simulation.schedule import FAULTS, SEED, Shape
 from malachi_model.checker.observe.simulation.seeded_run import history_of
+from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, unknown_name, worst
-from malachi_model.checker.support.output import (
-    Show,
-    complain,
-    progress_line,
-    say,
-    writable,
-    write_file,
-    write_json,
-)
+from malachi_model.checker.support.output import Show, complain, say
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.spec.clauses import sentence_of
@@ -88,7 +80,7 @@ NEEDED = {
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ClusterOptions:
     """The command-line options of `cluster`."""
 
     argv: tuple[str, ...]
@@ -107,7 +99,7 @@ class Asked:
     history: Path | None
     kinds: str | None
     skew_ms: int
-    form: Format
+    form: options.Format
     repairs: tuple[str, ...]
     address: str | None = None
     shard: Shard | None = None
@@ -163,9 +155,9 @@ class Asked:
         if self.events and self.history and self.events.resolve() == self.history.resolve():
             raise CommandError(f"--events and --history both name {self.events}: give two files")
         if self.out is not None:
-            writable(self.out)
+            output.make_folder(self.out)
 
-    def again(self, seed: str) -> str:
+    def rerun_command(self, seed: str) -> str:
         """Return the command line that reruns one seed."""
         words = [PROGRAM, "cluster", "--seed", seed]
         defaults = {"actions": Shape().actions, "mode": Shape().mode}
@@ -174,7 +166,7 @@ class Asked:
                 words += [f"--{name}", str(getattr(self, name))]
         words += ["--defensive"] if self.defensive else []
         words += repair_arguments(self.repairs) if self.repairs else []
-        return pasted([*words, *(("--", *self.argv) if self.argv else ())])
+        return shell_command([*words, *(("--", *self.argv) if self.argv else ())])
 
 
 @click.command()
@@ -187,8 +179,10 @@ class Asked:
 )
 @click.option("--config", type=FILE, help="Take the adapter from this file of `conform run`.")
 @click.option("--seed", metavar="SEED", help="Run this seed; with --runs, start from it.")
-@number("--runs", said=f"How many seeds to run. By default {RUNS}.")
-@number("--actions", default=Shape().actions, most=20_000, said="The number of actions in a run.")
+@options.int_option("--runs", said=f"How many seeds to run. By default {RUNS}.")
+@options.int_option(
+    "--actions", default=Shape().actions, most=20_000, said="The number of actions in a run."
+)
 @click.option(
     "--mode",
     type=click.Choice(MODES),
@@ -231,19 +225,19 @@ class Asked:
 @click.option("--events", type=FILE, help="Write the run's event log, for `judge`.")
 @click.option("--history", type=FILE, help="Write the run's client history.")
 @click.option("--kinds", metavar="A,B,...", help=f"Log only these events: {', '.join(KINDS)}.")
-@number(
+@options.int_option(
     "--skew-ms",
     default=0,
     least=0,
     most=10**9,
     said="The maximum error of the clocks in the event log.",
 )
-@repair_options
-@sharing_options(
+@options.repair_options
+@options.sharing_options(
     "Split the seeds into N ranges, which run independently. By default a range has up to"
     f" {RANGE:,} seeds, and each shard gets at least one."
 )
-@format_option
+@options.format_option
 def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
     """Test frontends in a simulated cluster with random faults, and shrink each failure.
 
@@ -251,17 +245,17 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
     call is checked against the specification. PROGRAM starts an adapter, as for `conform run`. See
     docs/guides/test-a-frontend.md.
     """
-    asked = Asked(**given)
+    asked = ClusterOptions(**given)
     if asked.seed is not None and not SEED.fullmatch(asked.seed):
         raise CommandError(f"--seed is {asked.seed[:60]!r}: give a number, or one like 7.12")
-    faults = chosen("fault", asked.faults, FAULTS)
-    kinds = chosen("kind of event", asked.kinds, KINDS)
+    faults = parse_names("fault", asked.faults, FAULTS)
+    kinds = parse_names("kind of event", asked.kinds, KINDS)
     if asked.repairs and asked.mode != "raft":
         raise CommandError("the repairs are for the mode raft: leave out --mode")
     asked.check_sharing()
     asked.check_files()
     adapter, limits = adapter_of(asked)
-    known = departures_of(known_failures(known_path_of(asked)), today())
+    known = known_mismatches(known_failures(known_path_of(asked)), today())
     with ExitStack() as stack, rarely_collecting():
         remotes = remotes_of(asked, adapter, limits, stack)
         repairs = repairs_of(asked, remotes)
@@ -270,24 +264,24 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
         shape = replace(shape, known=known, is_defensive=asked.defensive or all(are_defensive))
         campaign = Campaign(list(members_of(asked.names, remotes, repairs)), shape)
         try:
-            code = played(asked, campaign, kinds)
-            with progress_line() as show:
+            code = play_seeds(asked, campaign, kinds)
+            with output.progress_line() as show:
                 report = report_of(asked, campaign, show, is_hurried=code is Exit.UNFINISHED)
         except (ChannelError, MalformedError) as error:
             outcome = error.outcome if isinstance(error, ChannelError) else "error/protocol"
             said = ChannelError(outcome, f"{error} (seed {campaign.seed})")
             bench = max((each.bench() for each in remotes), key=lambda one: len(one.complaints()))
-            raise misspoken(said, adapter, bench) from None
+            raise bad_welcome_error(said, adapter, bench) from None
     if asked.form == "json":
-        write_json("cluster", report)
+        output.write_json("cluster", report)
     else:
-        for line in lines_of(report, is_verbose=asked.verbose):
+        for line in report_lines(report, is_verbose=asked.verbose):
             say(printable(line))
     is_broken = bool(campaign.departures or (campaign.holes and asked.strict))
     return worst([code, Exit(is_broken), Exit.UNDETERMINED if report["unjudged"] else Exit.OK])
 
 
-def chosen(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ...]:
+def parse_names(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ...]:
     """Parse a comma-separated list of known names; return all names if `text` is None."""
     names = known if text is None else [each.strip() for each in text.split(",") if each != "none"]
     for name in names:
@@ -296,7 +290,7 @@ def chosen(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ..
     return tuple(names)
 
 
-def adapter_of(asked: Asked) -> tuple[Adapter, Limits]:
+def adapter_of(asked: ClusterOptions) -> tuple[AdapterSpec, Limits]:
     """Return the user's adapter and its time limits."""
     settings = {} if asked.config is None else configuration.read(asked.config)
     limits = {
@@ -305,29 +299,33 @@ def adapter_of(asked: Asked) -> tuple[Adapter, Limits]:
     named = {
         each: settings[each] for each in ("argv", "address", "tcp", "folder") if each in settings
     }
-    return Adapter(asked.argv) if asked.argv else Adapter(**named), replace(Limits(), **limits)
+    return AdapterSpec(asked.argv) if asked.argv else AdapterSpec(**named), replace(
+        Limits(), **limits
+    )
 
 
-def known_path_of(asked: Asked) -> Path | None:
+def known_path_of(asked: ClusterOptions) -> Path | None:
     """Return the file of known failures that `--known` or else the configuration names."""
     if asked.known is not None or asked.config is None:
         return asked.known
     return configuration.read(asked.config).get("known_path")
 
 
-def remotes_of(asked: Asked, adapter: Adapter, limits: Limits, stack: ExitStack) -> list[Remote]:
+def remotes_of(
+    asked: ClusterOptions, adapter: AdapterSpec, limits: Limits, stack: ExitStack
+) -> list[AdapterMember]:
     """Start the user's adapter, and return an adapter for each frontend that it is to run.
 
     One adapter process serves as many frontends as it supports; then another is started.
     """
-    remotes: list[Remote] = []
+    remotes: list[AdapterMember] = []
     while (left := asked.names.count(OWN) - len(remotes)) > 0:
-        remote = started(adapter, limits, asked.repairs, stack)
+        remote = start_adapter(adapter, limits, asked.repairs, stack)
         remotes += [remote] * min(left, max(1, remote.bench().welcome().capabilities.brokers))
     return remotes
 
 
-def repairs_of(asked: Asked, remotes: list[Remote]) -> tuple[str, ...]:
+def repairs_of(asked: ClusterOptions, remotes: list[AdapterMember]) -> tuple[str, ...]:
     """Return the repairs with which the whole simulated cluster runs.
 
     These are the requested ones, and those of the adapter's repairs that work only if all frontends
@@ -346,94 +344,95 @@ def repairs_of(asked: Asked, remotes: list[Remote]) -> tuple[str, ...]:
 
 
 def members_of(
-    names: list[str], remotes: Iterable[Remote], repairs: Collection[str]
-) -> Iterator[Member]:
+    names: list[str], remotes: Iterable[AdapterMember], repairs: Collection[str]
+) -> Iterator[implementations.Member]:
     """Yield each frontend's implementation: an adapter, the reference or a defective broker."""
     left = iter(remotes)
     for name in names:
         if name == OWN:
             yield from islice(left, 1)
         elif name == "reference":
-            yield Local(repairs=repairs)
+            yield LocalMember(repairs=repairs)
         elif faulty := faulty_broker_named(name.capitalize()):
-            yield Local(faulty, repairs)
+            yield LocalMember(faulty, repairs)
         else:
             known = ["reference", OWN, *(each.name for each in FAULTY_BROKERS)]
             raise unknown_name("frontend", name, known, "malachi-model conform list --wrong")
 
 
-def started(adapter: Adapter, limits: Limits, repairs: Collection[str], stack: ExitStack) -> Remote:
+def start_adapter(
+    adapter: AdapterSpec, limits: Limits, repairs: Collection[str], stack: ExitStack
+) -> AdapterMember:
     """Start an adapter, and check that it has the calls that a cluster needs."""
     bench = adapter.bench(limits)
     stack.callback(bench.close)
     try:
-        remote = Remote(bench, repairs)
+        remote = AdapterMember(bench, repairs)
     except StartError as error:
-        raise unstarted(error) from None
+        raise start_error(error) from None
     except ChannelError as error:
-        raise misspoken(error, adapter, bench) from None
+        raise bad_welcome_error(error, adapter, bench) from None
     if missing := sorted(NEEDED - set(remote.ops)):
         said = f"a cluster needs calls that the adapter does not have: {', '.join(missing)}"
         raise CommandError(f"{said}; `conform run` tests those that it has", Exit.UNDETERMINED)
     return remote
 
 
-def played(asked: Asked, campaign: Campaign, kinds: Collection[str]) -> Exit:
+def play_seeds(asked: ClusterOptions, campaign: Campaign, kinds: Collection[str]) -> Exit:
     """Play the seeds, and return an exit code. An interrupt keeps the results so far."""
     try:
-        with progress_line() as show:
+        with output.progress_line() as show:
             if asked.address is None:
                 play_here(asked, campaign, kinds, show)
             else:
                 play_on_workers(asked, asked.address, campaign, show)
     except KeyboardInterrupt:
         return Exit.UNFINISHED
-    return Exit.UNFINISHED if unplayed(asked, campaign) else Exit.OK
+    return Exit.UNFINISHED if count_unplayed(asked, campaign) else Exit.OK
 
 
-def is_over(asked: Asked, campaign: Campaign) -> bool:
-    """Return whether to stop playing seeds, because a mismatch has already harmed clients.
-
-    Only a broken guarantee to clients counts.
-    """
+def should_stop(asked: ClusterOptions, campaign: Campaign) -> bool:
+    """Return whether to stop playing seeds, because a mismatch has broken a promise to clients."""
     return campaign.damage is Damage.PROMISE and not asked.keep_going
 
 
-def unplayed(asked: Asked, campaign: Campaign) -> int:
+def count_unplayed(asked: ClusterOptions, campaign: Campaign) -> int:
     """Return how many requested seeds were not played; 0 if the run stopped at a failure."""
     due = sum(each.runs for each in asked.ranges)
-    return 0 if is_over(asked, campaign) else due - campaign.runs
+    return 0 if should_stop(asked, campaign) else due - campaign.runs
 
 
-def play_here(asked: Asked, campaign: Campaign, kinds: Collection[str], show: Show | None) -> None:
+def play_here(
+    asked: ClusterOptions, campaign: Campaign, kinds: Collection[str], show: Show | None
+) -> None:
     """Play one range of seeds after the other in this process."""
     due = sum(each.runs for each in asked.ranges)
     for seeds in asked.ranges:
         own = Campaign(campaign.members, campaign.shape)
         try:
-            for run in own.played(*seeds, needs_steps=asked.events is not None):
-                write_lines(asked.events, log_of(run, kinds, asked.skew_ms))
+            for run in own.play_seeds(*seeds, needs_steps=asked.events is not None):
+                write_lines(asked.events, event_log_lines(run, kinds, asked.skew_ms))
                 write_lines(asked.history, history_of(run))
                 if show is not None:
                     show(f"{campaign.runs + own.runs} of {due} seeds played")
-                if is_over(asked, own):
+                if should_stop(asked, own):
                     return
         finally:
             campaign.add(own)
 
 
 @dataclass(frozen=True, slots=True)
-class Range:
+class SeedJob:
     """A range of seeds that one worker plays, with the options of the run."""
 
-    asked: Asked
+    asked: ClusterOptions
     shape: Shape
     seeds: Seeds
 
     def __str__(self) -> str:
         return str(self.seeds)
 
-    def played(self, show: Show) -> Campaign:
+    def play(self, show: Show) -> Campaign:
         """Play the seeds and return the results. The frontend implementations are not included."""
         first, runs = self.seeds
         asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
@@ -444,14 +443,17 @@ class Range:
         return replace(campaign, members=())
 
 
-def play_on_workers(asked: Asked, address: str, campaign: Campaign, show: Show | None) -> None:
+def play_on_workers(
+    asked: ClusterOptions, address: str, campaign: Campaign, show: Show | None
+) -> None:
     """Play the ranges of seeds on a Dask scheduler's workers, and merge the results in order."""
     from malachi_model.checker.tools.distribution.scheduler import connected  # noqa: PLC0415 - rarely needed
 
-    tasks = [Range(asked, campaign.shape, each) for each in asked.ranges]
+    tasks = [SeedJob(asked, campaign.shape, each) for each in asked.ranges]
     due, arrived = sum(each.runs for each in asked.ranges), dict[int, Campaign]()
 
-    def tell(said: str) -> None:
+    def show_progress(said: str) -> None:
+        """Show how many seeds have been played, followed by a worker's progress text."""
         if show is not None:
             runs = sum(each.runs for each in arrived.values())
             show(f"{runs} of {due} seeds played{said and '; '}{said}")
@@ -461,31 +463,28 @@ def play_on_workers(asked: Asked, address: str, campaign: Campaign, show: Show |
             if len(tasks) < min(scheduler.threads, due) and not asked.parts:
                 said = f"{counted(len(tasks), 'range')} of seeds for {scheduler.threads} threads"
                 complain(f"{said}: --parts {scheduler.threads} would use them all")
-            with closing(scheduler.answers(Range.played, tasks, tell)) as answers:
+            with closing(scheduler.run_all(SeedJob.play, tasks, show_progress)) as answers:
                 for at, found in answers:
                     arrived[at] = found
                     in_order = takewhile(arrived.__contains__, range(len(tasks)))
-                    if any(is_over(asked, arrived[each]) for each in in_order):
+                    if any(should_stop(asked, arrived[each]) for each in in_order):
                         break
     finally:
         for at in sorted(arrived):
-            if not is_over(asked, campaign):
+            if not should_stop(asked, campaign):
                 campaign.add(arrived[at])
 
 
 def write_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None:
     """Write JSON lines to a file, if a path is given."""
     if path is not None:
-        write_file(path, b"".join(map(write_line, lines)).decode())
+        output.write_file(path, b"".join(map(write_line, lines)).decode())
 
 
 def report_of(
-    asked: Asked, campaign: Campaign, show: Show | None, *, is_hurried: bool
+    asked: ClusterOptions, campaign: Campaign, show: Show | None, *, is_hurried: bool
 ) -> dict[str, Any]:
-    """Return the report on all seeds as a dict.
-
-    Failures that are shown in full are shrunk first.
-    """
+    """Return the report on all seeds as a dict, after shrinking the failures shown in full."""
     coverage = campaign.coverage
     wrong = sorted(campaign.departures.values(), key=lambda each: -each.damage)
     is_brief = is_hurried or asked.actions > Shape().actions * 10
@@ -494,7 +493,7 @@ def report_of(
     lacking = " or ".join(each for each in ("acknowledged", "delivered") if not judged[each])
     is_undecided = lacking and campaign.runs
     undecided = [f"undecided: no record was {lacking} in any run"] if is_undecided else []
-    missing = unplayed(asked, campaign)
+    missing = count_unplayed(asked, campaign)
     return {
         **(asked.shard.as_json() if asked.shard else {}),
         **({"unplayed": missing} if missing else {}),
@@ -506,11 +505,11 @@ def report_of(
         "calls": campaign.calls,
         "judged": judged,
         "departures": [
-            content_of(asked, campaign, each, show, is_told=at < SHRUNK and not is_brief)
+            failure_json(asked, campaign, each, show, is_told=at < SHRUNK and not is_brief)
             for at, each in enumerate(wrong)
         ],
         "holes": [
-            content_of(asked, campaign, each, show, is_told=are_holes_told and not is_brief)
+            failure_json(asked, campaign, each, show, is_told=are_holes_told and not is_brief)
             for _, each in sorted(campaign.holes.items())
         ],
         "known": [
@@ -528,18 +527,23 @@ def report_of(
     }
 
 
-def content_of(
-    asked: Asked, campaign: Campaign, found: Failure, show: Show | None, *, is_told: bool
+def failure_json(
+    asked: ClusterOptions,
+    campaign: Campaign,
+    found: SeedFailure,
+    show: Show | None,
+    *,
+    is_told: bool,
 ) -> dict[str, Any]:
     """Return the report entry for one failure; with `is_told`, shrink and save it first."""
-    failure = campaign.shrunk(found, show) if is_told else found
+    failure = campaign.shrink(found, show) if is_told else found
     run, wrong = failure.run, failure.run.departure
     content: dict[str, Any] = {
         "seed": run.schedule.seed,
         "runs": failure.seeds,
-        "again": asked.again(run.schedule.seed),
+        "again": asked.rerun_command(run.schedule.seed),
         "harm": failure.harm and failure.harm._asdict(),
-        "story": list(story_of(run, is_whole=failure.harm is not None)) if is_told else [],
+        "story": list(run_lines(run, is_whole=failure.harm is not None)) if is_told else [],
     }
     if wrong is None:
         holes = failure.harm.holes if failure.harm else ()
@@ -547,10 +551,10 @@ def content_of(
     else:
         said = {"text": str(wrong.mismatch), "clause": wrong.mismatch.clause}
         content |= {"frontend": wrong.node, "call": wrong.op, **said}
-    return content | saved(asked, campaign, failure) if is_told else content
+    return content | save_case(asked, campaign, failure) if is_told else content
 
 
-def saved(asked: Asked, campaign: Campaign, failure: Failure) -> dict[str, Any]:
+def save_case(asked: ClusterOptions, campaign: Campaign, failure: SeedFailure) -> dict[str, Any]:
     """Convert a failing run to a case file, and return the report fields that describe it.
 
     The file is written only if the user gave a folder.
@@ -567,15 +571,15 @@ def saved(asked: Asked, campaign: Campaign, failure: Failure) -> dict[str, Any]:
     if run.departure is not None:
         name = f"departures/{run.departure.op}"
         member = campaign.members[int(run.departure.node[1:]) - 1]
-        if (shown := case_of_departure(run, member)) is None:
+        if (shown := case_of_mismatch(run, member)) is None:
             return {"case": None}
         case = shown
     path = asked.out / f"{name}-{run.schedule.seed}.toml"
-    write_file(path, case_files.written(case), parents=True)
+    output.write_file(path, case_files.written(case), parents=True)
     return content | {"case": str(path)}
 
 
-def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
+def report_lines(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     """Yield the lines of the text report."""
     names = (f"f{at} {name.partition(':')[0]}" for at, name in enumerate(report["frontends"], 1))
     repairs = "all" if len(report["repairs"]) == len(REPAIRS) else ", ".join(report["repairs"])
@@ -585,13 +589,13 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
         yield f"DEFECT OF THE IMPLEMENTATION: {who} ({counted(each['runs'], 'run')})"
         yield f"  {each['text']}"
         yield f"  {each['clause']}: {sentence_of(each['clause'])}"
-        yield from details_of(each, "conform run --scenarios")
+        yield from failure_lines(each, "conform run --scenarios")
     for each in report["holes"]:
         runs = counted(each["runs"], "run")
         is_unharmed = each["harm"]["kind"] == each["harm"]["invariant"]
         what = "an invariant is broken" if is_unharmed else "clients are harmed"
         yield f"HOLE OF THE PROTOCOL: every call is allowed, and {what} ({runs})"
-        yield from details_of(each, "run")
+        yield from failure_lines(each, "run")
     for each in report["known"]:
         yield f"known failure: {each['call']}, {each['place']} ({counted(each['runs'], 'run')})"
     yield from report["unjudged"]
@@ -625,7 +629,7 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
         yield Shard(**report["shard"]).notice()
 
 
-def details_of(failure: dict[str, Any], command: str) -> Iterator[str]:
+def failure_lines(failure: dict[str, Any], command: str) -> Iterator[str]:
     """Yield the steps of a failure, its harm to clients, and the command to reproduce it."""
     yield from (f"  {line}" for line in failure["story"])
     if harm := failure["harm"]:

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import click
 
-from malachi_model.checker.commands.file_verdicts import Outcome
+from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.commands.options import Format, format_option
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.histories.formats import judge_files
-from malachi_model.checker.observe.histories.history_files import HistoryError, opened
+from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.wording import printable
 
@@ -42,18 +42,18 @@ def judge_histories(
     *,
     tool: str | None = None,
     is_complete: bool = False,
-) -> Outcome:
+) -> JudgeOutcome:
     """Judge one history, or Kafka's logs of one run. Raises CommandError.
 
     `copies` has a file with the content of each pipe that was already read. `tool` names the format
     (`history`, `kafka` or `jepsen`), which is otherwise detected.
     """
     try:
-        with opened(paths, copies) as sources, rarely_collecting():
+        with open_sources(paths, copies) as sources, rarely_collecting():
             verdict = judge_files(sources, is_complete=is_complete, tool=tool)
     except HistoryError as error:
         raise CommandError(str(error)) from None
-    return Outcome(
+    return JudgeOutcome(
         verdict.exit(),
         "conform-history",
         lambda: history_report.content(verdict),

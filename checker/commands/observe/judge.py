@@ -10,7 +10,7 @@ from typing import Any, get_args
 
 import click
 
-from malachi_model.checker.commands.file_verdicts import Outcome
+from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.commands.observe.judge_logs import judge_logs
 from malachi_model.checker.commands.options import (
     FILE,
@@ -19,14 +19,14 @@ from malachi_model.checker.commands.options import (
     format_option,
     repair_options,
 )
-from malachi_model.checker.observe.file_kinds import Input, Kind, examined, is_regular
+from malachi_model.checker.observe.file_kinds import Input, Kind, detect_input, is_regular
 from malachi_model.checker.observe.logs.log_report import LAWS
 from malachi_model.checker.observe.logs.mapping import PACKAGE
 from malachi_model.checker.observe.pipes import STANDARD_INPUT
 from malachi_model.checker.support.exits import CommandError, Exit, worst
-from malachi_model.checker.support.output import complain, deliver, say, write_json
+from malachi_model.checker.support.output import complain, flush_stdout, say, write_json
 from malachi_model.checker.support.processes import INTERRUPTED
-from malachi_model.checker.support.wording import counted, printable, shortened
+from malachi_model.checker.support.wording import counted, cut_middle, printable
 
 WORDS: Mapping[Kind, tuple[str, str]] = {
     "case": ("a case", "cases"),
@@ -57,7 +57,7 @@ NAMED = 3
 
 
 @dataclass(slots=True)
-class Group:
+class FileGroup:
     """Files that are judged together and get one report."""
 
     kind: Kind | None
@@ -66,20 +66,20 @@ class Group:
     """The command-line arguments that named these files or their folders."""
 
     @property
-    def strays(self) -> list[Input]:
+    def unrecognised(self) -> list[Input]:
         """The inputs of no known kind. Among the logs of a run, each may be a damaged log."""
         return [each for each in self.inputs if each.kind is None]
 
     def heading(self) -> list[str]:
         """Return the report's first lines: the kind of the files, and those that are not of it."""
         assert self.kind
-        strays = {each.name: each.refusal for each in self.strays}
+        strays = {each.name: each.refusal for each in self.unrecognised}
         names = [each for each in dict.fromkeys(self.names) if each not in strays]
         more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
         is_plural = len(self.inputs) - len(strays) > 1 or is_folder(self.inputs[0].path)
         lines = [f"{', '.join(names[:NAMED])}{more}: judged as {WORDS[self.kind][is_plural]}"]
         lines += (f"not judged: {each}" for each in strays.values())
-        return [printable(shortened(each)) for each in lines]
+        return [printable(cut_middle(each)) for each in lines]
 
 
 @click.command()
@@ -162,7 +162,7 @@ def judge(
         raise CommandError("name a file to judge, a folder, or - for standard input")
     with ExitStack() as stack:
         # Only its mapping can tell that a log of another format holds events.
-        groups = grouped(
+        groups = group_files(
             paths, options["kind"] or ("events" if options["mapping"] else None), stack
         )
         refuse_unused(options, groups)
@@ -178,68 +178,68 @@ def is_folder(path: Path) -> bool:
     return path != STANDARD_INPUT and os.path.isdir(path)  # noqa: PTH112 - Path raises where access is denied
 
 
-def grouped(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> list[Group]:
+def group_files(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> list[FileGroup]:
     """Detect the kind of each file, and return the groups of files that are judged together."""
     paths = list(map(Path, arguments))
     repeated = (
         {each for each in paths if paths.count(each) > 1} if len({*paths}) < len(paths) else ()
     )
     for path in repeated:
-        is_known = is_regular(path) and examined(path, stack, kind).kind in IN_FOLDERS
+        is_known = is_regular(path) and detect_input(path, stack, kind).kind in IN_FOLDERS
         if not (is_known or is_folder(path)):
             raise CommandError(f"{path} is given twice: name each log once")
-    found: list[Group] = []
+    found: list[FileGroup] = []
     for path in paths:
         if not is_folder(path):
-            one = examined(path, stack, kind)
-            found.append(Group(one.kind, [one], [one.name]))
+            one = detect_input(path, stack, kind)
+            found.append(FileGroup(one.kind, [one], [one.name]))
         elif kind:
-            found.append(Group(kind, [Input(path, kind)], [str(path)]))
+            found.append(FileGroup(kind, [Input(path, kind)], [str(path)]))
         else:
-            found += in_folder(path, stack)
+            found += groups_in_folder(path, stack)
     # An empty or damaged part of a run must not be left out: the rest might look like a loss.
     run = next((each for each in OF_ONE_RUN if any(one.kind == each for one in found)), None)
-    groups: dict[object, Group] = {}
+    groups: dict[object, FileGroup] = {}
     for at, part in enumerate(found):
         taken = part.kind or (run if part.names else None)
         key = at if taken is None or taken in ALONE else taken
-        group = groups.setdefault(key, Group(taken, []))
+        group = groups.setdefault(key, FileGroup(taken, []))
         group.inputs += part.inputs
         group.names += part.names
     # Event logs come last, because a pipe of events may stay open.
     return sorted(groups.values(), key=lambda each: each.kind == "events")
 
 
-def in_folder(folder: Path, stack: ExitStack) -> Iterator[Group]:
+def groups_in_folder(folder: Path, stack: ExitStack) -> Iterator[FileGroup]:
     """Yield the .toml and .jsonl files below a folder as groups to judge.
 
     A file that cannot be judged gives a group with an error message.
     """
-    from malachi_model.checker.model.cases.recordings import recordings  # noqa: PLC0415 - only folders need it
+    from malachi_model.checker.model.cases.recordings import find_recordings  # noqa: PLC0415 - only folders need it
 
-    below = recordings(folder)
+    below = find_recordings(folder)
     paths = [*sorted(folder.rglob("*.toml")), *below.files]
     refusals = [each.text() for each in below.malformed]
     logs: list[Input] = []
     for path in paths:
         if not is_regular(path):
             refusals.append(f"{path}: not a regular file")
-        elif (one := examined(path, stack)).kind in OF_ONE_RUN:
+        elif (one := detect_input(path, stack)).kind in OF_ONE_RUN:
             logs.append(one)
         elif one.kind is None:
             refusals.append(one.refusal)
         else:
-            yield Group(one.kind, [one], [one.name if one.kind in ALONE else str(folder)])
+            yield FileGroup(one.kind, [one], [one.name if one.kind in ALONE else str(folder)])
     if logs:
         said = f"{folder} holds logs such as {logs[0].name}, which may be of different runs"
         refusals.append(f"{said}: name the logs of one run, and not their folder")
-    yield from (Group(None, [Input(folder, None, each)]) for each in refusals)
+    yield from (FileGroup(None, [Input(folder, None, each)]) for each in refusals)
     if not paths and not refusals:
         said = f"{folder}: no .toml or .jsonl file in this folder: name the files to judge"
-        yield Group(None, [Input(folder, None, said)])
+        yield FileGroup(None, [Input(folder, None, said)])
 
 
-def refuse_unused(options: Mapping[str, object], groups: Sequence[Group]) -> None:
+def refuse_unused(options: Mapping[str, object], groups: Sequence[FileGroup]) -> None:
     """Raise CommandError for an option that applies to none of the files."""
     known = [(each.kind, each.inputs[0]) for each in groups if each.kind]
     for parameter in judge.params if known else ():
@@ -252,21 +252,21 @@ def refuse_unused(options: Mapping[str, object], groups: Sequence[Group]) -> Non
             raise CommandError(f"{said}: leave it out")
 
 
-def outcome_of(group: Group, options: Mapping[str, Any]) -> Outcome:
+def outcome_of(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
     """Judge a group of files. Raises CommandError, which names each log that it leaves unjudged."""
     try:
-        return judged(group, options)
+        return judge_group(group, options)
     except CommandError as error:
         if group.kind not in OF_ONE_RUN or len(group.inputs) == 1:
             raise
         names = ", ".join(each.name for each in group.inputs)
-        strays = ", ".join(each.name for each in group.strays)
+        strays = ", ".join(each.name for each in group.unrecognised)
         said = f"{error}. Not judged, because a run needs all its logs: {names}"
         advice = f". Leave out or replace {strays}" if strays else ""
         raise CommandError(said + advice, error.code, error.details) from None
 
 
-def judged(group: Group, options: Mapping[str, Any]) -> Outcome:
+def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
     """Judge a group of files, importing only the judge of their kind. Raises CommandError."""
     if group.kind is None:
         raise CommandError(group.inputs[0].refusal)
@@ -291,17 +291,17 @@ def judged(group: Group, options: Mapping[str, Any]) -> Outcome:
     return judge_histories(paths, copies, tool=tool, **own)
 
 
-def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> Outcome:
+def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> JudgeOutcome:
     """Judge event logs. Raises CommandError if a mapping was applied to another kind of file."""
     begun = {each.path: each.pipe.from_the_start() for each in inputs if each.pipe}
     outcome = judge_logs([each.path for each in inputs], begun, **options)
     if options["mapping"] and not outcome.content()["events"]:
-        regular = (examined(each.path, ExitStack()) for each in inputs if is_regular(each.path))
-        refuse_unused(options, [Group(each.kind, [each]) for each in regular])
+        regular = (detect_input(each.path, ExitStack()) for each in inputs if is_regular(each.path))
+        refuse_unused(options, [FileGroup(each.kind, [each]) for each in regular])
     return outcome
 
 
-def with_kind(group: Group, outcome: Outcome) -> Outcome:
+def with_kind(group: FileGroup, outcome: JudgeOutcome) -> JudgeOutcome:
     """Return the outcome with first report lines that say what kind of files were detected."""
     return replace(
         outcome,
@@ -310,25 +310,25 @@ def with_kind(group: Group, outcome: Outcome) -> Outcome:
     )
 
 
-def show_one(group: Group, outcome: Outcome, form: Format) -> Exit:
+def show_one(group: FileGroup, outcome: JudgeOutcome, form: Format) -> Exit:
     """Print the report on one group of files, and return its exit code."""
     return with_kind(group, outcome).show(form)
 
 
-def show_no_events(groups: Sequence[Group], options: Mapping[str, Any]) -> Exit:
+def show_no_events(groups: Sequence[FileGroup], options: Mapping[str, Any]) -> Exit:
     """Report an error for files of unknown kinds, and print an empty JSON report of event logs.
 
     A script that expects the report of an event log then gets one even if the log is empty.
     """
     inputs = [one for each in groups for one in each.inputs]
     for each in inputs:
-        complain(shortened(each.refusal))
+        complain(cut_middle(each.refusal))
     with suppress(CommandError):
-        outcome_of(Group("events", inputs), options).show("json")
+        outcome_of(FileGroup("events", inputs), options).show("json")
     return Exit.USAGE
 
 
-def show_several(groups: Sequence[Group], options: Mapping[str, Any], form: Format) -> Exit:
+def show_several(groups: Sequence[FileGroup], options: Mapping[str, Any], form: Format) -> Exit:
     """Judge each group and print its report; in JSON, one object that holds all reports."""
     entries: list[dict[str, object]] = []
     exits, is_interrupted, reports = [], False, 0
@@ -340,7 +340,7 @@ def show_several(groups: Sequence[Group], options: Mapping[str, Any], form: Form
                 raise KeyboardInterrupt  # noqa: TRY301 - each remaining group is listed alike
             outcome = with_kind(group, outcome_of(group, options))
         except CommandError as refusal:
-            code, error = refusal.code, shortened(str(refusal))
+            code, error = refusal.code, cut_middle(str(refusal))
         except KeyboardInterrupt:
             is_interrupted, code = True, Exit.UNFINISHED
             error = f"{group.inputs[0].name}: {INTERRUPTED}"
@@ -351,11 +351,11 @@ def show_several(groups: Sequence[Group], options: Mapping[str, Any], form: Form
             lines = () if form == "json" else [*[""] * bool(reports), *outcome.lines]
             replace(outcome, lines=lines).show("text")
             reports += 1
-        deliver()
+        flush_stdout()
         if error:
             complain(error)
         exits.append(code)
-        unjudged += group.inputs if error else group.strays
+        unjudged += group.inputs if error else group.unrecognised
         names = [each.name for each in group.inputs]
         entries.append(
             {"files": names, "kind": group.kind, "exit": code, "report": report, "error": error}
@@ -363,12 +363,12 @@ def show_several(groups: Sequence[Group], options: Mapping[str, Any], form: Form
     if form == "json":
         write_json("judge-several", {"exit": worst(exits), "reports": entries})
     elif reports:
-        say(f"\n{total(exits.count(Exit.OK), reports, unjudged)}")
+        say(f"\n{total_line(exits.count(Exit.OK), reports, unjudged)}")
     return worst(exits)
 
 
-def total(passed: int, reports: int, unjudged: Sequence[Input]) -> str:
+def total_line(passed: int, reports: int, unjudged: Sequence[Input]) -> str:
     """Return the last line after several reports, which also names the files that got none."""
     names = dict.fromkeys("files in " * is_folder(each.path) + each.name for each in unjudged)
     rest = f"; not judged: {', '.join(names)}" if names else ""
-    return printable(shortened(f"in all: {passed} of {counted(reports, 'report')} passed{rest}"))
+    return printable(cut_middle(f"in all: {passed} of {counted(reports, 'report')} passed{rest}"))

@@ -8,19 +8,19 @@ from pathlib import Path
 
 import click
 
-from malachi_model.checker.commands.file_verdicts import Outcome
+from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.formats import judge_native
-from malachi_model.checker.observe.histories.history_files import HistoryError, opened
-from malachi_model.checker.observe.logs.anomaly_causes import Traced, Tracer
+from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
+from malachi_model.checker.observe.logs.anomaly_causes import TracedAnomaly, Tracer
 from malachi_model.checker.observe.logs.lines import events_of
-from malachi_model.checker.observe.logs.log_judge import WAITING, Judge, judge_events
-from malachi_model.checker.observe.logs.log_report import KEPT, Report, Violation
+from malachi_model.checker.observe.logs.log_judge import WAITING, EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_report import KEPT, LogReport, LogViolation
 from malachi_model.checker.observe.logs.mapping import read_mapping
 from malachi_model.checker.observe.pipes import STANDARD_INPUT
 from malachi_model.checker.support.exits import CommandError, Exit, worst
-from malachi_model.checker.support.wording import printable, shortened
+from malachi_model.checker.support.wording import cut_middle, printable
 
 AT_THE_END = frozenset({"open", "empty", "end"})
 """The problems of a log that are not printed as warnings, because the report follows at once."""
@@ -36,51 +36,51 @@ def judge_logs(
     require: Sequence[str],
     allow_harm: bool,
     repairs: Sequence[str],
-) -> Outcome:
+) -> JudgeOutcome:
     """Merge event logs by time, and find the events that the specification does not allow.
 
     `streams` has the content of each pipe that is already open. Raises CommandError.
     """
-    report = Report(repairs=frozenset(repairs))
-    judging, anomalies = Judge(report), anomalies_in(clients, report)
+    report = LogReport(repairs=frozenset(repairs))
+    judging, anomalies = EventLogJudge(report), anomalies_in(clients, report)
     tracer = Tracer(judging, anomalies)
     events = events_of(paths, report, read_mapping(mapping) if mapping else None, streams)
     # In a file, a later line may show an earlier event to be impossible. A pipe is not waited for.
     beyond = WAITING if all(each != STANDARD_INPUT and each.is_file() for each in paths) else 0
     if not beyond:
-        report.announce = partial(announce, is_all=is_all or bool(anomalies))
+        report.announce = partial(print_violation, is_all=is_all or bool(anomalies))
         report.warn = warn
     is_interrupted = False
     try:
         with rarely_collecting():
-            watched = tracer.watching(events) if anomalies else events
+            watched = tracer.watch(events) if anomalies else events
             judge_events(watched, judging, None if is_all or anomalies else beyond)
     except (KeyboardInterrupt, CommandError) as error:
         if not report.events:
             raise
         is_interrupted = isinstance(error, KeyboardInterrupt)
         code = error.code if isinstance(error, CommandError) else Exit.UNFINISHED
-        report.flawed("end", code, f"{str(error) or 'interrupted'}; judged up to there")
+        report.add_flaw("end", code, f"{str(error) or 'interrupted'}; judged up to there")
         judging.end()
-    traced = list(tracer.traced())
-    causes = told(clients, traced, len(anomalies), is_judged=report.has_history)
+    traced = list(tracer.with_causes())
+    causes = anomaly_lines(clients, traced, len(anomalies), is_judged=report.has_history)
     lines = chain(causes, report.lines(KEPT if is_all else 1, require))
-    return Outcome(
+    return JudgeOutcome(
         worst([report.exit(require or None, allows_harm=allow_harm), Exit(bool(anomalies))]),
         "judge",
-        lambda: report.content() | {"anomalies": list(map(content_of, traced))},
-        (printable(shortened(line)) for line in lines),
+        lambda: report.content() | {"anomalies": list(map(anomaly_json, traced))},
+        (printable(cut_middle(line)) for line in lines),
         is_interrupted=is_interrupted,
     )
 
 
-def announce(word: str, found: Violation, *, is_all: bool) -> None:
+def print_violation(word: str, found: LogViolation, *, is_all: bool) -> None:
     """Print a violation as soon as it is found, if judging goes on after it.
 
     The final report may come much later: a pipe can stay open for months.
     """
     if is_all or word == "harm":
-        click.echo(printable(shortened(f"{found.place}: {word}: {found.text}")), err=True)
+        click.echo(printable(cut_middle(f"{found.place}: {word}: {found.text}")), err=True)
 
 
 def warn(sort: str, text: str) -> None:
@@ -89,33 +89,35 @@ def warn(sort: str, text: str) -> None:
     On an open pipe, a damaged log would otherwise look like a healthy cluster.
     """
     if sort not in AT_THE_END:
-        click.echo(printable(shortened(text)), err=True)
+        click.echo(printable(cut_middle(text)), err=True)
 
 
-def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:
+def anomalies_in(path: Path | None, report: LogReport) -> list[Anomaly]:
     """Return the anomalies in a client history file; an empty list if no file is given."""
     if path is None:
         return []
     try:
-        with opened([path]) as (source,):
+        with open_sources([path]) as (source,):
             found = judge_native(source)
     except HistoryError as error:
         raise CommandError(str(error)) from None
     if found.cut:
-        report.flawed("history", Exit.USAGE, found.cut)
+        report.add_flaw("history", Exit.USAGE, found.cut)
     elif found.unread:
         said = f"{path}: no reading to the end shows {found.unread:,} of the acknowledged records"
-        report.flawed("history", Exit.UNDETERMINED, said)
+        report.add_flaw("history", Exit.UNDETERMINED, said)
     elif not found.delivered:
-        report.flawed("history", Exit.UNDETERMINED, f"{path}: no client read a record")
+        report.add_flaw("history", Exit.UNDETERMINED, f"{path}: no client read a record")
     elif not found.anomalies and (doubt := next(iter(found.doubts()), None)):
-        report.flawed("history", Exit.UNDETERMINED, f"{path}: {doubt}")
+        report.add_flaw("history", Exit.UNDETERMINED, f"{path}: {doubt}")
     else:
         report.has_history = True
     return found.anomalies
 
 
-def told(path: Path | None, traced: list[Traced], total: int, *, is_judged: bool) -> Iterator[str]:
+def anomaly_lines(
+    path: Path | None, traced: list[TracedAnomaly], total: int, *, is_judged: bool
+) -> Iterator[str]:
     """Yield the lines that describe each anomaly and its cause."""
     for anomaly, cause, text in traced:
         yield f"{path}:{anomaly.line}: {anomaly.kind}: {anomaly.text}"
@@ -126,7 +128,7 @@ def told(path: Path | None, traced: list[Traced], total: int, *, is_judged: bool
         yield f"{path}: no anomaly"
 
 
-def content_of(one: Traced) -> dict[str, object]:
+def anomaly_json(one: TracedAnomaly) -> dict[str, object]:
     """Return an anomaly and its cause as a JSON object."""
     said = {"kind": one.anomaly.kind, "line": one.anomaly.line, "text": one.anomaly.text}
     return {**said, "cause": one.cause and one.cause._asdict(), "how": one.text}

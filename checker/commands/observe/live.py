@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from malachi_model.checker.commands.options import FILE, FOLDER, format_option, number, seconds
+from malachi_model.checker.commands.options import FILE, FOLDER, format_option, int_option, seconds
 from malachi_model.checker.support.exits import Exit
 
 EXISTING = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -29,14 +29,14 @@ key_option = click.option("--key", type=EXISTING, help="The key of --cert, if th
     help="How long the clients run. By default 30, or 10 with --demo, or until each fault"
     " has run once.",
 )
-@number(
+@int_option(
     "--rate",
     least=0,
     most=10**6,
     said="Calls per second; 0 for no limit. By default 50, or 300 with --demo.",
 )
 @click.option("--faults", type=FILE, help="Run the fault commands of this TOML file.")
-@number("--seed", default=1, least=0, most=10**18, said="Seeds the faults and the workload.")
+@int_option("--seed", default=1, least=0, most=10**18, said="Seeds the faults and the workload.")
 @click.option("--text", default="", help="Append this to the value of each record.")
 @click.option(
     "--user", metavar="NAME", help="Log in as this user, with the password in $MALACHI_PASSWORD."
@@ -61,7 +61,7 @@ key_option = click.option("--key", type=EXISTING, help="The key of --cert, if th
     metavar="HOST:PORT=HOST:PORT",
     help="Reach a node that advertises the first address at the second. Repeatable.",
 )
-@number(
+@int_option(
     "--logins", default=10, least=2, most=10**6, said="How many logins per minute a node allows."
 )
 @click.option(
@@ -95,11 +95,11 @@ def live(**given: Any) -> Exit:  # noqa: ANN401 - the fields of Asked
     """
     from malachi_model.checker.commands.observe import live_runner  # noqa: PLC0415 - slow to import
 
-    return live_runner.test(live_runner.Asked(**given))
+    return live_runner.run_live_test(live_runner.LiveOptions(**given))
 
 
 @click.command("demo-server")
-@number(
+@int_option(
     "--port",
     default=0,
     least=0,
@@ -121,4 +121,4 @@ def demo_server(**given: Any) -> Exit:  # noqa: ANN401 - the arguments of `serve
     """
     from malachi_model.checker.commands.observe import live_runner  # noqa: PLC0415 - slow to import
 
-    return live_runner.serve(**given)
+    return live_runner.serve_demo(**given)

@@ -24,23 +24,16 @@ from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.diagnosis import Diagnosis
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.observe.live.history_recorder import text_of
-from malachi_model.checker.observe.live.live_run import Ran, Settings, Watcher
+from malachi_model.checker.observe.live.live_run import LiveSettings, RunFacts, Watcher
+from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import (
-    complain,
-    deliver,
-    progress_line,
-    say,
-    writable,
-    write_file,
-    write_json,
-)
-from malachi_model.checker.support.processes import REQUEST, interrupt
+from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.processes import REQUEST, handle_signal
 from malachi_model.checker.support.wording import printable
 
 ADDRESS = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_.-]{1,253})):([0-9]{1,5})")
 PORTS = range(1, 1 << 16)
-DEMO = Settings(seconds=10, rate=300, patience=10)
+DEMO = LiveSettings(seconds=10, rate=300, patience=10)
 DEMO_LOGINS = 10**6
 ROLL_MS = 3000
 """The age in milliseconds at which `conform demo-server` closes a segment.
@@ -54,11 +47,11 @@ OTHER_SIGNALS = (
     *("SIGKILL", "SIGSTOP", "SIGBUS", "SIGFPE", "SIGILL", "SIGSEGV", "SIGSYS", "SIGTRAP"),
 )
 """The signals that do not end a process, that cannot be caught, or that mean it has crashed."""
-Run = Callable[[BinaryIO, Watcher], Awaitable[Ran]]
+Run = Callable[[BinaryIO, Watcher], Awaitable[RunFacts]]
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class LiveOptions:
     """The command-line options of `conform live`."""
 
     addresses: tuple[str, ...]
@@ -112,10 +105,10 @@ class Asked:
         defect = f" with the defect {self.wrong}" if self.wrong else ""
         return f"the demo{defect}{' over TLS' if self.tls else ''}" if self.demo else ""
 
-    def settings(self) -> Settings:
+    def settings(self) -> LiveSettings:
         """Return the settings of the run. Raises CommandError."""
-        default = DEMO if self.demo else Settings()
-        return Settings(
+        default = DEMO if self.demo else LiveSettings()
+        return LiveSettings(
             seconds=self.seconds or default.seconds,
             rate=default.rate if self.rate is None else self.rate,
             seed=self.seed,
@@ -171,11 +164,12 @@ def client_tls(
 def with_certificate(context: ssl.SSLContext, cert: Path, key: Path | None) -> ssl.SSLContext:
     """Load a certificate into a TLS context and return the context. Raises CommandError."""
 
-    def refuse() -> NoReturn:
+    def refuse_passphrase() -> NoReturn:
+        """Raise CommandError because the key needs a passphrase."""
         raise CommandError(f"{key or cert} has a passphrase: give a key without one")
 
     try:
-        context.load_cert_chain(cert, key, refuse)
+        context.load_cert_chain(cert, key, refuse_passphrase)
     except OSError as error:
         said = f"{cert} and {key or 'the key in it'} are not a certificate and its key in PEM"
         raise CommandError(f"{said} ({reason_of(error)})") from None
@@ -187,7 +181,7 @@ def server_tls(cert: Path, key: Path | None) -> ssl.SSLContext:
     return with_certificate(ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), cert, key)
 
 
-def test(asked: Asked) -> Exit:
+def run_live_test(asked: LiveOptions) -> Exit:
     """Run `conform live`."""
     asked.check()
     settings = asked.settings()
@@ -199,18 +193,18 @@ def test(asked: Asked) -> Exit:
     for each in filter(None, (asked.junit, asked.markdown)):
         if not each.parent.is_dir():
             raise CommandError(f"{each} cannot be written: there is no folder {each.parent}")
-    history = writable(asked.out) / f"{settings.topic}.jsonl"
+    history = output.make_folder(asked.out) / f"{settings.topic}.jsonl"
     with REQUEST:
         with _signals_as_interrupts():
-            ran = _recorded(run, history)
+            ran = _run_and_record(run, history)
         verdict = judge(events(history))
         # The run wrote the header itself, for a new topic, so there is nothing to correct in it.
         verdict.notes = [each for each in verdict.notes if not each.endswith(ADVICE)]
         diagnosis = Diagnosis(history, verdict.anomalies)
-        result = live_report.Result(
+        result = live_report.LiveResult(
             ran, verdict, diagnosis, history, history.with_suffix(".html"), asked.demo_name()
         )
-        _report(asked, result)
+        _write_reports(asked, result)
     if ran.problems:
         raise CommandError("; ".join(ran.problems), result.exit)
     return result.exit
@@ -222,7 +216,7 @@ def _signals_as_interrupts() -> Iterator[None]:
     numbers = signal.valid_signals() - {getattr(signal, name, None) for name in OTHER_SIGNALS}
     fatal = [each for each in numbers if signal.getsignal(each) is signal.SIG_DFL]
     for each in fatal:
-        signal.signal(each, interrupt)
+        signal.signal(each, handle_signal)
     try:
         yield
     finally:
@@ -230,16 +224,17 @@ def _signals_as_interrupts() -> Iterator[None]:
             signal.signal(each, signal.SIG_DFL)
 
 
-def _recorded(run: Run, history: Path) -> Ran:
+def _run_and_record(run: Run, history: Path) -> RunFacts:
     """Perform a run, and write its history to a file. Remove the file if the run never began."""
 
-    async def watched(file: BinaryIO) -> Ran:
-        with progress_line() as show:
+    async def run_with_progress(file: BinaryIO) -> RunFacts:
+        """Perform the run, and show its progress line."""
+        with output.progress_line() as show:
             return await run(file, Watcher(show or (lambda _: None), complain, _is_interrupted))
 
     try:
         with history.open("wb") as file:
-            return asyncio.run(watched(file))
+            return asyncio.run(run_with_progress(file))
     except asyncio.CancelledError:
         raise KeyboardInterrupt from None
     except OSError as error:
@@ -250,42 +245,49 @@ def _recorded(run: Run, history: Path) -> Ran:
 
 
 def _is_interrupted() -> bool:
+    """Return whether the user has asked to stop."""
     return REQUEST.is_made
 
 
-async def _test_demo(asked: Asked, settings: Settings, file: BinaryIO, watcher: Watcher) -> Ran:
+async def _test_demo(
+    asked: LiveOptions, settings: LiveSettings, file: BinaryIO, watcher: Watcher
+) -> RunFacts:
+    """Start a demo cluster, and run the test against it."""
     access = Access("demo", token_urlsafe(), timeout=asked.timeout, logins=DEMO_LOGINS)
     login = "demo", access.password
-    wanted = servers.Wanted((asked.generation or "G3").upper(), asked.wrong, login, seed=asked.seed)
+    wanted = servers.DemoSettings(
+        (asked.generation or "G3").upper(), asked.wrong, login, seed=asked.seed
+    )
     if asked.tls:
         with TemporaryDirectory() as folder:
             cert, key = servers.make_certificate(Path(folder))
             access = replace(access, tls=client_tls(cert))
             wanted = replace(wanted, tls=server_tls(cert, key))
-    async with servers.started(wanted) as demo:
+    async with servers.running_demo(wanted) as demo:
         settings = replace(settings, plan=demo.plan(settings.seconds))
         return await live_run.run(demo.addresses, access, settings, file, watcher)
 
 
-def _report(asked: Asked, result: live_report.Result) -> None:
+def _write_reports(asked: LiveOptions, result: live_report.LiveResult) -> None:
+    """Print the result, and write each requested report file."""
     if asked.form == "json":
-        write_json("conform-live", live_report.content(result))
+        output.write_json("conform-live", live_report.content(result))
     else:
         is_in_action = os.environ.get("GITHUB_ACTIONS") == "true"
         for line in live_report.annotations(result) if is_in_action else ():
-            say(printable(line))
+            output.say(printable(line))
         for line in live_report.lines(result):
-            say("\n".join(live_report.wrapped(printable(line))))
+            output.say("\n".join(live_report.wrap_line(printable(line))))
     for path, text in (
         (result.page, live_page.html),
         (asked.junit, live_report.junit),
         (asked.markdown, live_report.markdown),
     ):
         if path is not None:
-            write_file(path, text(result))
+            output.write_file(path, text(result))
 
 
-def serve(
+def serve_demo(
     port: int,
     generation: str | None,
     wrong: str | None,
@@ -298,15 +300,18 @@ def serve(
         raise CommandError("--key needs --cert")
     login = None if user is None else (user, password_of_user())
     tls = server_tls(cert, key) if cert else None
-    wanted = servers.Wanted((generation or "G3").upper(), wrong, login, tls, port, roll_ms=ROLL_MS)
+    wanted = servers.DemoSettings(
+        (generation or "G3").upper(), wrong, login, tls, port, roll_ms=ROLL_MS
+    )
 
-    async def until_interrupted() -> None:
-        async with servers.started(wanted) as demo:
-            say(" ".join(map(str, demo.addresses)))
-            deliver()
+    async def serve_until_interrupted() -> None:
+        """Start the demo cluster, print its addresses, and wait."""
+        async with servers.running_demo(wanted) as demo:
+            output.say(" ".join(map(str, demo.addresses)))
+            output.flush_stdout()
             while not _is_interrupted() and not demo.cluster.crash.done():  # noqa: ASYNC110
                 await asyncio.sleep(live_run.TICK)
 
     with REQUEST:
-        asyncio.run(until_interrupted())
+        asyncio.run(serve_until_interrupted())
     return Exit.OK

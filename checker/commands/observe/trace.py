@@ -9,15 +9,11 @@ from typing import IO
 
 import click
 
-from malachi_model.checker.commands.options import FILE, number, seconds, size
-from malachi_model.checker.conform.reports.summary import pasted
+from malachi_model.checker.commands.options import FILE, int_option, seconds, size
+from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.observe.logs.log_format import FRONTEND_KINDS, RECOMMENDED
-from malachi_model.checker.observe.tracer.attaching import (
-    COOKIE,
-    DELAY_SECONDS,
-    Settings,
-    trace_node,
-)
+from malachi_model.checker.observe.tracer import attaching
+from malachi_model.checker.observe.tracer.attaching import COOKIE, DELAY_SECONDS, TracerSettings
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_text
 from malachi_model.checker.support.output import complain
@@ -50,11 +46,8 @@ ENDINGS = {
 }
 
 
-class Log:
-    """The output file of the event log.
-
-    An existing file is overwritten only once the log's header has arrived.
-    """
+class EventLogFile:
+    """The event log's file. An existing file is overwritten only once the header has arrived."""
 
     def __init__(self, path: Path, node: str, stack: ExitStack) -> None:
         self._path, self._node, self._stack = path, node, stack
@@ -88,14 +81,11 @@ class Log:
         if not kinds:
             return "none is a call that `judge` can require: trace the node while clients use it"
         required = (word for each in (*kinds, "continuity") for word in ("--require", each))
-        return f"next: {pasted(['malachi-model', 'judge', str(self._path), *required])}"
+        return f"next: {shell_command(['malachi-model', 'judge', str(self._path), *required])}"
 
 
 def cookie_from(path: Path | None) -> bytes:
-    """Return the Erlang cookie from a file, or else from the environment.
-
-    Error messages never include it.
-    """
+    """Return the Erlang cookie from a file or else the environment; errors never include it."""
     try:
         cookie = os.environ.get(COOKIE, "") if path is None else read_text(path).strip()
     except UnreadableError:
@@ -127,7 +117,7 @@ def cookie_from(path: Path | None) -> bytes:
     show_default=True,
     help="Detach if the tracer needs more than this much of the node's memory.",
 )
-@number("--skew-ms", least=0, default=250, said="The maximum error of the node's clock.")
+@int_option("--skew-ms", least=0, default=250, said="The maximum error of the node's clock.")
 def trace(
     node: str,
     out: Path,
@@ -151,10 +141,10 @@ def trace(
         raise CommandError(
             "NODE is not the name of a node: write NAME@HOST, as in malachi@10.0.0.1"
         )
-    cookie, settings = cookie_from(cookie_file), Settings(duration, queue, skew_ms, values)
+    cookie, settings = cookie_from(cookie_file), TracerSettings(duration, queue, skew_ms, values)
     with ExitStack() as stack:
-        log = Log(out, node, stack)
-        word, text = trace_node(node, cookie, settings, log.write)
+        log = EventLogFile(out, node, stack)
+        word, text = attaching.trace_node(node, cookie, settings, log.write)
     if word != "stopped":
         said = ENDINGS[word].format(node=node, text=text or "nothing")
         if not log.lines:

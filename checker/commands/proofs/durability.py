@@ -7,7 +7,7 @@ from typing import Any
 
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.prove.durability.needed_repairs import NEEDED, lacking
+from malachi_model.checker.prove.durability.needed_repairs import NEEDED, missing_repairs
 from malachi_model.checker.prove.durability.proof import functions_of_reference
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted
@@ -41,7 +41,7 @@ LEFT_OUT: Mapping[str, str] = {
 """The parts of the protocol that only the model checker covers, not the proof, with reasons."""
 
 
-def bound_of(segments: int) -> str:
+def bound_sentence(segments: int) -> str:
     """Return the sentence that states the proof's limit on the number of segments in a range."""
     return f"the range lists at most {counted(segments, 'segment')} at one time"
 
@@ -58,7 +58,7 @@ def holes_in(refuted: Refuted, repairs: Sequence[str]) -> list[dict[str, Any]]:
     return [*found.values()]
 
 
-def functions_in(results: Iterable[Mapping[str, Any]]) -> dict[str, list[str]]:
+def covered_functions(results: Iterable[Mapping[str, Any]]) -> dict[str, list[str]]:
     """Return the functions of the reference that the proof ran, and those that it did not."""
     ran = {name for each in results for name in each.get("functions", ())}
     return {"ran": sorted(ran), "not_run": sorted(functions_of_reference().keys() - ran)}
@@ -72,29 +72,29 @@ def write_theorem(verdict: str, repairs: Sequence[str], segments: int, defect: s
         protocol = "the repaired protocol" + (f" without {', '.join(missing)}" if missing else "")
     protocol += "" if defect is None else f" with the defect {defect}"
     word = "proved" if verdict == "proved" else "NOT PROVED"
-    _wrapped(f"{word}: in {protocol}, in the mode raft, {THEOREM}.")
+    _print_wrapped(f"{word}: in {protocol}, in the mode raft, {THEOREM}.")
     for heading, lines in (
         ("it covers", COVERED),
-        ("it assumes", (bound_of(segments), *ASSUMPTIONS)),
+        ("it assumes", (bound_sentence(segments), *ASSUMPTIONS)),
     ):
         say(f"{heading}:")
         for line in lines:
             say(f"  {line}")
-    _wrapped(f"only the search covers: {'; '.join(LEFT_OUT)}")
+    _print_wrapped(f"only the search covers: {'; '.join(LEFT_OUT)}")
 
 
 def write_functions(functions: Mapping[str, list[str]], *, is_verbose: bool) -> None:
     """Print which functions of the reference the proof ran."""
-    ran, left = (_by_module(functions[each]) for each in ("ran", "not_run"))
+    ran, left = (_group_by_module(functions[each]) for each in ("ran", "not_run"))
     total, untouched = sum(map(len, functions.values())), ", ".join(sorted(left.keys() - ran))
     said = f"it ran {len(functions['ran'])} of the {total} functions of the reference"
     if not is_verbose:
-        _wrapped(f"{said} (-v names them), and none of {untouched}")
+        _print_wrapped(f"{said} (-v names them), and none of {untouched}")
         return
     for heading, modules in ((said, ran), ("it did not run", left)):
         say(f"{heading}:")
         for module, names in modules.items():
-            _wrapped(f"  {module}: {', '.join(names)}", "    ")
+            _print_wrapped(f"  {module}: {', '.join(names)}", "    ")
 
 
 def write_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool) -> None:
@@ -103,28 +103,32 @@ def write_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool)
     for each in holes:
         closed = " and ".join(each["repairs"])
         finding = next(next(iter(it.variants)) for it in CAUSES if it.name == each["hole"])
-        _wrapped(
+        _print_wrapped(
             f"HOLE {each['hole']} ({finding}), closed by {closed};"
-            f" it fails where {_or(each['steps'])}"
+            f" it fails where {_join_with_or(each['steps'])}"
         )
     if holes:
         say(
             "`malachi-model findings NAME` shows the run of a finding, and -v a state for each step"
         )
     for step, law in refuted:
-        if shows_all or not lacking(step, repairs):
+        if shows_all or not missing_repairs(step, repairs):
             shown = law["refuted"]
-            _wrapped(f"REFUTED where {shown['label']}: {in_words(law['law'])} [{law['clause']}]")
+            _print_wrapped(
+                f"REFUTED where {shown['label']}: {in_words(law['law'])} [{law['clause']}]"
+            )
             for line in (*shown["before"], "; ".join(shown["changes"])):
                 if line:
-                    _wrapped(f"  {line}", "    ")
+                    _print_wrapped(f"  {line}", "    ")
 
 
-def _or(steps: Sequence[str]) -> str:
+def _join_with_or(steps: Sequence[str]) -> str:
+    """Join names as `a, b or c`."""
     return " or ".join(filter(None, (", ".join(steps[:-1]), steps[-1])))
 
 
-def _by_module(names: Iterable[str]) -> dict[str, list[str]]:
+def _group_by_module(names: Iterable[str]) -> dict[str, list[str]]:
+    """Group names of the form `module.function` by their module."""
     found = defaultdict(list)
     for name in names:
         module, _, function = name.partition(".")
@@ -132,5 +136,6 @@ def _by_module(names: Iterable[str]) -> dict[str, list[str]]:
     return found
 
 
-def _wrapped(text: str, indent: str = "  ") -> None:
+def _print_wrapped(text: str, indent: str = "  ") -> None:
+    """Print a paragraph wrapped at `WIDTH`, with all lines but the first indented."""
     say(fill(text, WIDTH, subsequent_indent=indent, break_on_hyphens=False))

@@ -7,42 +7,41 @@ from typing import Any
 
 import click
 
-from malachi_model.checker.commands.options import (
-    FOLDER,
-    Format,
-    format_option,
-    number,
-    repair_options,
-    seconds,
-)
+from malachi_model.checker.commands import options
+from malachi_model.checker.commands.options import FOLDER, Format, seconds
 from malachi_model.checker.commands.proofs import durability
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.rules import REFERENCE
 from malachi_model.checker.model.defects.defects import FAULTS, defect_named
-from malachi_model.checker.model.mechanisms.formatting import of_one_range
+from malachi_model.checker.model.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.scopes.naming import MODES
 from malachi_model.checker.prove.closure import SHAPE
 from malachi_model.checker.prove.durability.invariant import PARTS
 from malachi_model.checker.prove.durability.proof import STEPS
 from malachi_model.checker.prove.exact_pages import LAW_NAMES
-from malachi_model.checker.prove.obligations import CUT, clause_of_law, law_names, obligations
-from malachi_model.checker.prove.proof_run import UNCACHED, Asked, Plain, Proofs, run_all
-from malachi_model.checker.prove.refuting import MOST_STATES, Reach, has_rules, reach, rules_of
+from malachi_model.checker.prove.obligations import (
+    CUT,
+    invariant_clause,
+    invariant_names,
+    obligations,
+)
+from malachi_model.checker.prove.proof_run import UNCACHED, Plain, Proofs, ProofSetup, run_all
+from malachi_model.checker.prove.refuting import MOST_STATES, Reach, is_covered, reach, rules_of
 from malachi_model.checker.prove.start_states import TAKEN_OUT
-from malachi_model.checker.prove.unknown_batches import named
+from malachi_model.checker.prove.unknown_batches import collapse_batches
 from malachi_model.checker.report.counterexamples import story
-from malachi_model.checker.report.explanations import laws as known_laws
+from malachi_model.checker.report.explanations import searched_invariants as known_laws
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.verdict_cache import remove_oldest
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
-from malachi_model.checker.support.output import complain, own, progress_line, say, write_json
+from malachi_model.checker.support.output import claim, complain, progress_line, say, write_json
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.wording import counted, unknown
 
 
 @dataclass(slots=True)
-class Row:
+class InvariantRow:
     """The proof result of one invariant, summed over all steps."""
 
     law: str
@@ -59,28 +58,29 @@ class Row:
         return next(each for each in order if each in self.verdicts)
 
 
-class Outcome:
+class ProofOutcome:
     """The combined result of all proof obligations."""
 
     def __init__(self, results: Sequence[Plain], wanted: Iterable[str] = ()) -> None:
         self.results = results
         self.reach = Reach({}, ())
         """The result of searching for real runs that break the invariants whose proof failed."""
-        self.rows: dict[str, Row] = {}
+        self.rows: dict[str, InvariantRow] = {}
         self.refuted: list[tuple[str, Mapping[str, Any]]] = []
         self.unknown: list[tuple[str, str]] = []
         for result in results:
-            self._take(result)
+            self._add_result(result)
         if not (self.refuted or self.unknown):
             self.unknown += [
                 (law, "no step was judged by it") for law in wanted if law not in self.rows
             ]
 
-    def _take(self, result: Mapping[str, Any]) -> None:
+    def _add_result(self, result: Mapping[str, Any]) -> None:
+        """Add the result of one proof obligation to the rows of its invariants."""
         if result["unknown"] is not None:
             self.unknown.append((result["step"], result["unknown"]))
         for law in result["laws"]:
-            row = self.rows.setdefault(law["law"], Row(law["law"], law["clause"]))
+            row = self.rows.setdefault(law["law"], InvariantRow(law["law"], law["clause"]))
             row.steps += 1
             row.paths += law["paths"]
             row.seconds += law["seconds"]
@@ -90,7 +90,7 @@ class Outcome:
             elif law["verdict"] == "unknown" and result["unknown"] is None:
                 self.unknown.append((f"{law['law']}, {result['step']}", law["unknown"]))
 
-    def assume(self, everything: "Outcome") -> None:
+    def downgrade_dependents(self, everything: "ProofOutcome") -> None:
         """Change `proved` to `unknown` for invariants whose proof may assume an unproved invariant.
 
         `everything` is the result for all invariants, including those that were not requested.
@@ -139,7 +139,7 @@ class Outcome:
         }
 
 
-def write_table(outcome: Outcome, *, is_long: bool) -> None:
+def write_table(outcome: ProofOutcome, *, is_long: bool) -> None:
     """Print a line for each invariant; with `is_long`, also one for each of its proof steps."""
     rows = sorted(outcome.rows.values(), key=lambda row: row.law)
     width = max((len(row.law) for row in rows), default=0)
@@ -152,7 +152,9 @@ def write_table(outcome: Outcome, *, is_long: bool) -> None:
             write_steps(outcome, row.law)
 
 
-def write_text(outcome: Outcome, asked: Asked, *, is_long: bool, is_verbose: bool = False) -> None:
+def write_text(
+    outcome: ProofOutcome, asked: ProofSetup, *, is_long: bool, is_verbose: bool = False
+) -> None:
     """Print the report of the proof in the mode `authoritative`."""
     rows = outcome.rows.values()
     word = "proved" if outcome.verdict == "proved" else "NOT PROVED"
@@ -193,12 +195,12 @@ def write_text(outcome: Outcome, asked: Asked, *, is_long: bool, is_verbose: boo
 
 
 def write_durability(
-    outcome: Outcome, asked: Asked, defect: str | None, *, is_verbose: bool
+    outcome: ProofOutcome, asked: ProofSetup, defect: str | None, *, is_verbose: bool
 ) -> None:
     """Print the report of the proof in the mode `raft`."""
     repairs = asked.repairs or ()
     durability.write_theorem(outcome.verdict, repairs, asked.segments, defect)
-    durability.write_functions(durability.functions_in(outcome.results), is_verbose=is_verbose)
+    durability.write_functions(durability.covered_functions(outcome.results), is_verbose=is_verbose)
     if is_verbose:
         write_table(outcome, is_long=False)
     durability.write_failures(outcome.refuted, repairs, shows_all=is_verbose or defect is not None)
@@ -211,7 +213,7 @@ def write_durability(
     )
 
 
-def write_steps(outcome: Outcome, law: str) -> None:
+def write_steps(outcome: ProofOutcome, law: str) -> None:
     """Print the result of one invariant at each step."""
     for result in outcome.results:
         found: Any = result["laws"]
@@ -266,22 +268,22 @@ def write_run(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
         if tuple(move.label for move in other.moves) == labels
     ]
     numbers = reach.numbers.get(trace.law.name)
-    show = of_one_range if numbers is None else _in_batches
+    show = format_one_range if numbers is None else _merge_batches
     moves = tuple(replace(move, parts=show(move.parts)) for move in trace.moves)
-    said = "" if numbers is None else f", with {in_numbers(numbers)}"
+    said = "" if numbers is None else f", with {format_values(numbers)}"
     say(f"a run that breaks {' and '.join(broken)}{said}:")
     for line in story(replace(trace, initial=show(trace.initial), moves=moves)).splitlines():
         say(f"  {line}")
 
 
-def in_numbers(numbers: Mapping[str, int]) -> str:
+def format_values(numbers: Mapping[str, int]) -> str:
     """Format the values that the solver chose for unknowns, such as `f1.1.records = 1,000,000`."""
     return ", ".join(f"{name} = {value:,}" for name, value in numbers.items())
 
 
-def _in_batches(parts: Parts) -> Parts:
+def _merge_batches(parts: Parts) -> Parts:
     """Return a state for display, with the consecutive records of each batch shown as one."""
-    return of_one_range({name: named(value) for name, value in parts.items()})
+    return format_one_range({name: collapse_batches(value) for name, value in parts.items()})
 
 
 KEPT = "what is proved is kept until the code changes"
@@ -294,13 +296,13 @@ It guards against typos, because each further segment multiplies the proof's cas
 
 @click.command()
 @click.argument("names", nargs=-1, metavar="[INVARIANT...]")
-@number(
+@options.int_option(
     "--segments",
     default=3,
     most=MOST_SEGMENTS,
     said="The maximum number of segments in the range. Frontends and messages are unbounded.",
 )
-@repair_options
+@options.repair_options
 @click.option(
     "--mode",
     type=click.Choice(MODES),
@@ -323,7 +325,7 @@ It guards against typos, because each further segment multiplies the proof's cas
     show_default=True,
     help="Processor seconds for each step. What is undecided by then is reported as unknown.",
 )
-@number(
+@options.int_option(
     "--jobs", said="How many processes work at the same time; by default two, or one on one core."
 )
 @click.option("--fresh", is_flag=True, help="Ignore cached proofs.")
@@ -340,7 +342,7 @@ It guards against typos, because each further segment multiplies the proof's cas
     help="Do not assume this invariant, to see which proofs need it. With --repaired, leave"
     " out this repair. May be repeated.",
 )
-@number(
+@options.int_option(
     "--max-states",
     default=MOST_STATES,
     said="If an invariant is not proved, search this many states for a counterexample.",
@@ -351,7 +353,7 @@ It guards against typos, because each further segment multiplies the proof's cas
     type=FOLDER,
     help="Write every solver query into this folder, as SMT-LIB.",
 )
-@format_option
+@options.format_option
 def prove(
     names: tuple[str, ...],
     segments: int,
@@ -390,24 +392,28 @@ def prove(
             )
         kept, changed = (
             repairs_without(repairs, without),
-            None if defect is None else defect_known(defect),
+            None if defect is None else exact_defect_name(defect),
         )
-        asked = Asked(segments, timeout, scripts=folder_of(scripts), repairs=kept)
+        asked = ProofSetup(segments, timeout, scripts=smtlib_folder(scripts), repairs=kept)
         is_fresh = fresh or scripts is not None
-        results = worked(asked, changed, jobs or min(2, cores()), is_fresh=is_fresh)
+        results = prove_all(asked, changed, jobs or min(2, cores()), is_fresh=is_fresh)
         return report_durability(results, asked, changed, form, is_verbose=is_verbose)
     if is_listed:
-        list_laws(names, form)
+        list_invariants(names, form)
         return Exit.OK
-    laws = laws_named(names)
+    laws = invariants_named(names)
     for name in sorted({*names} & {*without}):
         raise CommandError(f"{name} is asked for, and left out by --without: drop one of the two")
-    asked = Asked(segments, timeout, without=taken_out(without), scripts=folder_of(scripts))
+    asked = ProofSetup(
+        segments, timeout, without=excluded_invariants(without), scripts=smtlib_folder(scripts)
+    )
     changed = None if defect is None else rules_named(defect)
-    results = worked(asked, changed, jobs or min(2, cores()), is_fresh=fresh or scripts is not None)
-    wanted = sorted({*(laws or law_names())} - asked.without)
-    outcome = Outcome([limited(result, laws) for result in results], wanted)
-    outcome.assume(Outcome(results))
+    results = prove_all(
+        asked, changed, jobs or min(2, cores()), is_fresh=fresh or scripts is not None
+    )
+    wanted = sorted({*(laws or invariant_names())} - asked.without)
+    outcome = ProofOutcome([filter_result(result, laws) for result in results], wanted)
+    outcome.downgrade_dependents(ProofOutcome(results))
     if outcome.refuted:
         broken = {str(law["law"]) for _, law in outcome.refuted} - LAW_NAMES - {SHAPE}
         outcome.reach = reach(rules_of(changed), broken, segments, max_states)
@@ -420,10 +426,10 @@ def prove(
 
 
 def report_durability(
-    results: list[Plain], asked: Asked, defect: str | None, form: Format, *, is_verbose: bool
+    results: list[Plain], asked: ProofSetup, defect: str | None, form: Format, *, is_verbose: bool
 ) -> Exit:
     """Print the result of the proof in the mode `raft`, and return the exit code."""
-    outcome, repairs = Outcome(results, (each.__name__ for each in PARTS)), asked.repairs or ()
+    outcome, repairs = ProofOutcome(results, (each.__name__ for each in PARTS)), asked.repairs or ()
     if form != "json":
         write_durability(outcome, asked, defect, is_verbose=is_verbose)
         return outcome.exit
@@ -435,9 +441,9 @@ def report_durability(
         "durability": {
             "theorem": durability.THEOREM,
             "repairs": list(repairs),
-            "assumptions": [durability.bound_of(asked.segments), *durability.ASSUMPTIONS],
+            "assumptions": [durability.bound_sentence(asked.segments), *durability.ASSUMPTIONS],
             "holes": durability.holes_in(outcome.refuted, repairs),
-            **durability.functions_in(results),
+            **durability.covered_functions(results),
         },
     }
     write_json("prove", {**outcome.as_json(), **about})
@@ -454,13 +460,13 @@ def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str
     return tuple(each for each in repairs if each not in without)
 
 
-def taken_out(names: Sequence[str]) -> frozenset[str]:
+def excluded_invariants(names: Sequence[str]) -> frozenset[str]:
     """Validate and return the names of the invariants that the induction must not assume."""
     known = [law.__name__ for law in TAKEN_OUT]
     for name in names:
         if name not in known:
             near = unknown("invariant", name, known)
-            if name not in law_names() and "did you mean" in near:
+            if name not in invariant_names() and "did you mean" in near:
                 raise CommandError(near)
             raise CommandError(
                 f"no invariant {name} can be left out; states can be drawn without these:"
@@ -469,21 +475,21 @@ def taken_out(names: Sequence[str]) -> frozenset[str]:
     return frozenset(names)
 
 
-def folder_of(path: Path | None) -> str | None:
+def smtlib_folder(path: Path | None) -> str | None:
     """Return the folder for SMT-LIB scripts; it must be new or hold only earlier scripts."""
-    return None if path is None else str(own(path, "smtlib"))
+    return None if path is None else str(claim(path, "smtlib"))
 
 
-def laws_named(names: Sequence[str]) -> frozenset[str] | None:
+def invariants_named(names: Sequence[str]) -> frozenset[str] | None:
     """Validate and return the names of the requested invariants; None means all."""
-    known = law_names()
+    known = invariant_names()
     for name in names:
         if name not in known:
-            raise CommandError(not_proved(name))
+            raise CommandError(not_proved_message(name))
     return frozenset(names) or None
 
 
-def not_proved(name: str) -> str:
+def not_proved_message(name: str) -> str:
     """Return the error message for a name that is not an invariant of the proof.
 
     The invariant may be checked only by searches, or may not exist.
@@ -495,12 +501,12 @@ def not_proved(name: str) -> str:
     return f"{name} is not proved: the search alone judges it, {where}"
 
 
-def list_laws(names: Sequence[str], form: Format) -> None:
+def list_invariants(names: Sequence[str], form: Format) -> None:
     """Print each invariant, or the named ones, and whether it is proved, searched or both."""
     for name in names:
-        if name not in known_laws() and name not in law_names():
-            raise CommandError(not_proved(name))
-    chosen = [law for law in judged_laws() if not names or law["law"] in names]
+        if name not in known_laws() and name not in invariant_names():
+            raise CommandError(not_proved_message(name))
+    chosen = [law for law in invariant_listing() if not names or law["law"] in names]
     if form == "json":
         write_json("laws", {"laws": chosen})
         return
@@ -518,13 +524,13 @@ def list_laws(names: Sequence[str], form: Format) -> None:
     )
 
 
-def judged_laws() -> list[Plain]:
+def invariant_listing() -> list[Plain]:
     """Return a dict for every invariant of the search and of the prover, sorted by name."""
-    searched, proved = known_laws(), law_names()
+    searched, proved = known_laws(), invariant_names()
     return [
         {
             "law": name,
-            "clause": searched[name].clause if name in searched else clause_of_law(name),
+            "clause": searched[name].clause if name in searched else invariant_clause(name),
             "is_proved": name in proved,
             "scopes": list(searched[name].scopes) if name in searched else [],
         }
@@ -532,35 +538,33 @@ def judged_laws() -> list[Plain]:
     ]
 
 
-def defect_known(defect: str) -> str:
+def exact_defect_name(defect: str) -> str:
     """Return the exact name of a defect that changes a rule, given any accepted spelling."""
     found = defect_named(defect)
     if found is None:
         raise unknown_name("defect", defect.upper(), [], "malachi-model defects")
     if found.name not in FAULTS or not FAULTS[found.name].changes:
-        raise _not_proved(found.name)
+        raise _unproved_defect_error(found.name)
     return found.name
 
 
 def rules_named(defect: str) -> str:
-    """Return a defect's name.
-
-    Raise an error if the proof does not cover the rule that it changes.
-    """
-    name = defect_known(defect)
-    if not has_rules(name):
-        raise _not_proved(name)
+    """Return a defect's name; raise an error if the proof does not cover the rule it changes."""
+    name = exact_defect_name(defect)
+    if not is_covered(name):
+        raise _unproved_defect_error(name)
     return name
 
 
-def _not_proved(defect: str) -> CommandError:
+def _unproved_defect_error(defect: str) -> CommandError:
+    """Return the error for a defect that changes nothing that the prover covers."""
     return CommandError(
         f"{defect} changes nothing that is proved: see its world with"
         f" malachi-model defects {defect}"
     )
 
 
-def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> list[Plain]:
+def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: bool) -> list[Plain]:
     """Return the result of every proof obligation in order, from the cache or newly computed."""
     names = list(obligations(REFERENCE, asked.segments) if asked.repairs is None else STEPS)
     proofs = None if is_fresh else Proofs(asked, asked.rules(defect))
@@ -572,7 +576,8 @@ def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> li
     reasons: list[object] = []
     with progress_line() as show:
 
-        def done(result: Plain) -> None:
+        def note_result(result: Plain) -> None:
+            """Store the result of one proof obligation, and update the progress line."""
             name = str(result["step"])
             results[name] = result
             if UNCACHED in result:
@@ -580,13 +585,13 @@ def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> li
             if show is not None:
                 show(f"{len(results)} of {len(names)} steps, last: {name}")
 
-        run_all(left, asked, defect, jobs, done)
+        run_all(left, asked, defect, jobs, note_result)
     if reasons:
         complain(f"proofs are not cached: {reasons[0]}")
     return [results[name] for name in names]
 
 
-def limited(result: Plain, laws: frozenset[str] | None) -> Plain:
+def filter_result(result: Plain, laws: frozenset[str] | None) -> Plain:
     """Filter the result of a proof obligation to these invariants.
 
     All invariants are always proved and cached together.

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from malachi_model.checker.prove.refuting import KNOWN, Refutation, refuted
-from malachi_model.checker.report.expectations import Caught, Searched
+from malachi_model.checker.prove.refuting import KNOWN, Refutation, confirm_refutation
+from malachi_model.checker.report.expectations import RecordResult, RecordResults
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted
 
@@ -15,10 +15,10 @@ ORDER: tuple[Strength, ...] = ("both", "search only", "prover only", "neither")
 
 
 @dataclass(frozen=True, slots=True)
-class Compared:
+class DefectComparison:
     """The results of the search and of the prover for one defect."""
 
-    caught: Caught
+    caught: RecordResult
     refutation: Refutation | None
     """The step and invariant at which the prover catches the defect, if it does."""
 
@@ -35,7 +35,7 @@ class Compared:
         return self.caught.record.name in KNOWN and self.refutation is None
 
     @property
-    def words(self) -> str:
+    def prover_phrase(self) -> str:
         """A phrase that says where the prover catches the defect, or why it does not."""
         if self.refutation is not None:
             return f"{self.refutation.law} at {self.refutation.step}"
@@ -52,18 +52,20 @@ class Compared:
         return {"name": name, "caught": self.strength, "step": step, "law": law}
 
 
-def write_compared(compared: Sequence[Compared]) -> None:
+def write_comparisons(compared: Sequence[DefectComparison]) -> None:
     """Print a row for each defect, then how many the search and the prover each catch."""
     width = max((len(each.caught.record.title) for each in compared), default=0)
     for each in compared:
         say(f"{each.caught.record.name} {each.caught.record.title:<{width}}  {each.strength}")
         say(f"  search: {each.caught.caught_by or 'nothing'}")
-        say(f"  prover: {each.words}")
+        say(f"  prover: {each.prover_phrase}")
     counts = Counter(each.strength for each in compared)
     said = ", ".join(f"{counts[strength]} {strength}" for strength in ORDER)
     say(f"{counted(len(compared), 'defect')}: {said}")
 
 
-def compare(searched: Searched) -> list[Compared]:
+def compare(searched: RecordResults) -> list[DefectComparison]:
     """Run the prover on each defect that was searched."""
-    return [Compared(each, refuted(each.record.name)) for each in searched.caught]
+    return [
+        DefectComparison(each, confirm_refutation(each.record.name)) for each in searched.caught
+    ]

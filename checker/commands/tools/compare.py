@@ -8,14 +8,15 @@ from typing import Any
 
 import click
 
-from malachi_model.checker.commands.options import FOLDER, formats, number, repair_options, seconds
+from malachi_model.checker.commands import options
+from malachi_model.checker.commands.options import FOLDER, formats, seconds
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import complain, own, say, write_file, write_json
+from malachi_model.checker.support.output import claim, complain, say, write_file, write_json
 from malachi_model.checker.tools.compare import comparison
-from malachi_model.checker.tools.compare.comparison import PARTS, Selection, sentences
-from malachi_model.checker.tools.compare.comparison_report import Report
-from malachi_model.checker.tools.compare.results import SIDES, Result
-from malachi_model.checker.tools.compare.versions import opened
+from malachi_model.checker.tools.compare.comparison import PARTS, CompareSelection, clause_sentences
+from malachi_model.checker.tools.compare.comparison_report import ComparisonReport
+from malachi_model.checker.tools.compare.results import SIDES, Comparison
+from malachi_model.checker.tools.compare.versions import open_versions
 
 SAVED = re.compile(r"difference-[0-9]+-(old|new)\.toml")
 EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETERMINED}
@@ -42,13 +43,15 @@ EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETER
 @click.option(
     "--skip", "skipped", multiple=True, type=click.Choice(PARTS), help="Do not compare these."
 )
-@number(
-    "--max-states", default=Selection().max_states, said="Stop a search after this many states."
+@options.int_option(
+    "--max-states",
+    default=CompareSelection().max_states,
+    said="Stop a search after this many states.",
 )
 @click.option(
     "--max-seconds",
     type=seconds,
-    default=str(Selection().max_seconds),
+    default=str(CompareSelection().max_seconds),
     show_default=True,
     help="Stop each scope, finding or scenario after this many seconds.",
 )
@@ -59,7 +62,7 @@ EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETER
     help="Save each difference in this folder, as cases for `judge`.",
 )
 @click.option("-v", "--verbose", "is_verbose", is_flag=True, help="Print long lists in full.")
-@repair_options
+@options.repair_options
 @formats("text", "json", "markdown", said="Text, one JSON object, or Markdown for a pull request.")
 def compare(
     old: str | None,
@@ -85,27 +88,26 @@ def compare(
     if old is None and not repairs:
         raise click.UsageError("Missing argument 'OLD'.")
     # What a version prints is not part of the report.
-    with redirect_stdout(sys.stderr), opened(old, new, repairs) as pair:
+    with redirect_stdout(sys.stderr), open_versions(old, new, repairs) as pair:
         if folder is not None:
-            own(folder, "compare")
-        clauses = sentences(pair.old) | sentences(pair.new)
-        result = comparison.compare(pair, Selection(**selected))
-    report = Report(pair.old.name, pair.new.name, result, clauses, pair.is_identical, is_verbose)
+            claim(folder, "compare")
+        clauses = clause_sentences(pair.old) | clause_sentences(pair.new)
+        result = comparison.compare(pair, CompareSelection(**selected))
+    report = ComparisonReport(
+        pair.old.name, pair.new.name, result, clauses, pair.is_identical, is_verbose
+    )
     if form == "json":
         write_json("compare", report.as_json())
     else:
         say(report.text() if form == "text" else report.markdown())
     if folder is not None:
-        save(result, folder)
+        save_cases(result, folder)
     is_stopped = result.stopped and result.verdict != "different"
     return Exit.UNFINISHED if is_stopped else EXITS[result.verdict]
 
 
-def save(result: Result, folder: Path) -> None:
-    """Write case files that show each difference between the two versions.
-
-    They replace the files of an earlier comparison.
-    """
+def save_cases(result: Comparison, folder: Path) -> None:
+    """Write a case file for each difference, replacing those of an earlier comparison."""
     for stale in folder.glob("difference-*.toml"):
         if SAVED.fullmatch(stale.name):
             stale.unlink()

@@ -14,14 +14,14 @@ from malachi_model.checker.report import stories
 from malachi_model.checker.report.citations import laws_written
 from malachi_model.checker.report.expectations import record_of, search_recorded
 from malachi_model.checker.report.explanations import Explanation
-from malachi_model.checker.report.stories import Told
+from malachi_model.checker.report.stories import DisplayedRun
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import is_watched, say, write_json
+from malachi_model.checker.support.output import is_terminal, say, write_json
 from malachi_model.checker.support.wording import same_but_for_zeros, unknown
-from malachi_model.checker.tools.explain.by_name import explanation_of, known_names, laws_about
+from malachi_model.checker.tools.explain import by_name
 
 if TYPE_CHECKING:
-    from malachi_model.checker.tools.explain.other_ids import Entry
+    from malachi_model.checker.tools.explain.other_ids import IdEntry
 
 Form = Literal["text", "json", "mermaid", "markdown"]
 
@@ -47,17 +47,21 @@ def explain(name: str, form: Form) -> int:
 
     For an invariant, a defect or a finding, you also see the shortest counterexample.
     """
-    found, entries = resolved(name)
+    found, entries = look_up(name)
     entries.sort(key=lambda each: each.kind != "word")  # a plain definition comes first
     if found is None and form == "mermaid":
         said = f"{entries[0].heading} has no sequence diagram"
         raise CommandError(f"{said}: name an invariant, a defect or a finding")
-    told, code = Told(), Exit.OK
+    told, code = DisplayedRun(), Exit.OK
     if found is not None:
         searched = search_recorded([] if found.shown_by is None else [record_of(found.shown_by)])
         code = searched.exit
         for each in searched.caught:
-            told = told if each.trace is None else stories.told_of(found, each.record, each.trace)
+            told = (
+                told
+                if each.trace is None
+                else stories.displayed_run(found, each.record, each.trace)
+            )
     match form:
         case "json":
             content = {} if found is None else stories.as_json(found, told)
@@ -71,11 +75,11 @@ def explain(name: str, form: Form) -> int:
             ]
             say("\n".join([*pages, stories.markdown(found, told)] if found else pages), nl=False)
         case "text":
-            say("\n\n".join(texts(found, told, entries)))
+            say("\n\n".join(explanation_texts(found, told, entries)))
     return code
 
 
-def resolved(name: str) -> tuple[Explanation | None, list["Entry"]]:
+def look_up(name: str) -> tuple[Explanation | None, list["IdEntry"]]:
     """Look up an id; return its invariant, defect or finding, and all its other meanings.
 
     The id of a clause or a property that has exactly one invariant gives that invariant. Raises
@@ -84,36 +88,38 @@ def resolved(name: str) -> tuple[Explanation | None, list["Entry"]]:
     wanted = name.strip().strip("[]`,:")
     if evidence := defect_named(wanted) or finding_named(wanted):
         # A title may have other meanings: NO-REPLAY is a defect, and no-replay a repair.
-        return explanation_of(wanted), others_of(wanted) if evidence.title == wanted.upper() else []
-    if wanted.lower() in laws_written() and (found := explanation_of(wanted.lower())):
+        return by_name.explanation_of(wanted), index_entries(
+            wanted
+        ) if evidence.title == wanted.upper() else []
+    if wanted.lower() in laws_written() and (found := by_name.explanation_of(wanted.lower())):
         return found, []
     return other_meanings(wanted)
 
 
-def others_of(wanted: str) -> list["Entry"]:
+def index_entries(wanted: str) -> list["IdEntry"]:
     """Return the meanings of an id apart from invariants, defects, findings and clauses."""
     from malachi_model.checker.tools.explain.other_ids import OTHERS, entries_of  # noqa: PLC0415 - slow to import
 
     return entries_of(wanted, OTHERS)
 
 
-def other_meanings(wanted: str) -> tuple[Explanation | None, list["Entry"]]:
+def other_meanings(wanted: str) -> tuple[Explanation | None, list["IdEntry"]]:
     """Return the meanings of an id that does not name a defect, a finding or an invariant.
 
     Only the invariants of `spec.laws` count here.
     """
     from malachi_model.checker.tools.explain.other_ids import CLAUSES, OTHERS, PROOF, entries_of  # noqa: PLC0415 - slow to import
 
-    others = others_of(wanted)
-    about = laws_about(wanted)
+    others = index_entries(wanted)
+    about = by_name.invariants_of_clause(wanted)
     if len(about) == 1:
-        return explanation_of(about[0]), others
+        return by_name.explanation_of(about[0]), others
     if entries := entries_of(wanted, CLAUSES) + others:
         return None, entries
     # Listing the invariants takes a second, because it builds every scope.
-    spelled = {each.lower(): each for each in known_names()}
+    spelled = {each.lower(): each for each in by_name.known_names()}
     if wanted.lower() in spelled:
-        return explanation_of(spelled[wanted.lower()]), []
+        return by_name.explanation_of(spelled[wanted.lower()]), []
     if entries := entries_of(wanted, [PROOF]):
         return None, entries
     if ":" in wanted and scope_named(wanted.lower().partition(":")[0]):
@@ -121,28 +127,30 @@ def other_meanings(wanted: str) -> tuple[Explanation | None, list["Entry"]]:
     listed = (name for each in (*CLAUSES, *OTHERS, PROOF) for name in each.names())
     known = dict.fromkeys([*listed, *spelled.values()])
     if (same := same_but_for_zeros(wanted, known)) and same[0].lower() != wanted.lower():
-        return resolved(same[0])
+        return look_up(same[0])
     said = unknown("id", wanted, known)
     hint = "" if "did you mean" in said else ": `malachi-model spec WORD...` searches for words"
     raise CommandError(said + hint)
 
 
-def entry_json(entry: "Entry") -> dict[str, object]:
+def entry_json(entry: "IdEntry") -> dict[str, object]:
     """Return one meaning of an id as a JSON object."""
     facts = [{"what": what, "said": said} for what, said in entry.facts]
     return {"kind": entry.kind, "name": entry.name, "facts": facts}
 
 
-def texts(found: Explanation | None, told: Told, entries: Sequence["Entry"]) -> Iterator[str]:
+def explanation_texts(
+    found: Explanation | None, told: DisplayedRun, entries: Sequence["IdEntry"]
+) -> Iterator[str]:
     """Yield the explanation of each meaning of an id: tables on a terminal, else plain text."""
-    if not is_watched():
+    if not is_terminal():
         yield from ("\n".join(stories.plain_facts(it.heading, it.facts)) for it in entries)
-        yield from ["\n".join(stories.plain(found, told))] if found else []
+        yield from ["\n".join(stories.plain_lines(found, told))] if found else []
         return
     from rich.console import Console  # noqa: PLC0415 - not needed in a pipe, and slow to import
 
-    parts = [stories.drawn_facts(each.heading, each.facts) for each in entries]
-    for pieces in [*parts, stories.drawn(found, told)] if found else parts:
+    parts = [stories.rich_facts(each.heading, each.facts) for each in entries]
+    for pieces in [*parts, stories.rich_explanation(found, told)] if found else parts:
         content = StringIO()
         console = Console(file=content, force_terminal=True)
         for piece in pieces:

@@ -14,26 +14,22 @@ from typing import TypeVar
 
 import click
 
-from malachi_model.checker.commands.options import number, repair_options
+from malachi_model.checker.commands.options import int_option, repair_options
 from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.cases.case_files import CaseError, load, written
+from malachi_model.checker.model.cases.case_files import CaseError, load_case, written
 from malachi_model.checker.model.cases.recordings import case_of_recording
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import repaired_scope
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_lines
-from malachi_model.checker.support.output import deliver, progress_line, say
+from malachi_model.checker.support.output import flush_stdout, progress_line, say
+from malachi_model.checker.tools.explorer import subjects
 from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, link_of, packed, version
-from malachi_model.checker.tools.explorer.screens import OF_A_LOG, Request, screen_for
-from malachi_model.checker.tools.explorer.server import Server
-from malachi_model.checker.tools.explorer.subjects import (
-    catalog,
-    rule_of_repairs,
-    scope_of,
-    subject_of,
-)
-from malachi_model.checker.tools.explorer.terminal import Terminal, listed
+from malachi_model.checker.tools.explorer.screens import OF_A_LOG, ScreenRequest, screen_for
+from malachi_model.checker.tools.explorer.server import ExplorerServer
+from malachi_model.checker.tools.explorer.subjects import catalog
+from malachi_model.checker.tools.explorer.terminal import Terminal, menu_lines
 
 Item = TypeVar("Item")
 OPEN = "open-rolled"
@@ -57,7 +53,7 @@ PORT = 8737
     metavar="FILE",
     help="Convert a log of another format with this mapping file, as `judge` does.",
 )
-@number("--port", least=0, most=65535, said=f"The port; by default {PORT}, or else a free one.")
+@int_option("--port", least=0, most=65535, said=f"The port; by default {PORT}, or else a free one.")
 @click.option("--no-open", is_flag=True, help="Print the address, and start no browser.")
 @click.option(
     "--list",
@@ -84,7 +80,7 @@ def explore(
     until Ctrl-C.
     """
     if is_listed:
-        say("\n".join(listed(catalog())))
+        say("\n".join(menu_lines(catalog())))
         return Exit.OK
     if not (what or terminal or beside or mapping or repairs):
         return serve("", port, is_opened=not no_open)
@@ -95,7 +91,7 @@ def explore(
             link = link_to("".join(what) or (OPEN if repairs else next(iter(lessons()))))
         link = with_repairs(link, repairs) if repairs else link
         text = str(replace(link, beside=beside or link.beside))
-        screen = screen_for(Request(text))
+        screen = screen_for(ScreenRequest(text))
     except (ExplorerError, CaseError) as error:
         raise CommandError(str(error)) from None
     if not terminal:
@@ -116,7 +112,7 @@ def link_to(what: str) -> Link:
     ):
         return link_of(what)
     try:
-        case = case_of_recording(path) if path.suffix == ".jsonl" else load(path)
+        case = case_of_recording(path) if path.suffix == ".jsonl" else load_case(path)
     except (MalformedError, OSError) as error:
         raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
     return Link(case=packed(written(case)))
@@ -127,15 +123,15 @@ def with_repairs(link: Link, repairs: tuple[str, ...]) -> Link:
 
     For a recorded run, the repaired rules are shown next to the run's own rules.
     """
-    subject = None if link.log else subject_of(link.open or link.scope, link.case)
+    subject = None if link.log else subjects.subject_of(link.open or link.scope, link.case)
     if subject is None or not is_scripted(subject.scope):
         raise CommandError(
             "only a scope that begins with open- or client-, or a run of one, can have repairs:"
             f" try `{PROGRAM} explore {OPEN} --repaired`"
         )
     if subject.recorded or link.steps:
-        return replace(link, beside=rule_of_repairs(repairs))
-    return Link(repaired_scope(scope_of(subject.scope), repairs)[0])
+        return replace(link, beside=subjects.rule_of_repairs(repairs))
+    return Link(repaired_scope(subjects.scope_of(subject.scope), repairs)[0])
 
 
 def is_log(path: Path) -> bool:
@@ -167,11 +163,13 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
     rules = read_mapping(mapping) if mapping else None
     name = paths[0].name + f" and {len(paths) - 1} more" * (len(paths) > 1)
     with rarely_collecting(), progress_line() as show:
-        excerpt = excerpt_of(name, lambda report: counting(events_of(paths, report, rules), show))
+        excerpt = excerpt_of(
+            name, lambda report: with_progress(events_of(paths, report, rules), show)
+        )
     return Link(version=version(), log=excerpt.packed())
 
 
-def counting(events: Iterable[Item], show: Callable[[str], None] | None) -> Iterator[Item]:
+def with_progress(events: Iterable[Item], show: Callable[[str], None] | None) -> Iterator[Item]:
     """Yield the events unchanged, and show a progress line for a long log."""
     for done, event in enumerate(events, 1):
         if show is not None and done % 10_000 == 0:
@@ -179,23 +177,23 @@ def counting(events: Iterable[Item], show: Callable[[str], None] | None) -> Iter
         yield event
 
 
-def listening(port: int | None) -> Server:
+def open_server(port: int | None) -> ExplorerServer:
     """Return a server on the given port. If none is given, use the default port or a free one."""
     if port is None:
         with suppress(OSError):
-            return Server(PORT)
+            return ExplorerServer(PORT)
     try:
-        return Server(port or 0)
+        return ExplorerServer(port or 0)
     except OSError as error:
         raise CommandError(f"port {port} cannot be used ({error.strerror}): name another") from None
 
 
 def serve(link: str, port: int | None, *, is_opened: bool) -> Exit:
     """Serve the explorer's page until the user interrupts."""
-    with listening(port) as server, suppress(KeyboardInterrupt):
+    with open_server(port) as server, suppress(KeyboardInterrupt):
         address = server.address_of(link)
         say(f"{address}\nCtrl-C stops the explorer. Without a browser, add --terminal.")
-        deliver()
+        flush_stdout()
         # Without a screen Python would start a text browser, which runs no scripts.
         screens = {"DISPLAY", "WAYLAND_DISPLAY", "BROWSER"} & os.environ.keys()
         if is_opened and (screens or sys.platform != "linux"):

@@ -5,29 +5,29 @@ from pathlib import Path
 
 import click
 
-from malachi_model.checker.commands.options import FILE, Format, format_option, number, seconds
+from malachi_model.checker.commands.options import FILE, Format, format_option, int_option, seconds
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import complain, progress_line, say, write_json
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of, sampled, survivors
+from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of, sample_of, survivors
 from malachi_model.checker.tools.mutants.mutation_run import (
     ROOT,
     By,
     Journal,
+    MutantScore,
+    MutationRun,
     Plan,
-    Result,
-    Run,
     as_json,
     is_named,
-    judging_files,
-    sources,
+    relevant_test_files,
+    sources_hash,
 )
 
 
 @click.command()
 @click.argument("names", nargs=-1, metavar="[MUTANT...]")
-@number("--sample", said="Try only this many mutants, chosen by --seed.")
+@int_option("--sample", said="Try only this many mutants, chosen by --seed.")
 @click.option(
     "--seed", type=int, default=0, show_default=True, help="The same seed chooses the same sample."
 )
@@ -45,7 +45,7 @@ from malachi_model.checker.tools.mutants.mutation_run import (
     "--resume", is_flag=True, help="Skip the mutants that already have a result in --journal."
 )
 @click.option("--max-seconds", type=seconds, help="Start no new mutant after this many seconds.")
-@number(
+@int_option(
     "--workers",
     most=8,
     said="How many mutants are tried at once; by default two, or one on one core.",
@@ -77,13 +77,15 @@ def mutants(
         raise CommandError("--resume needs a journal: give its file with --journal")
     plan = Plan(names, sample, seed, by, workers or min(2, cores()), max_seconds)
     if is_listed:
-        for mutant in sampled(named(plan), sample, seed):
+        for mutant in sample_of(selected_mutants(plan), sample, seed):
             say(f"{mutant.name}  {mutant.change}")
         return Exit.OK
     with progress_line() as show:
-        run = opened(plan, path, show, resume=resume)
-        is_interrupted = not finished(run)
-    result = Result(run.sites, run.found, survivors(), is_whole=by == "both", has_share=not names)
+        run = prepare_run(plan, path, show, resume=resume)
+        is_interrupted = not run_to_end(run)
+    result = MutantScore(
+        run.sites, run.found, survivors(), is_whole=by == "both", has_share=not names
+    )
     if form == "json":
         write_json("mutants", as_json(result, seed, result.problems()))
     else:
@@ -93,16 +95,18 @@ def mutants(
     return exit_of(result)
 
 
-def opened(
+def prepare_run(
     plan: Plan, path: Path | None, show: Callable[[str], None] | None, *, resume: bool
-) -> Run:
+) -> MutationRun:
     """Validate the selection of mutants, and return the mutation run with its results journal."""
-    return Run(plan, found(plan), Journal(path, sources(ROOT), resume=resume), show)
+    return MutationRun(
+        plan, all_mutants(plan), Journal(path, sources_hash(ROOT), resume=resume), show
+    )
 
 
-def found(plan: Plan) -> tuple[Mutant, ...]:
+def all_mutants(plan: Plan) -> tuple[Mutant, ...]:
     """Return all mutants; raise an error if the tests are missing or a name is unknown."""
-    judging_files(ROOT)
+    relevant_test_files(ROOT)
     mutants = mutants_of(ROOT / "reference")
     for name in plan.names:
         if not any(is_named(mutant, [name]) for mutant in mutants):
@@ -111,21 +115,21 @@ def found(plan: Plan) -> tuple[Mutant, ...]:
     return mutants
 
 
-def named(plan: Plan) -> list[Mutant]:
+def selected_mutants(plan: Plan) -> list[Mutant]:
     """Return the mutants whose names the user selected."""
-    return [mutant for mutant in found(plan) if is_named(mutant, plan.names)]
+    return [mutant for mutant in all_mutants(plan) if is_named(mutant, plan.names)]
 
 
-def finished(run: Run) -> bool:
+def run_to_end(run: MutationRun) -> bool:
     """Execute a mutation run, and return whether it finished without an interrupt."""
     try:
-        run.go()
+        run.try_mutants()
     except KeyboardInterrupt:
         return False
     return True
 
 
-def exit_of(result: Result) -> Exit:
+def exit_of(result: MutantScore) -> Exit:
     """Return the exit code for the result of a mutation run."""
     if result.problems():
         return Exit.BROKEN
@@ -136,12 +140,12 @@ def exit_of(result: Result) -> Exit:
     return Exit.OK if is_conclusive(result) else Exit.UNDETERMINED
 
 
-def is_conclusive(result: Result) -> bool:
+def is_conclusive(result: MutantScore) -> bool:
     """Return whether the run shows anything: a mutant was killed, or all are known survivors."""
     return bool(result.of("killed")) or not (result.of("raised") or result.unlisted())
 
 
-def write_text(result: Result) -> None:
+def write_text(result: MutantScore) -> None:
     """Print the surviving mutants, then a row for each module, then the totals."""
     reasons = result.reasons()
     for mutant in result.of("survived"):
@@ -150,9 +154,9 @@ def write_text(result: Result) -> None:
         say(f"  {reasons.get(mutant.name, 'SURVIVES, and is not listed')}")
     say(f"{'module':<14}{'killed':>8}{'survived':>10}{'raised':>8}{'share':>8}")
     for module in result.modules():
-        say(row(module, result, module))
-    say(row("all", result, None))
-    ways = ", ".join(f"{count} by {how}" for how, count in result.ways())
+        say(table_row(module, result, module))
+    say(table_row("all", result, None))
+    ways = ", ".join(f"{count} by {how}" for how, count in result.kill_counts())
     say(f"killed: {ways}" if ways else "killed: none")
     sites = result.sites
     say(
@@ -165,9 +169,9 @@ def write_text(result: Result) -> None:
         say("undecided: no invariant and no assertion noticed any of these mutants")
 
 
-def row(title: str, result: Result, module: str | None) -> str:
+def table_row(title: str, result: MutantScore, module: str | None) -> str:
     """Return the table row with the mutant counts of one module, or of all."""
     counts = [len(result.of(each, module)) for each in ("killed", "survived", "raised")]
-    share = result.share(module)
+    share = result.kill_rate(module)
     said = "-" if share is None else f"{share:.1%}"
     return f"{title:<14}{counts[0]:>8,}{counts[1]:>10,}{counts[2]:>8,}{said:>8}"

@@ -7,36 +7,28 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from malachi_model.checker.commands.core.check_run import (
-    Run,
-    job_of,
-    kinds_of,
-    leaving_out,
-    options_for,
-    progress_text,
-    scopes_named,
-    states_in,
-)
-from malachi_model.checker.model.scopes.naming import world_named
-from malachi_model.checker.model.scopes.parallel_searches import batches_of
+from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.core.check_run import scopes_named
+from malachi_model.checker.model.scopes.naming import settings_named
+from malachi_model.checker.model.scopes.parallel_searches import group_jobs
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Progress, Report
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import Show, Tally, complain, progress_line
-from malachi_model.checker.support.processes import REQUEST, side_by_side
+from malachi_model.checker.support.output import Show, TaskCounts, complain, progress_line
+from malachi_model.checker.support.processes import REQUEST, map_in_workers
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.distribution.scheduler import Scheduler, connected
 from malachi_model.checker.tools.distribution.search_parts import (
     Part,
     first_broken,
-    joined,
+    merge_reports,
     parts_of,
 )
 
 if TYPE_CHECKING:
-    from malachi_model.checker.report.expectations import Record
+    from malachi_model.checker.report.expectations import ExpectedSearch
 
 LARGE = 4
 """By default, an open search is split into parts if it has at least this many acts.
@@ -78,14 +70,15 @@ class ScopeSearch:
     def report(self, show: Show | None) -> Report | None:
         """Search on one core. Return None if there is no counterexample of up to `steps` steps."""
         scopes = scopes_named([self.name])
-        (scope,) = leaving_out(self.without, scopes) if self.without else scopes
+        (scope,) = check_run.without_invariants(self.without, scopes) if self.without else scopes
         model = self.part.narrow(scope.build()) if self.part else scope.build()
 
         def progress(far: Progress) -> None:
+            """Show the progress; raise TooDeepError once no shorter counterexample is possible."""
             if self.steps is not None and far.layer > self.steps:
                 raise TooDeepError
             if show is not None:
-                show(progress_text(str(self), far))
+                show(check_run.progress_text(str(self), far))
 
         expected = scope.size.states if scope.size else None
         try:
@@ -94,7 +87,7 @@ class ScopeSearch:
                 max_states=self.max_states,
                 max_seconds=self.max_seconds,
                 progress=progress,
-                options=options_for(model, expected, self.given | {"workers": 1}),
+                options=check_run.options_for(model, expected, self.given | {"workers": 1}),
             )
         except TooDeepError:
             return None
@@ -119,7 +112,7 @@ class RecordSearch:
 
 
 @dataclass(frozen=True, slots=True)
-class Batch:
+class SearchBatch:
     """Several searches that a worker runs in one process."""
 
     searches: tuple[ScopeSearch | RecordSearch, ...]
@@ -132,14 +125,14 @@ class Batch:
         return [each.report(show) for each in self.searches]
 
 
-def acts_of(scope: Scope) -> int:
+def max_acts(scope: Scope) -> int:
     """Return the most freely chosen actions (acts) in one run of a scope; 0 if it has none."""
-    world = world_named(scope.name)
+    world = settings_named(scope.name)
     return world.script.acts if world is not None and world.script is not None else 0
 
 
 @dataclass(slots=True)
-class SharedRun(Run):
+class SharedRun(check_run.CheckRun):
     """A run of `check` that shares its work, because of `--scheduler`, `--shard` or `--parts`."""
 
     address: str | None = None
@@ -150,7 +143,7 @@ class SharedRun(Run):
     """For each scope whose search is split, the parts of it that this run searches."""
     searched_parts: dict[str, tuple[int, ...]] = field(default_factory=dict)
     """For each scope whose search is split, the numbers of the parts that have finished."""
-    own_records: "list[Record] | None" = None
+    own_records: "list[ExpectedSearch] | None" = None
     """The defects and findings that this shard searches; None if the run is not sharded."""
 
     # Who does what
@@ -162,7 +155,7 @@ class SharedRun(Run):
         that size. A scope with known findings is not split among shards, because no shard could
         tell from its own parts that a finding no longer occurs.
         """
-        acts = acts_of(scope)
+        acts = max_acts(scope)
         total = self.parts or (machines if acts >= LARGE else 1)
         is_whole = scope.size or self.is_recording or (self.shard and scope.findings)
         if acts < LEAST or total == 1 or is_whole or self.given["checkpoint"]:
@@ -177,12 +170,12 @@ class SharedRun(Run):
         self.refuse_options(scopes)
         if self.shard is None:
             return tuple(scopes)
-        by_size = sorted(scopes, key=lambda each: (-states_in(each), each.name))
+        by_size = sorted(scopes, key=lambda each: (-check_run.recorded_states(each), each.name))
         units: list[tuple[str, Part | None]] = []
         for scope in by_size:
             parts = self.parts_of(scope, self.shard.total)
             units += [(scope.name, each) for each in parts] if parts else [(scope.name, None)]
-        records = Run.records(self) if self.has_records else []
+        records = check_run.CheckRun.records(self) if self.has_records else []
         units += dict.fromkeys((each.job.batch, None) for each in records)
         own = self.shard.share(units)
         if not own:
@@ -206,11 +199,11 @@ class SharedRun(Run):
                 " open-pair:acts=4, and not with --checkpoint or --record"
             )
 
-    def records(self) -> "list[Record]":
+    def records(self) -> "list[ExpectedSearch]":
         """Return the defects and findings that this run searches."""
-        return Run.records(self) if self.own_records is None else self.own_records
+        return check_run.CheckRun.records(self) if self.own_records is None else self.own_records
 
-    def go_through(self, scopes: Sequence[Scope]) -> None:
+    def search_all(self, scopes: Sequence[Scope]) -> None:
         """Connect to the scheduler if there is one, and search."""
         with ExitStack() as stack:
             if self.address is not None:
@@ -218,15 +211,15 @@ class SharedRun(Run):
             for scope in scopes if self.shard is None else ():
                 if parts := self.parts_of(scope, self.scheduler.threads if self.scheduler else 1):
                     self.split[scope.name] = parts
-            Run.go_through(self, scopes)
+            check_run.CheckRun.search_all(self, scopes)
 
-    def ask_for_evidence(self, scopes: Sequence[Scope]) -> None:
+    def require_evidence(self, scopes: Sequence[Scope]) -> None:
         """Prevent exit code 0 if the run checked nothing.
 
         A shard that has no scopes, but has defects and findings to search, may pass.
         """
         if scopes or not self.own_records:
-            Run.ask_for_evidence(self, scopes)
+            check_run.CheckRun.require_evidence(self, scopes)
 
     # Whole scopes
 
@@ -234,40 +227,39 @@ class SharedRun(Run):
         """Return a request to search a scope with the options of this run."""
         return ScopeSearch(scope.name, scope.without, self.given, self.max_states, self.max_seconds)
 
-    def side_by_side(self, scopes: Sequence[Scope]) -> list[Scope]:
-        """Return the scopes to search in parallel.
-
-        With a scheduler, these are all unsplit scopes.
-        """
+    def parallel_scopes(self, scopes: Sequence[Scope]) -> list[Scope]:
+        """Return the scopes to search in parallel; with a scheduler, all unsplit scopes."""
         if self.scheduler is None:
-            return Run.side_by_side(self, scopes)
+            return check_run.CheckRun.parallel_scopes(self, scopes)
         return [each for each in scopes if each.name not in self.split]
 
     def reports_of(
-        self, scopes: Sequence[Scope], records: "Sequence[Record]"
+        self, scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]"
     ) -> Generator[tuple[int, Report], None, None]:
         """Yield each search's report with its index, from the cache or as a worker finishes it."""
         if self.scheduler is None:
-            yield from Run.reports_of(self, scopes, records)
+            yield from check_run.CheckRun.reports_of(self, scopes, records)
             return
-        jobs = [*map(job_of, scopes), *(each.job for each in records)]
+        jobs = [*map(check_run.job_of, scopes), *(each.job for each in records)]
         searches: list[ScopeSearch | RecordSearch] = [*map(self.search_of, scopes)]
         searches += [RecordSearch(each.name) for each in records]
-        stored = [self.searches.cached(job) if self.is_ordinary else None for job in jobs]
+        stored = [self.searches.cached(job) if self.can_use_cache else None for job in jobs]
         yield from ((at, report) for at, report in enumerate(stored) if report is not None)
         left = [at for at, report in enumerate(stored) if report is None]
-        batches = batches_of(jobs, left)
-        tasks = [Batch(tuple(searches[at] for at in batch)) for batch in batches]
+        batches = group_jobs(jobs, left)
+        tasks = [SearchBatch(tuple(searches[at] for at in batch)) for batch in batches]
         with progress_line() as show:
-            count = Count(show, Tally(kinds_of(scopes, records)))
+            count = ProgressCount(show, TaskCounts(check_run.search_kinds(scopes, records)))
             count.add(at for at, report in enumerate(stored) if report is not None)
-            with closing(self.scheduler.answers(Batch.reports, tasks, count.tell)) as answers:
+            with closing(
+                self.scheduler.run_all(SearchBatch.reports, tasks, count.show_progress)
+            ) as answers:
                 for number, reports in answers:
                     count.add(batches[number])
                     pairs = zip(batches[number], reports, strict=True)
                     yield from ((at, report) for at, report in pairs if report is not None)
 
-    def go(self, scope: Scope) -> bool:
+    def check_scope(self, scope: Scope) -> bool:
         """Report one scope, and return whether the run should continue.
 
         A scope that the workers failed to search is not searched locally, and leaves the run
@@ -277,7 +269,7 @@ class SharedRun(Run):
         if is_due and scope.name not in self.ahead and not REQUEST.is_made:
             self.exits.append(Exit.UNFINISHED)
             return True
-        return Run.go(self, scope)
+        return check_run.CheckRun.check_scope(self, scope)
 
     # Parts
 
@@ -285,8 +277,8 @@ class SharedRun(Run):
         """Return the report of one scope. If its search is split, combine the parts of this run."""
         parts = self.split.get(scope.name)
         if parts is None:
-            return Run.report_of(self, scope, show)
-        ends = self.ends_of(scope, parts, show)
+            return check_run.CheckRun.report_of(self, scope, show)
+        ends = self.search_parts(scope, parts, show)
         self.searched_parts[scope.name] = tuple(sorted(each.number for each in ends))
         reports = [report for part in parts if (report := ends.get(part)) is not None]
         if not reports:
@@ -296,10 +288,10 @@ class SharedRun(Run):
             if is_missing or any(each.stopped_by for each in reports):
                 complain(f"{scope.name}: an unfinished part may have a shorter counterexample")
             return first_broken(scope.build(), reports)
-        report = joined(reports, is_missing=is_missing)
+        report = merge_reports(reports, is_missing=is_missing)
         return replace(report, stopped_by="interrupt") if is_missing and REQUEST.is_made else report
 
-    def ends_of(
+    def search_parts(
         self, scope: Scope, parts: Sequence[Part], show: Show | None
     ) -> dict[Part, Report | None]:
         """Search the parts of a split search, and return the report of each.
@@ -308,7 +300,7 @@ class SharedRun(Run):
         their depth limit.
         """
         ends: dict[Part, Report | None] = {}
-        count = Count(show, Tally(["part"] * len(parts)), f"{scope.name}: ")
+        count = ProgressCount(show, TaskCounts(["part"] * len(parts)), f"{scope.name}: ")
         whole = self.search_of(scope)
         with closing(self.part_reports(whole, parts, count)) as answers:
             for part, report in answers:
@@ -321,7 +313,7 @@ class SharedRun(Run):
         return ends
 
     def part_reports(
-        self, whole: ScopeSearch, parts: Sequence[Part], count: "Count"
+        self, whole: ScopeSearch, parts: Sequence[Part], count: "ProgressCount"
     ) -> Generator[tuple[Part, Report | None], None, None]:
         """Search the parts of a split search, and yield each with its report as it ends.
 
@@ -329,19 +321,21 @@ class SharedRun(Run):
         """
         tasks = [replace(whole, part=each) for each in parts]
         if self.scheduler is not None:
-            answers: Any = self.scheduler.answers(ScopeSearch.report, tasks, count.tell)
+            answers: Any = self.scheduler.run_all(ScopeSearch.report, tasks, count.show_progress)
         else:
             workers, batches = self.given["workers"], [[at] for at in range(len(tasks))]
-            tell = count.tell if min(workers, len(tasks)) == 1 else None  # forks share one line
-            answers = side_by_side(lambda task: task.report(tell), tasks, workers, batches)
+            tell = (
+                count.show_progress if min(workers, len(tasks)) == 1 else None
+            )  # forks share one line
+            answers = map_in_workers(lambda task: task.report(tell), tasks, workers, batches)
         with closing(answers):
             for at, report in answers:
                 count.add([at])
                 yield parts[at], report
 
-    def searched(self, scope: Scope, show: Show | None) -> Report:
+    def search_scope(self, scope: Scope, show: Show | None) -> Report:
         """Return a scope's report; if its search is split, note which parts were searched."""
-        report = Run.searched(self, scope, show)
+        report = check_run.CheckRun.search_scope(self, scope, show)
         if scope.name in self.split:
             parts = self.searched_parts[scope.name], self.split[scope.name][0].total
             self.seen[scope.name] = replace(self.seen[scope.name], parts=parts)
@@ -349,9 +343,9 @@ class SharedRun(Run):
 
     # The report
 
-    def added(self) -> dict[str, object]:
+    def extra_json(self) -> dict[str, object]:
         """Return the additional fields of the JSON report, including which shard this is."""
-        return Run.added(self) | (self.shard.as_json() if self.shard else {})
+        return check_run.CheckRun.extra_json(self) | (self.shard.as_json() if self.shard else {})
 
     def notices(self) -> Iterator[str]:
         """Yield a warning that this shard has run only a part of the check."""
@@ -360,20 +354,20 @@ class SharedRun(Run):
 
 
 @dataclass(slots=True)
-class Count:
+class ProgressCount:
     """The progress line: how many searches have ended, and how far a running one has come."""
 
     show: Show | None
-    tally: Tally
+    tally: TaskCounts
     prefix: str = ""
 
     def add(self, ended: Iterable[int]) -> None:
         """Count the searches with these indices as finished, and update the progress line."""
         for index in ended:
             self.tally.add(index)
-        self.tell("")
+        self.show_progress("")
 
-    def tell(self, said: str) -> None:
+    def show_progress(self, said: str) -> None:
         """Show the number of finished searches, followed by a running search's progress text."""
         if self.show is not None:
             self.show(f"{self.prefix}{self.tally}{said and '; '}{said}")

@@ -6,10 +6,10 @@ import click
 
 from malachi_model.checker.conform.reports.event_stream import EventsError
 from malachi_model.checker.report.citations import ROOT, is_checkout, needs_checkout
-from malachi_model.checker.report.diagrams import drawings, rendered
-from malachi_model.checker.report.stories import everything, stories
+from malachi_model.checker.report.diagrams import drawings, render_svg
+from malachi_model.checker.report.stories import all_explanations, stories
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import complain, own, progress_line, say, writable
+from malachi_model.checker.support.output import claim, complain, make_folder, progress_line, say
 from malachi_model.checker.support.wording import counted
 
 
@@ -38,9 +38,9 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
     from malachi_model.checker.tools.site import build, needs_extra  # noqa: PLC0415
 
     needs_extra()
-    own(folder, "site")
+    claim(folder, "site")
     try:
-        pyodide, left_out = bundle.pyodide(), ""
+        pyodide, left_out = bundle.pyodide_files(), ""
     except bundle.NoPyodideError as error:
         pyodide, left_out = None, str(error)
     try:
@@ -62,10 +62,7 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
 @click.command()
 @click.argument("folder", required=False, type=click.Path(file_okay=False, path_type=Path))
 @click.option(
-    "--graphs",
-    "is_graphs",
-    is_flag=True,
-    help="Draw only the graphs, not the sequence diagrams.",
+    "--graphs", "is_graphs", is_flag=True, help="Draw only the graphs, not the sequence diagrams."
 )
 def draw(folder: Path | None, *, is_graphs: bool) -> Exit:
     """Write every generated picture into FOLDER, by default diagrams/ of the checkout.
@@ -75,14 +72,14 @@ def draw(folder: Path | None, *, is_graphs: bool) -> Exit:
     file with its source in DOT or Mermaid beside it.
     """
     needs_checkout("draw")
-    into = writable(ROOT / "diagrams" if folder is None else folder)
+    into = make_folder(ROOT / "diagrams" if folder is None else folder)
     count = 0
     for each in drawings():
         (into / f"{each.name}.dot").write_text(each.dot, "utf-8")
-        (into / f"{each.name}.svg").write_text(rendered(each), "utf-8")
+        (into / f"{each.name}.svg").write_text(render_svg(each), "utf-8")
         count += 1
     with progress_line() as show:
-        for story in stories(() if is_graphs else everything()):
+        for story in stories(() if is_graphs else all_explanations()):
             if show is not None:
                 show(story.record.name)
             (into / f"{story.record.name}.mmd").write_text(story.told.diagram, "utf-8")

@@ -247,7 +247,7 @@ class Broker(NamedTuple):
     fencing: Message
 
 
-def hashed(value: object, size: int) -> int:
+def hash_position(value: object, size: int) -> int:
     """Hash a value to a position below `size`.
 
     This is not Erlang's hash, so the adapter declares it as an oracle: the harness asks the adapter
@@ -256,18 +256,18 @@ def hashed(value: object, size: int) -> int:
     return zlib.crc32(repr(value).encode()) % size
 
 
-def in_state(view: Message, kind: str, state: str) -> list[Any]:
+def ids_in_state(view: Message, kind: str, state: str) -> list[Any]:
     """Return the sorted ids of the ranges or segments that are in the given state."""
     return sorted(one for one, found in view[kind].items() if found["state"] == state)
 
 
 def head_of(view: Message, range_id: Any) -> Any:  # noqa: ANN401 # an id, or none
     """Return the id of a range's active segment in a view, or None."""
-    active = in_state(view, "segments", "active")
+    active = ids_in_state(view, "segments", "active")
     return next((one for one in active if one[0] == range_id), None)
 
 
-def changed(view: Message, kind: str, entries: Mapping[Any, Any]) -> Message:
+def with_entries(view: Message, kind: str, entries: Mapping[Any, Any]) -> Message:
     """Return a copy of a view with `entries` put into its table `kind`, such as `segments`."""
     return {**view, kind: {**view[kind], **entries}}
 
@@ -281,7 +281,7 @@ def create_topic(view: Message, args: Message, _now: int) -> Message:
     topic = {"keyspace_size": 1 << bits, "state": "active", "next_range_seq": 1, "policy": None}
     block = {"key_start": 0, "key_end": 1 << bits, "keyspace_size": 1 << bits}
     root = {**block, "state": "active", "parents": []}
-    return changed(changed(view, "topics", {name: topic}), "ranges", {(name, 0): root})
+    return with_entries(with_entries(view, "topics", {name: topic}), "ranges", {(name, 0): root})
 
 
 def register_segment(view: Message, args: Message, now: int) -> Message:
@@ -302,7 +302,7 @@ def register_segment(view: Message, args: Message, now: int) -> Message:
         "opened_at": now,
         "sealed_at": None,
     }
-    return changed(view, "segments", {new: opened})
+    return with_entries(view, "segments", {new: opened})
 
 
 def seal_segment(view: Message, args: Message, _now: int) -> Message:
@@ -311,7 +311,9 @@ def seal_segment(view: Message, args: Message, _now: int) -> Message:
     if found is None or found["length"] is not None:
         return view
     closed = {name: args[name] for name in ("length", "byte_size", "sealed_at")}
-    return changed(view, "segments", {args["segment_id"]: {**found, **closed, "state": "sealed"}})
+    return with_entries(
+        view, "segments", {args["segment_id"]: {**found, **closed, "state": "sealed"}}
+    )
 
 
 def delete_segment(view: Message, args: Message, _now: int) -> Message:
@@ -335,7 +337,7 @@ def split_range(view: Message, args: Message, _now: int) -> Message:
     middle = start + (end - start) // 2
     child = {**parent, "parents": [*parent["parents"], parent_id]}
     halves = [{**child, "key_end": middle}, {**child, "key_start": middle}]
-    return succeeded(view, [parent_id], halves)
+    return replace_ranges(view, [parent_id], halves)
 
 
 def merge_ranges(view: Message, args: Message, _now: int) -> Message:
@@ -355,10 +357,10 @@ def merge_ranges(view: Message, args: Message, _now: int) -> Message:
     parents = list(dict.fromkeys(first["parents"] + second["parents"] + ids))
     start = min(first["key_start"], second["key_start"])
     block = {"key_start": start, "key_end": start + 2 * size, "parents": parents}
-    return succeeded(view, ids, [{**first, **block}])
+    return replace_ranges(view, ids, [{**first, **block}])
 
 
-def succeeded(view: Message, retired: list[Any], children: list[Message]) -> Message:
+def replace_ranges(view: Message, retired: list[Any], children: list[Message]) -> Message:
     """Return the view with some ranges retired and their children added under new ids."""
     name = retired[0][0]
     topic = view["topics"][name]
@@ -366,7 +368,7 @@ def succeeded(view: Message, retired: list[Any], children: list[Message]) -> Mes
     ranges = {one: {**view["ranges"][one], "state": "sealed"} for one in retired}
     ranges |= {(name, first + place): child for place, child in enumerate(children)}
     counted = {**topic, "next_range_seq": first + len(children)}
-    return changed(changed(view, "topics", {name: counted}), "ranges", ranges)
+    return with_entries(with_entries(view, "topics", {name: counted}), "ranges", ranges)
 
 
 def is_active(view: Message, range_id: Any) -> bool:  # noqa: ANN401 # an id
@@ -397,7 +399,7 @@ def apply(view: Message, command: Tag, now: int) -> Message:
     return MACHINE[command.tag](view, args, now)
 
 
-def tell(broker: Broker, tag: str, args: Message, effects: Effects) -> tuple[Broker, Any]:
+def send_command(broker: Broker, tag: str, args: Message, effects: Effects) -> tuple[Broker, Any]:
     """Send a command to the control plane; return the broker with its new view, and the reply."""
     command = Tag(tag, args)
     answer = effects.ask("command", {"command": command})
@@ -405,25 +407,27 @@ def tell(broker: Broker, tag: str, args: Message, effects: Effects) -> tuple[Bro
         case Tag("apply"):
             view = apply(broker.view, command, effects.now)
         case Tag("set", told):
-            view = one_vnode(told)
+            view = only_vnode(told)
         case _:
             view = broker.view
     return broker._replace(view=view), answer["reply"]
 
 
-def one_vnode(told: Tag) -> Message:
+def only_vnode(told: Tag) -> Message:
     """Return the metadata of the only vnode in a view, or empty metadata if it has no vnode."""
     found: Message = next(iter(told.value["vnodes"].values()), NOTHING)
     return found
 
 
-def ranked(broker: Broker, segment_id: Any) -> list[str]:  # noqa: ANN401 # an id
+def rank_brokers(broker: Broker, segment_id: Any) -> list[str]:  # noqa: ANN401 # an id
     """Return the brokers in order of preference for a segment, the best first."""
     members = set(broker.options["brokers"])
-    return sorted(members, key=lambda one: (hashed((segment_id, one), 2**27), one), reverse=True)
+    return sorted(
+        members, key=lambda one: (hash_position((segment_id, one), 2**27), one), reverse=True
+    )
 
 
-def placed(broker: Broker, segment_id: Any, effects: Effects) -> Any:  # noqa: ANN401 # set, error
+def place_replicas(broker: Broker, segment_id: Any, effects: Effects) -> Any:  # noqa: ANN401 # set, error
     """Choose the replica set for a segment, or return an error if that is impossible."""
     options = broker.options
     spread = options["spread_by"]
@@ -433,7 +437,7 @@ def placed(broker: Broker, segment_id: Any, effects: Effects) -> Any:  # noqa: A
         spread = policy["spread_by"]
     turn: dict[Any, int] = {}
     order = []
-    for place, one in enumerate(ranked(broker, segment_id)):
+    for place, one in enumerate(rank_brokers(broker, segment_id)):
         domain = (options["broker_attributes"].get(one) or {}).get(spread) if spread else one
         turn[domain] = turn.get(domain, -1) + 1
         order.append((turn[domain], list(turn).index(domain) if spread else place, domain, one))
@@ -444,18 +448,18 @@ def placed(broker: Broker, segment_id: Any, effects: Effects) -> Any:  # noqa: A
     return [entry[3] for entry in chosen]
 
 
-def raised(entries: Message, key: Any, floor: int) -> Message:  # noqa: ANN401 # an id
+def raise_to(entries: Message, key: Any, floor: int) -> Message:  # noqa: ANN401 # an id
     """Return a copy of a dict of numbers with the value of `key` raised to at least `floor`."""
     return entries if entries.get(key, -1) >= floor else {**entries, key: floor}
 
 
 def with_head(broker: Broker, range_id: Any, head: Message) -> Broker:  # noqa: ANN401 # an id
     """Return the broker with `head` cached as the segment to which it appends in a range."""
-    sequences = raised(broker.sequences, range_id, head["id"][1] + 1)
+    sequences = raise_to(broker.sequences, range_id, head["id"][1] + 1)
     return broker._replace(heads={**broker.heads, range_id: head}, sequences=sequences)
 
 
-def adopted(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 # an id
+def adopt_head(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 # an id
     """Return the broker with the active segment from its view cached as the range's head.
 
     Return None if the view lists no active segment that has replicas.
@@ -465,49 +469,49 @@ def adopted(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 # a
     if found is None or not found["replica_set"]:
         return None
     start, replicas = found["start_offset"], found["replica_set"]
-    seated = broker._replace(offsets=raised(broker.offsets, range_id, start))
+    seated = broker._replace(offsets=raise_to(broker.offsets, range_id, start))
     head = {"id": listed, "start_offset": start, "bytes": 0, "replica_set": replicas}
     return with_head(seated, range_id, head)
 
 
-def opened(broker: Broker, range_id: Any, effects: Effects) -> Any:  # noqa: ANN401 # or an error
+def ensure_head(broker: Broker, range_id: Any, effects: Effects) -> Any:  # noqa: ANN401 # or an error
     """Return the broker with a cached head (the segment it appends to) for a range, or an error.
 
     If it has no head, it adopts the active segment in its view or registers a new segment.
     """
     if range_id in broker.heads:
         return broker if broker.heads[range_id]["replica_set"] else error("no_replicas")
-    found = adopted(broker, range_id)
+    found = adopt_head(broker, range_id)
     if found is not None:
         return found
     segment_id = (range_id, broker.sequences.get(range_id, 0))
-    replicas = placed(broker, segment_id, effects)
+    replicas = place_replicas(broker, segment_id, effects)
     if isinstance(replicas, Tag):
         return replicas
     start = broker.offsets.get(range_id, 0)
     args = {"range_id": range_id, "segment_id": segment_id}
     args |= {"replica_set": replicas, "start_offset": start}
-    told, reply = tell(broker, "register_segment", args, effects)
+    told, reply = send_command(broker, "register_segment", args, effects)
     if reply == OK:
         head = {"id": segment_id, "start_offset": start, "bytes": 0, "replica_set": replicas}
         return with_head(told, range_id, head)
     if reply.tag == "error":
         is_stale = reply.value.tag in {"segment_exists", "segment_overlap", "active_segment_exists"}
-        return (adopted(told, range_id) if is_stale else None) or reply
+        return (adopt_head(told, range_id) if is_stale else None) or reply
     return error("unexpected_register_reply", reply.value or reply.tag)
 
 
-def routed(broker: Broker, args: Message) -> Any:  # noqa: ANN401 # groups, or an error
+def route_records(broker: Broker, args: Message) -> Any:  # noqa: ANN401 # groups, or an error
     """Group the records by the range of their key, or return an error if one has no range."""
     topic, view = args["topic"], broker.view
     if topic not in view["topics"]:
         return error("no_such_topic")
     size = view["topics"][topic]["keyspace_size"]
-    blocks = [(one, view["ranges"][one]) for one in in_state(view, "ranges", "active")]
+    blocks = [(one, view["ranges"][one]) for one in ids_in_state(view, "ranges", "active")]
     blocks = [(one, block) for one, block in blocks if one[0] == topic]
     groups: dict[Any, list[Message]] = {}
     for record in args["records"]:
-        position = 0 if len(blocks) == 1 else hashed(record["key"], size)
+        position = 0 if len(blocks) == 1 else hash_position(record["key"], size)
         owner = next(
             (
                 one
@@ -529,7 +533,7 @@ def size_of(record: Message) -> int:
     return 39 + len(record["key"] or b"") + len(record["value"]) + headers
 
 
-def tallied(broker: Broker, range_id: Any, records: list[Message]) -> Broker:  # noqa: ANN401 # an id
+def add_batch_size(broker: Broker, range_id: Any, records: list[Message]) -> Broker:  # noqa: ANN401 # an id
     """Add a batch's bytes to the size of the range's open segment.
 
     If the segment is now full, note that it must be rolled.
@@ -566,12 +570,12 @@ def roll_out(roll: Message) -> Message:
 
 def produce(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
     """Replicate the records range by range, and stop at the first batch that fails."""
-    groups = routed(broker, args)
+    groups = route_records(broker, args)
     if isinstance(groups, Tag):
         return broker, groups
     placements = []
     for range_id, records in groups:
-        found = opened(broker, range_id, effects)
+        found = ensure_head(broker, range_id, effects)
         if isinstance(found, Tag):
             return broker, found
         head = found.heads[range_id]
@@ -580,11 +584,11 @@ def produce(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, An
         reply = effects.ask("replicate", {**batch, "records": records_out(records)})
         if reply.tag == "error":
             if reply.value.tag == "sealed":
-                broker = sat_down(broker, range_id, head["id"], reply.value.value)
+                broker = learn_of_seal(broker, range_id, head["id"], reply.value.value)
             return broker, reply
         last = reply.value
-        found = found._replace(offsets=raised(found.offsets, range_id, last + 1))
-        broker = tallied(found, range_id, records)
+        found = found._replace(offsets=raise_to(found.offsets, range_id, last + 1))
+        broker = add_batch_size(found, range_id, records)
         first = last - len(records) + 1
         placements.append({"range_id": range_id, "first": first, "last": last})
     return broker, Tag("ok", placements)
@@ -592,12 +596,12 @@ def produce(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, An
 
 def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
     """Reserve offsets for the records in each range. If one range fails, reserve nothing."""
-    groups = routed(broker, args)
+    groups = route_records(broker, args)
     if isinstance(groups, Tag):
         return broker, groups
     planned, placements, dispatches = broker, [], []
     for range_id, records in groups:
-        found = opened(planned, range_id, effects)
+        found = ensure_head(planned, range_id, effects)
         if isinstance(found, Tag):
             return broker, found
         head, first = found.heads[range_id], found.offsets.get(range_id, 0)
@@ -617,11 +621,11 @@ def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broke
             }
         )
         reserved = found._replace(offsets={**found.offsets, range_id: last + 1})
-        planned = tallied(reserved, range_id, records)
+        planned = add_batch_size(reserved, range_id, records)
     return planned, Tag("ok", {"placements": placements, "dispatches": dispatches})
 
 
-def sat_down(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
+def learn_of_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
     """Return the broker after it learns that someone else sealed a segment at `end`.
 
     Nothing changes unless the broker appends to that segment or is due to fence it.
@@ -633,7 +637,7 @@ def sat_down(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker
         return broker
     if head is not None and head["id"] > segment_id:
         return broker._replace(rolling=without(broker.rolling, range_id, "segment_id", segment_id))
-    return seated(broker, range_id, segment_id, end)
+    return continue_after_seal(broker, range_id, segment_id, end)
 
 
 def without(entries: Message, key: Any, field: str, segment_id: Any) -> Message:  # noqa: ANN401
@@ -643,7 +647,7 @@ def without(entries: Message, key: Any, field: str, segment_id: Any) -> Message:
     return {one: each for one, each in entries.items() if one != key}
 
 
-def seated(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
+def continue_after_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
     """Return the broker after a segment is sealed: the range's next offset is now `end`.
 
     The broker no longer appends to that segment, and no longer has to roll it.
@@ -655,7 +659,7 @@ def seated(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker: 
     )
 
 
-def cleared(broker: Broker, roll: Message) -> Broker:
+def drop_roll(broker: Broker, roll: Message) -> Broker:
     """Return the broker after it drops a pending roll and stops waiting for its fence."""
     range_id, segment_id = roll["range_id"], roll["segment_id"]
     return broker._replace(
@@ -675,7 +679,7 @@ def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker
     start = roll["start_offset"] if listed is None else listed["start_offset"]
     command = {"segment_id": segment_id, "length": args["end_offset"] - start}
     command |= {"byte_size": args["byte_size"], "sealed_at": args["sealed_at"]}
-    told, reply = tell(broker, "seal_segment", command, effects)
+    told, reply = send_command(broker, "seal_segment", command, effects)
     length = command["length"]
     if reply.tag == "error" and reply.value.tag == "already_sealed":
         length = reply.value.value
@@ -683,7 +687,7 @@ def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker
         return broker, reply
     elif reply != OK:
         return broker, error("unexpected_seal_reply", reply.value or reply.tag)
-    done = seated(told, range_id, segment_id, start + length)
+    done = continue_after_seal(told, range_id, segment_id, start + length)
     fencing = without(done.fencing, range_id, "segment_id", segment_id)
     return done._replace(fencing=fencing), OK
 
@@ -697,10 +701,10 @@ def is_sealed(broker: Broker, segment_id: Any) -> bool:  # noqa: ANN401 # an id
 def record_fence(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
     """Record the answer to a fence, unless the view says that the segment is sealed."""
     if is_sealed(broker, args["roll"]["segment_id"]):
-        return cleared(broker, args["roll"]), OK
+        return drop_roll(broker, args["roll"]), OK
     recorded, reply = record_seal(broker, args, effects)
     if reply == error("no_such_segment"):
-        return cleared(broker, args["roll"]), OK
+        return drop_roll(broker, args["roll"]), OK
     return recorded, reply
 
 
@@ -726,7 +730,7 @@ def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
             and segment["replica_set"]
             and not is_sealed(broker, segment_id)
         ):
-            sequences = raised(broker.sequences, range_id, segment_id[1] + 1)
+            sequences = raise_to(broker.sequences, range_id, segment_id[1] + 1)
             rolling = {range_id: roll_of(range_id, segment_id, segment)} | broker.rolling
             broker = broker._replace(sequences=sequences, rolling=rolling)
     return broker, OK
@@ -776,11 +780,11 @@ def adopt_offsets(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
     head = broker.heads.get(args["range"])
     if head is None or head["id"] != args["segment"]:
         return broker, OK
-    raised_to = raised(broker.offsets, args["range"], args["last"] + 1)
+    raised_to = raise_to(broker.offsets, args["range"], args["last"] + 1)
     return broker._replace(offsets=raised_to), OK
 
 
-def serving(broker: Broker, range_id: Any, offset: int) -> Any:  # noqa: ANN401 # or none
+def serving_segment(broker: Broker, range_id: Any, offset: int) -> Any:  # noqa: ANN401 # or none
     """Return the segment that holds an offset, or else the next one, and where to read in it."""
     listed = sorted(
         (one, each) for one, each in broker.view["segments"].items() if each["range_id"] == range_id
@@ -803,7 +807,7 @@ def read_range(broker: Broker, args: Message, effects: Effects) -> tuple[Broker,
         return broker, error("invalid_argument")
     if not 0 <= offset < broker.offsets.get(range_id, 0):
         return broker, Tag("eof")
-    found = serving(broker, range_id, offset)
+    found = serving_segment(broker, range_id, offset)
     if found is None:
         return broker, Tag("eof")
     _, segment_id, segment, at = found
@@ -820,24 +824,26 @@ def open_broker(_broker: Broker | None, args: Message, _effects: Effects) -> tup
     """Create a broker with the given options and view."""
     if not args["brokers"] or args["replication_factor"] < 1 or args["segment_max_bytes"] < 1:
         raise ValueError("brokers, replication_factor and segment_max_bytes must not be empty")
-    return Broker(args, one_vnode(args["view"]), {}, {}, {}, {}, {}), OK
+    return Broker(args, only_vnode(args["view"]), {}, {}, {}, {}, {}), OK
 
 
-def told(tag: str, *names: str) -> Call:
+def command_call(tag: str, *names: str) -> Call:
     """Build a call that sends one command and keeps the view that comes with the reply."""
 
     def call(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
+        """Send the command, built from the arguments of the call."""
         given = {name.removesuffix("_id") if name not in args else name: name for name in names}
-        return tell(broker, tag, {name: args[key] for key, name in given.items()}, effects)
+        return send_command(broker, tag, {name: args[key] for key, name in given.items()}, effects)
 
     return call
 
 
-def told_or_stay(tag: str, *names: str) -> Call:
+def creating_call(tag: str, *names: str) -> Call:
     """Build a call that sends one command, and keeps the new view only on the reply `created`."""
-    send = told(tag, *names)
+    send = command_call(tag, *names)
 
     def call(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
+        """Send the command, and keep the old view unless the reply is `created`."""
         after, reply = send(broker, args, effects)
         return (after if reply.tag == "created" else broker), reply
 
@@ -848,7 +854,7 @@ Writer = Callable[[Any], Any]
 ONCE: dict[tuple[int, Writer], tuple[Any, Written]] = {}
 
 
-def once(part: Any, out: Writer) -> Written:  # noqa: ANN401 # any part of a state
+def encode_cached(part: Any, out: Writer) -> Written:  # noqa: ANN401 # any part of a state
     """Encode one field of the state, and reuse the result for the same object.
 
     That is safe because the fields are never mutated.
@@ -892,10 +898,10 @@ def rolling_out(rolling: Message) -> Table:
 def view_out(view: Message) -> Message:
     """Return a view as a dict of encoded tables, ready to be sent to the harness."""
     return {
-        "topics": once(view["topics"], topics_out),
-        "ranges": once(view["ranges"], Table),
-        "segments": once(view["segments"], segments_out),
-        "committed": once(view["committed"], committed_out),
+        "topics": encode_cached(view["topics"], topics_out),
+        "ranges": encode_cached(view["ranges"], Table),
+        "segments": encode_cached(view["segments"], segments_out),
+        "committed": encode_cached(view["committed"], committed_out),
         "migrating": view["migrating"],
     }
 
@@ -903,14 +909,14 @@ def view_out(view: Message) -> Message:
 def shown(broker: Broker) -> Message:
     """Return a broker's whole state in the form that is sent to the harness."""
     return {
-        "offsets": once(broker.offsets, Table),
-        "heads": once(broker.heads, Table),
-        "sequences": once(broker.sequences, Table),
-        "rolling": once(broker.rolling, rolling_out),
-        "fencing": once(broker.fencing, Table),
+        "offsets": encode_cached(broker.offsets, Table),
+        "heads": encode_cached(broker.heads, Table),
+        "sequences": encode_cached(broker.sequences, Table),
+        "rolling": encode_cached(broker.rolling, rolling_out),
+        "fencing": encode_cached(broker.fencing, Table),
         "unrecovered": frozenset(),
         "journal": None,
-        "view": once(broker.view, view_out),
+        "view": encode_cached(broker.view, view_out),
     }
 
 
@@ -923,11 +929,11 @@ def loaded(message: Message) -> Broker:
 
 def active_ids(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
     """Return the ids of a topic's active ranges."""
-    active = in_state(broker.view, "ranges", "active")
+    active = ids_in_state(broker.view, "ranges", "active")
     return broker, [one for one in active if one[0] == args["topic"]]
 
 
-def owed(broker: Broker, _args: Message, _effects: Effects) -> tuple[Broker, Any]:
+def pending_rolls(broker: Broker, _args: Message, _effects: Effects) -> tuple[Broker, Any]:
     """Return the broker's pending rolls: the segments that it still has to close."""
     return broker, [roll_out(roll) for _, roll in sorted(broker.rolling.items())]
 
@@ -941,23 +947,23 @@ def forget_fence(broker: Broker, args: Message, _effects: Effects) -> tuple[Brok
 
 def forget_sealed(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
     """Stop using a segment that someone else has sealed, and continue at its end."""
-    return sat_down(broker, args["range"], args["segment"], args["end_offset"]), OK
+    return learn_of_seal(broker, args["range"], args["segment"], args["end_offset"]), OK
 
 
 def position(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
     """Return the position of a key in the keyspace."""
-    return broker, hashed(args["key"], args["size"])
+    return broker, hash_position(args["key"], args["size"])
 
 
 def rank(_broker: Broker, args: Message, _effects: Effects) -> tuple[None, Any]:
     """Return the given brokers in order of preference for a segment, the best first."""
     asked = Broker({"brokers": args["brokers"]}, {}, {}, {}, {}, {}, {})
-    return None, ranked(asked, args["segment"])
+    return None, rank_brokers(asked, args["segment"])
 
 
 CALLS: Mapping[str, Call] = {
     "open": open_broker,
-    "create_topic": told("create_topic", "topic", "bits"),
+    "create_topic": command_call("create_topic", "topic", "bits"),
     "active_range_ids": active_ids,
     "metadata": lambda broker, _args, _effects: (broker, view_out(broker.view)),
     "produce": produce,
@@ -965,7 +971,7 @@ CALLS: Mapping[str, Call] = {
     "produce_plan": produce_plan,
     "adopt_offsets": adopt_offsets,
     "active_roll": active_roll,
-    "due_rolls": owed,
+    "due_rolls": pending_rolls,
     "request_rolls": request_rolls,
     "fences_to_send": fences_to_send,
     "awaiting_fence": awaiting_fence,
@@ -974,9 +980,9 @@ CALLS: Mapping[str, Call] = {
     "record_fence": record_fence,
     "record_seal": record_seal,
     "forget_sealed": forget_sealed,
-    "split_range": told_or_stay("split_range", "range_id"),
-    "merge_ranges": told_or_stay("merge_ranges", "first", "second"),
-    "delete_segment": told("delete_segment", "segment_id"),
+    "split_range": creating_call("split_range", "range_id"),
+    "merge_ranges": creating_call("merge_ranges", "first", "second"),
+    "delete_segment": command_call("delete_segment", "segment_id"),
 }
 ORACLES: Mapping[str, Call] = {"position": position, "rank": rank}
 WELCOME = {
@@ -995,4 +1001,4 @@ WELCOME = {
 }
 
 if __name__ == "__main__":
-    serve(WELCOME, {**CALLS, **ORACLES}, lambda broker: once(broker, shown), loaded)
+    serve(WELCOME, {**CALLS, **ORACLES}, lambda broker: encode_cached(broker, shown), loaded)

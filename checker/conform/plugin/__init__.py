@@ -33,11 +33,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Load the plugin that runs scenarios, if this pytest run names an adapter."""
-    if is_asked(config):
+    if names_an_adapter(config):
         config.pluginmanager.import_plugin(JUDGING)
 
 
-def is_asked(config: pytest.Config) -> bool:
+def names_an_adapter(config: pytest.Config) -> bool:
     """Return whether an option, the ini file or an argument names an adapter."""
     named = (
         config.getoption("conform_adapter"),

@@ -12,22 +12,28 @@ from typing import Any
 
 import pytest
 
+from malachi_model.checker.conform import selection
 from malachi_model.checker.conform.channel import ChannelError
-from malachi_model.checker.conform.configuration import Adapter, read
-from malachi_model.checker.conform.known_failures import KnownFailures, Weighed, listed, weigh
+from malachi_model.checker.conform.configuration import AdapterSpec, read
+from malachi_model.checker.conform.known_failures import (
+    CheckedResult,
+    KnownFailures,
+    compare_with_known,
+    index_entries,
+)
 from malachi_model.checker.conform.messages import Welcome
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.plugin import CONFIG
-from malachi_model.checker.conform.reports.summary import Rerun, claim_in_words, claimed
-from malachi_model.checker.conform.reports.terminal import last_lines, told_whole
+from malachi_model.checker.conform.reports.summary import Rerun, claim_in_words, run_claim
+from malachi_model.checker.conform.reports.terminal import failure_with_rerun, last_lines
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.selection import Settings, known_failures, refuse_unmatched
-from malachi_model.checker.conform.suite_run import is_out_of_reach, run_one
+from malachi_model.checker.conform.selection import ConformSettings
+from malachi_model.checker.conform.suite_run import needs_missing_hash, run_one
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import counted, printable
 
 
-def scenarios_of(settings: Settings) -> list[Scenario]:
+def scenarios_of(settings: ConformSettings) -> list[Scenario]:
     """Return the selected scenarios. Raises CommandError if there are none."""
     found = settings.chosen(settings.available())
     if not found:
@@ -36,11 +42,11 @@ def scenarios_of(settings: Settings) -> list[Scenario]:
     return found
 
 
-def known_of(settings: Settings) -> KnownFailures:
+def read_known_failures(settings: ConformSettings) -> KnownFailures:
     """Read the known failures that the settings name, as a dict. Raises CommandError."""
-    known = known_failures(settings.known_path)
-    refuse_unmatched(known, settings.available() if settings.files else ())
-    return listed(known)
+    known = selection.known_failures(settings.known_path)
+    selection.refuse_unmatched(known, settings.available() if settings.files else ())
+    return index_entries(known)
 
 
 def config_paths(config: pytest.Config, *, is_adapter_named: bool) -> list[Path]:
@@ -49,7 +55,7 @@ def config_paths(config: pytest.Config, *, is_adapter_named: bool) -> list[Path]
     If an adapter is named but no file, the default file in the start directory is used.
     """
     start = config.invocation_params.dir
-    found = [each for each in arguments(config) if each.name == CONFIG]
+    found = [each for each in argument_paths(config) if each.name == CONFIG]
     option, line = config.getoption("conform_config"), config.getini("conform_config")
     if option or line:
         found.append(absolute(start / option if option else config.rootpath / line))
@@ -59,7 +65,7 @@ def config_paths(config: pytest.Config, *, is_adapter_named: bool) -> list[Path]
     return list(dict.fromkeys(found))
 
 
-def arguments(config: pytest.Config) -> list[Path]:
+def argument_paths(config: pytest.Config) -> list[Path]:
     """Return the absolute paths of the files and folders among pytest's arguments."""
     start = config.invocation_params.dir
     return [absolute(start / each.partition("::")[0]) for each in config.args]
@@ -79,19 +85,20 @@ def adapter_named(config: pytest.Config) -> tuple[str, ...]:
         raise CommandError(f"the adapter's command {said!r} cannot be read: {error}") from None
 
 
-def settings_of(path: Path | None, adapter: tuple[str, ...]) -> Settings:
-    """Return the settings of a configuration file; a given `adapter` replaces the file's.
-
-    Raises CommandError.
-    """
+def settings_of(path: Path | None, adapter: tuple[str, ...]) -> ConformSettings:
+    """Return a configuration file's settings; `adapter` replaces its own. Raises CommandError."""
     found: dict[str, Any] = {} if path is None else read(path)
     if adapter:
         found = {**found, "argv": adapter, "address": None, "folder": None}
-    named = Adapter(**{name: found[name] for name in Adapter.__dataclass_fields__ if name in found})
+    named = AdapterSpec(
+        **{name: found[name] for name in AdapterSpec.__dataclass_fields__ if name in found}
+    )
     options = () if path is None else ("--config", os.path.relpath(path))
     rerun = Rerun(options, named.arguments if adapter else ())
-    wanted = {name: each for name, each in found.items() if name in Settings.__dataclass_fields__}
-    return Settings(adapter=named, config=path, rerun=rerun, **wanted)
+    wanted = {
+        name: each for name, each in found.items() if name in ConformSettings.__dataclass_fields__
+    }
+    return ConformSettings(adapter=named, config=path, rerun=rerun, **wanted)
 
 
 NODE = "conform"
@@ -104,7 +111,7 @@ PATHS = pytest.StashKey[list[Path]]()
 """The key under which pytest's stash holds the configuration files of this run."""
 
 
-class Departure(Exception):  # noqa: N818 # what departs is the broker's mistake, not one of ours
+class ScenarioFailure(Exception):  # noqa: N818 # what departs is the broker's mistake, not one of ours
     """Raised when a scenario ends unexpectedly; its message is the report for the terminal."""
 
 
@@ -112,44 +119,41 @@ class Unstarted(Exception):  # noqa: N818 # a failure of the environment, not of
     """Raised when the adapter cannot be started; the message has the reason and its last output."""
 
 
-def whole(said: str, complaints: bytes) -> str:
+def with_error_output(said: str, complaints: bytes) -> str:
     """Return a message followed by the end of the adapter's standard error."""
     return "\n".join([said, *(f"  {printable(line)}" for line in last_lines(complaints))])
 
 
-class Judge:
+class ScenarioPlayer:
     """Plays scenarios against one adapter for pytest. It starts the adapter on first use."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: ConformSettings) -> None:
         self.settings = settings
-        self._known: KnownFailures = known_of(settings)
+        self._known: KnownFailures = read_known_failures(settings)
         self._bench = settings.adapter.bench(settings.limits)
-        self._trouble: Departure | Unstarted | None = None
+        self._trouble: ScenarioFailure | Unstarted | None = None
 
     def welcome(self) -> Welcome:
-        """Start the adapter if necessary and return its `Welcome`.
-
-        A failed start is not retried.
-        """
+        """Start the adapter if necessary and return its `Welcome`. A failed start is final."""
         if self._trouble is None:
             try:
                 return self._bench.welcome()
             except StartError as error:
-                self._trouble = Unstarted(whole(str(error), error.complaints))
+                self._trouble = Unstarted(with_error_output(str(error), error.complaints))
             except ChannelError as error:
                 said = f"{error.outcome}: the adapter {error}"
-                self._trouble = Departure(whole(said, self._bench.complaints()))
+                self._trouble = ScenarioFailure(with_error_output(said, self._bench.complaints()))
             self._bench.close()
         raise self._trouble
 
-    def judge(self, scenario: Scenario) -> tuple[Weighed, str]:
+    def judge(self, scenario: Scenario) -> tuple[CheckedResult, str]:
         """Play one scenario; return its result and a line with the adapter's name and level."""
         welcome = self.welcome()
-        if is_out_of_reach(welcome, scenario):
+        if needs_missing_hash(welcome, scenario):
             pytest.skip("topics are routed by another hash there")
         level = self.settings.level or welcome.level
         result = run_one(self._bench, scenario, level)
-        weighed = weigh(result, self._known, datetime.now(UTC).date())
+        weighed = compare_with_known(result, self._known, datetime.now(UTC).date())
         return weighed, f"{welcome.implementation}, judged at {level}"
 
     def close(self) -> None:
@@ -160,7 +164,7 @@ class Judge:
 class ScenarioItem(pytest.Item):
     """A pytest item that plays one scenario."""
 
-    def __init__(self, *, scenario: Scenario, judge: Judge, **given: Any) -> None:  # noqa: ANN401 # pytest's own
+    def __init__(self, *, scenario: Scenario, judge: ScenarioPlayer, **given: Any) -> None:  # noqa: ANN401 # pytest's own
         super().__init__(**given)
         self.scenario = scenario
         self.judge = judge
@@ -174,7 +178,7 @@ class ScenarioItem(pytest.Item):
             self.judge.welcome()
         except Unstarted as error:
             said = str(error)
-        except Departure:
+        except ScenarioFailure:
             pass  # the item fails with it
         if said:
             pytest.fail(said, pytrace=False)
@@ -188,13 +192,13 @@ class ScenarioItem(pytest.Item):
             (JUDGED, judged),
         ]
         if not weighed.is_expected:
-            raise Departure("\n".join(told_whole(weighed, self.judge.settings.rerun)))
+            raise ScenarioFailure("\n".join(failure_with_rerun(weighed, self.judge.settings.rerun)))
         if weighed.known is not None:
             pytest.xfail(f"known: {weighed.known.reason} ({weighed.known.issue})")
 
     def repr_failure(self, excinfo: pytest.ExceptionInfo[BaseException], style: Any = None) -> Any:  # noqa: ANN401 # pytest's own
         """Return the description of a mismatch, without a traceback of the plugin's code."""
-        if isinstance(excinfo.value, Departure):
+        if isinstance(excinfo.value, ScenarioFailure):
             return str(excinfo.value)
         return super().repr_failure(excinfo, style)
 
@@ -226,9 +230,9 @@ class ConformNode(pytest.Collector):
         yield from items_of(self, settings_of(None, adapter_named(self.config)))
 
 
-def items_of(parent: pytest.Collector, settings: Settings) -> Iterator[ScenarioItem]:
+def items_of(parent: pytest.Collector, settings: ConformSettings) -> Iterator[ScenarioItem]:
     """Yield a test item for each scenario. They share one adapter until pytest exits."""
-    judge = Judge(settings)
+    judge = ScenarioPlayer(settings)
     parent.config.add_cleanup(judge.close)
     for scenario in scenarios_of(settings):
         yield ScenarioItem.from_parent(parent, name=scenario.id, scenario=scenario, judge=judge)
@@ -286,12 +290,12 @@ def pytest_configure(config: pytest.Config) -> None:
         paths = config_paths(config, is_adapter_named=bool(adapter))
         files: list[Path | None] = [*paths] or [None]
         for path in files:
-            see_that_it_runs(settings_of(path, adapter))
+            check_runnable(settings_of(path, adapter))
     except CommandError as error:
         raise pytest.UsageError(f"conform: {error}") from None
     config.stash[PATHS] = paths
     config.pluginmanager.register(Evidence(config))
-    config.args += [str(each) for each in paths if each not in arguments(config)]
+    config.args += [str(each) for each in paths if each not in argument_paths(config)]
 
 
 def pytest_report_header(config: pytest.Config) -> list[str]:
@@ -299,12 +303,12 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
     return [f"conform: configuration {os.path.relpath(each)}" for each in config.stash[PATHS]]
 
 
-def see_that_it_runs(settings: Settings) -> None:
+def check_runnable(settings: ConformSettings) -> None:
     """Raise CommandError if the adapter, the scenarios or the adapter's program is missing."""
     settings.adapter.connect(settings.limits)
     scenarios_of(settings)
-    known_of(settings)
-    if not settings.adapter.is_there:
+    read_known_failures(settings)
+    if not settings.adapter.is_installed:
         said = f"{settings.adapter.argv[0]!r} cannot be started: there is no such program"
         raise CommandError(said)
 
@@ -331,18 +335,18 @@ def pytest_collection_modifyitems(
 def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
     """Print the conformance level that each adapter reached, from the reports of all processes."""
     reports = [each for found in terminalreporter.stats.values() for each in found]
-    ended = [dict(each.user_properties) for each in reports if is_ended(each)]
+    ended = [dict(each.user_properties) for each in reports if is_final_report(each)]
     judged = [each for each in ended if JUDGED in each]
     left_out = {each[ID] for each in ended if JUDGED not in each}
     for name in sorted({each[JUDGED] for each in judged}):
         own = [each for each in judged if each[JUDGED] == name]
         shown = [(each[LEVEL] or None, each[PROFILES].split("+")) for each in own]
         seen = left_out.union(each[ID] for each in own)
-        reached = claim_in_words(claimed(shown, seen))
+        reached = claim_in_words(run_claim(shown, seen))
         terminalreporter.write_line(f"{name}; level reached: {reached}")
 
 
-def is_ended(report: object) -> bool:
+def is_final_report(report: object) -> bool:
     """Return whether a report is the final result of a scenario, played or skipped."""
     return (
         isinstance(report, pytest.TestReport)

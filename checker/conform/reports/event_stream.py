@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any, TextIO
 
 from malachi_model.checker.conform.exhaustive import LeftOut
-from malachi_model.checker.conform.known_failures import Weighed
+from malachi_model.checker.conform.known_failures import CheckedResult
 from malachi_model.checker.conform.reports.summary import UNDETERMINED, Summary
-from malachi_model.checker.support.inputs import UnreadableError, read_values
+from malachi_model.checker.support.inputs import UnreadableError, read_json_lines
 
 SCHEMA = "malachi-model/conform-events/1"
 RESULT = ("id", "outcome", "signature")
@@ -26,7 +26,7 @@ class EventsError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Stream:
+class RunEvents:
     """The content of a complete event stream."""
 
     results: dict[str, dict[str, Any]]
@@ -42,31 +42,31 @@ class Writer:
 
     def __init__(self, path: Path | None, implementation: str, level: str) -> None:
         self._path = path
-        self._held: dict[int, Weighed] = {}
+        self._held: dict[int, CheckedResult] = {}
         """Results that arrived out of order and wait for earlier ones, by index."""
         self._next = 0
         self._file: TextIO | None = None
         self._error: OSError | None = None
         header = {"event": "header", "schema": SCHEMA}
-        with self._noting():
+        with self._catching_errors():
             if path is not None:
                 self._file = path.open("w", encoding="utf-8")
         self._write({**header, "implementation": implementation, "level": level})
 
-    def add(self, place: int, weighed: Weighed) -> None:
+    def add(self, place: int, weighed: CheckedResult) -> None:
         """Write a result as soon as all results with a lower index are written."""
         self._held[place] = weighed
         while (following := self._held.pop(self._next, None)) is not None:
-            self._write(result(following))
+            self._write(result_event(following))
             self._next += 1
 
     def end(self, summary: Summary) -> None:
         """Write the remaining results and the footer. Raises OSError if any write failed."""
         for place in sorted(self._held):
-            self._write(result(self._held[place]))
+            self._write(result_event(self._held[place]))
         for scope in summary.exhausted:
             for each in scope.left_out:
-                self._write(left_out(scope.scope, each))
+                self._write(left_out_event(scope.scope, each))
         self._write(footer(summary))
         self.close()
         if self._error is not None:
@@ -74,18 +74,19 @@ class Writer:
 
     def close(self) -> None:
         """Close the file without writing anything more."""
-        with self._noting():
+        with self._catching_errors():
             if self._file is not None:
                 self._file.close()
 
     def _write(self, event: dict[str, object]) -> None:
-        with self._noting():
+        """Write one event as a line, unless an earlier write has failed."""
+        with self._catching_errors():
             if self._file is not None and self._error is None:
                 self._file.write(json.dumps(event) + "\n")
                 self._file.flush()
 
     @contextmanager
-    def _noting(self) -> Iterator[None]:
+    def _catching_errors(self) -> Iterator[None]:
         """Suppress an OSError in the block, and remember the first one."""
         try:
             yield
@@ -108,7 +109,7 @@ def footer(summary: Summary) -> dict[str, object]:
     }
 
 
-def result(weighed: Weighed) -> dict[str, object]:
+def result_event(weighed: CheckedResult) -> dict[str, object]:
     """Return the event for the result of one scenario."""
     found = weighed.result
     finding = found.finding
@@ -129,7 +130,7 @@ def result(weighed: Weighed) -> dict[str, object]:
     }
 
 
-def left_out(scope: str, one: LeftOut) -> dict[str, object]:
+def left_out_event(scope: str, one: LeftOut) -> dict[str, object]:
     """Return the event that reports a scope's call that cannot be tested on this adapter."""
     return {
         "event": "left out",
@@ -140,14 +141,14 @@ def left_out(scope: str, one: LeftOut) -> dict[str, object]:
     }
 
 
-def read(path: Path) -> Stream:
+def read(path: Path) -> RunEvents:
     """Read an event stream from a file. Raises EventsError if it is invalid or cut off."""
     try:
-        events = [value for _, value, _ in read_values(path)]
+        events = [value for _, value, _ in read_json_lines(path)]
     except UnreadableError as error:
         if error.is_cut_off:
             raise EventsError(f"{path} was cut off in the middle of line {error.line}") from None
-        raise EventsError(error.located(path)) from None
+        raise EventsError(error.with_location(path)) from None
     if not events or not all(isinstance(each, dict) for each in events):
         raise EventsError(f"{path} holds no events")
     if events[0].get("schema") != SCHEMA:
@@ -161,19 +162,19 @@ def read(path: Path) -> Stream:
     results = {each["id"]: each for each in found}
     if len(results) < len(found) or not isinstance(footer.get("claim"), str):
         raise EventsError(f"{path} names a scenario twice, or its footer has no `claim`")
-    return Stream(results, footer, str(events[0].get("implementation", "")))
+    return RunEvents(results, footer, str(events[0].get("implementation", "")))
 
 
-def differing(before: Stream, after: Stream) -> Iterator[str]:
+def difference_lines(before: RunEvents, after: RunEvents) -> Iterator[str]:
     """Yield a line for each scenario whose result differs between two runs."""
     for name in [*before.results, *(each for each in after.results if each not in before.results)]:
         old, new = before.results.get(name), after.results.get(name)
-        was, now = said(old), said(new)
+        was, now = result_text(old), result_text(new)
         if was != now:
             yield f"{name}: {was} -> {now}"
 
 
-def judged_in_both(before: Stream, after: Stream) -> int:
+def count_decided_in_both(before: RunEvents, after: RunEvents) -> int:
     """Count the scenarios that have a definite result, pass or fail, in both runs."""
     old, new = (
         {name for name, each in stream.results.items() if each["outcome"] not in UNDETERMINED}
@@ -182,9 +183,6 @@ def judged_in_both(before: Stream, after: Stream) -> int:
     return len(old & new)
 
 
-def said(event: dict[str, Any] | None) -> str:
-    """Return a short text for a scenario's result: how it failed, or else its outcome.
-
-    Return `(absent)` for None.
-    """
+def result_text(event: dict[str, Any] | None) -> str:
+    """Return how a scenario failed, or else its outcome; `(absent)` for None."""
     return "(absent)" if event is None else str(event["signature"] or event["outcome"])

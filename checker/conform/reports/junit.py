@@ -4,49 +4,51 @@ from pathlib import Path
 
 from junitparser import Skipped, TestCase
 
-from malachi_model.checker.conform.known_failures import Weighed
+from malachi_model.checker.conform.known_failures import CheckedResult
 from malachi_model.checker.conform.reports.summary import (
     UNDETERMINED,
     Rerun,
     Summary,
-    plain,
-    titled,
+    result_title,
+    sanitise,
 )
-from malachi_model.checker.conform.reports.terminal import told_whole
+from malachi_model.checker.conform.reports.terminal import failure_with_rerun
 from malachi_model.checker.support.ci_formats import case_of, failed, junit_xml
 
 
 def write(summary: Summary, path: Path) -> None:
     """Write the JUnit file for a run."""
-    facts = {"implementation": plain(summary.implementation), "level": summary.level}
+    facts = {"implementation": sanitise(summary.implementation), "level": summary.level}
     facts |= {"claim": summary.claim, "whole": str(summary.is_whole).lower()}
     cases = []
     if summary.unstarted:
-        error = failed(plain(summary.unstarted), "error/start")
+        error = failed(sanitise(summary.unstarted), "error/start")
         cases.append(case_of("the adapter starts", "adapter", error, seconds=None))
     if summary.interruption:
         facts["interrupted"] = summary.interruption
         cases.append(case_of("every scenario is played", "run", Skipped(summary.interruption)))
     if summary.gaps:
-        facts["not shown"] = plain("; ".join(summary.gaps))
+        facts["not shown"] = sanitise("; ".join(summary.gaps))
     for number, group in enumerate(summary.causes, 1):
-        facts[f"cause {number}"] = plain(f"{group.title} ({group.counted})")
+        facts[f"cause {number}"] = sanitise(f"{group.title} ({group.counted})")
     passed = [each for each in summary.weighed if each.is_expected]
     cases += (_case(each, summary.rerun) for each in (*summary.failed, *passed, *summary.untested))
     xml = junit_xml({"malachi-model conform": cases}, *facts.items(), is_strict=True)
     path.write_text(xml, "utf-8")
 
 
-def _case(weighed: Weighed, rerun: Rerun) -> TestCase:
+def _case(weighed: CheckedResult, rerun: Rerun) -> TestCase:
     """Return the test of one scenario. Failures with the same cause have the same message."""
     result = weighed.result
     case = case_of(result.scenario.id, "+".join(result.scenario.spoken_for), seconds=result.seconds)
     if weighed.is_expected and weighed.known is not None:
-        case.result = [Skipped(plain(f"known: {weighed.known.reason} ({weighed.known.issue})"))]
+        case.result = [Skipped(sanitise(f"known: {weighed.known.reason} ({weighed.known.issue})"))]
     elif result.outcome in UNDETERMINED:
-        case.result = [Skipped(plain(result.note))]
+        case.result = [Skipped(sanitise(result.note))]
     elif result.outcome.startswith("error/") or not weighed.is_expected:
-        message = plain("; ".join(titled(weighed, each) for each in weighed.unknown or (None,)))
-        said = "\n".join(plain(line) for line in told_whole(weighed, rerun))
+        message = sanitise(
+            "; ".join(result_title(weighed, each) for each in weighed.unknown or (None,))
+        )
+        said = "\n".join(sanitise(line) for line in failure_with_rerun(weighed, rerun))
         case.result = [failed(message, result.outcome, said)]
     return case

@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from itertools import accumulate
 
 from malachi_model.checker.conform.reports.summary import (
-    Group,
+    FailureGroup,
     Rerun,
     Summary,
     causes_line,
-    counted_line,
+    counts_line,
 )
 from malachi_model.checker.conform.reports.terminal import untested_lines
 from malachi_model.checker.support.ci_formats import annotation
@@ -30,8 +30,8 @@ WIDTH = 1_000
 def text(summary: Summary) -> str:
     """Return the Markdown report, with its last rows dropped to fit GitHub's size limit."""
     above = "".join(f"{line}\n" for line in lines(summary))
-    below = "".join(f"\n{escaped(line)}.\n" for line in untested_lines(summary))
-    rows = [f"{row(each, summary.rerun)}\n" for each in summary.causes]
+    below = "".join(f"\n{escape(line)}.\n" for line in untested_lines(summary))
+    rows = [f"{cause_row(each, summary.rerun)}\n" for each in summary.causes]
     taken = len((above + below).encode(errors="backslashreplace")) + LEFT_OUT_BYTES
     sizes = accumulate(len(each.encode(errors="backslashreplace")) for each in rows)
     shown = sum(size <= MOST_BYTES - taken for size in sizes)
@@ -43,14 +43,14 @@ def text(summary: Summary) -> str:
 def lines(summary: Summary) -> Iterator[str]:
     """Yield the lines of the Markdown report that precede the rows of its table."""
     verdict = "as expected" if summary.exit == 0 else f"exit code {int(summary.exit)}"
-    yield f"## Conformance: {escaped(summary.implementation)}, {verdict}"
+    yield f"## Conformance: {escape(summary.implementation)}, {verdict}"
     yield ""
-    yield f"{escaped(counted_line(summary))}."
+    yield f"{escape(counts_line(summary))}."
     yield ""
     if summary.interruption:
-        yield f"**The run was {escaped(summary.ending)}.**"
+        yield f"**The run was {escape(summary.ending)}.**"
         yield ""
-    yield f"Level reached: **{escaped(summary.reached)}**"
+    yield f"Level reached: **{escape(summary.reached)}**"
     if summary.causes:
         yield ""
         yield f"{causes_line(summary)}:"
@@ -59,10 +59,10 @@ def lines(summary: Summary) -> Iterator[str]:
         yield "| --- | --- | --- | --- |"
 
 
-def row(group: Group, rerun: Rerun) -> str:
+def cause_row(group: FailureGroup, rerun: Rerun) -> str:
     """Return the table row for one failure cause."""
-    command = f"<code>{escaped(rerun.of(group.first.id))}</code>"
-    wrong = "<br>".join(map(escaped, (group.title, *group.crashes)))
+    command = f"<code>{escape(rerun.of(group.first.id))}</code>"
+    wrong = "<br>".join(map(escape, (group.title, *group.crashes)))
     return f"| {wrong} | {group.clause} | {len(group.shown):,} | {command} |"
 
 
@@ -78,7 +78,7 @@ def annotations(summary: Summary) -> Iterator[str]:
         yield annotation("warning", line, title="Not tested")
 
 
-def escaped(text: str) -> str:
+def escape(text: str) -> str:
     """Escape a string so that Markdown shows it literally, on one line."""
     line = printable(" ".join(text.split()))
     return SPECIAL.sub(r"\\\1", line if len(line) <= WIDTH else f"{line[: WIDTH - 3]}...")

@@ -4,10 +4,10 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import Literal, NamedTuple
 
-from malachi_model.checker.conform.probes import Probe, Probed, Seen, probes
+from malachi_model.checker.conform.probes import ProbeResults, RepairProbe, Seen, probes
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_needs
-from malachi_model.checker.model.findings.holes import Cause
+from malachi_model.checker.model.findings.holes import Hole
 from malachi_model.checker.model.findings.today import HOLES, STATUSES, VERSION, status_of
 
 Status = Literal["open", "closed", "not visible"]
@@ -37,7 +37,7 @@ UNKNOWN: Mapping[Seen | None, str] = {
 }
 
 
-class Verdict(NamedTuple):
+class HoleVerdict(NamedTuple):
     """Whether one hole is open, closed or not visible in the tested broker, and why."""
 
     hole: str
@@ -45,15 +45,12 @@ class Verdict(NamedTuple):
     reason: str
 
 
-def verdicts(found: Probed) -> tuple[Verdict, ...]:
-    """Return for each hole whether the broker has closed it.
-
-    The holes that Malachi's callers can reach come first.
-    """
-    return tuple(_verdict(cause, found) for cause in HOLES)
+def verdicts(found: ProbeResults) -> tuple[HoleVerdict, ...]:
+    """Return for each hole whether the broker closed it; those reachable in Malachi come first."""
+    return tuple(_decide_hole(cause, found) for cause in HOLES)
 
 
-def _verdict(cause: Cause, found: Probed) -> Verdict:
+def _decide_hole(cause: Hole, found: ProbeResults) -> HoleVerdict:
     """Decide whether a hole is open, closed or not visible in the tested broker.
 
     It is open if the broker lacks a repair that the hole needs, and closed if the broker was seen
@@ -78,13 +75,13 @@ def _verdict(cause: Cause, found: Probed) -> Verdict:
     is_elsewhere = bool(unknown) and not set(lacking) & set(cause.repairs)
     if lacking and not is_elsewhere:
         suffered = cause.seen_as.partition(". ")[0].removesuffix(".")
-        return Verdict(cause.name, "open", f"{suffered}. It lacks {', '.join(lacking)}")
+        return HoleVerdict(cause.name, "open", f"{suffered}. It lacks {', '.join(lacking)}")
     if unknown:
-        return Verdict(cause.name, "not visible", "; ".join(filter(None, (has, *unknown))))
-    return Verdict(cause.name, "closed", "; ".join((has, *_remaining(cause, found))))
+        return HoleVerdict(cause.name, "not visible", "; ".join(filter(None, (has, *unknown))))
+    return HoleVerdict(cause.name, "closed", "; ".join((has, *_remaining_findings(cause, found))))
 
 
-def _remaining(cause: Cause, found: Probed) -> Iterator[str]:
+def _remaining_findings(cause: Hole, found: ProbeResults) -> Iterator[str]:
     """Yield a note for each finding of this hole that remains although the hole is closed.
 
     Such a finding also needs a repair of another hole, and the broker did not show that repair.
@@ -96,12 +93,13 @@ def _remaining(cause: Cause, found: Probed) -> Iterator[str]:
             yield f"but {status.finding} also needs {', '.join(others)}"
 
 
-def _probes_of(repair: str, cause: Cause) -> list[Probe]:
+def _probes_of(repair: str, cause: Hole) -> list[RepairProbe]:
+    """Return a repair's probes for this hole, or all its probes if none is for the hole."""
     every = [each for each in probes() if each.repair == repair]
     return [each for each in every if each.hole == cause.name] or every
 
 
-def hole_lines(found: Probed) -> Iterator[str]:
+def hole_lines(found: ProbeResults) -> Iterator[str]:
     """Yield a report line for each hole that says whether the broker has closed it.
 
     Yield a single line if none of the scenarios that detect repairs could be played.

@@ -6,8 +6,13 @@ from importlib.resources import files
 
 from malachi_model.checker.conform.channel import Line
 from malachi_model.checker.conform.mismatches import brief
-from malachi_model.checker.conform.reports.summary import Summary, causes_line, counted_line, plain
-from malachi_model.checker.conform.reports.terminal import last_lines, story_of, untested_lines
+from malachi_model.checker.conform.reports import terminal
+from malachi_model.checker.conform.reports.summary import (
+    Summary,
+    causes_line,
+    counts_line,
+    sanitise,
+)
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.spec.clauses import sentence_of
 
@@ -17,7 +22,7 @@ WIDTH = 300
 
 
 @dataclass(frozen=True, slots=True)
-class Arrow:
+class MessageArrow:
     """A message in a sequence diagram."""
 
     is_from_harness: bool
@@ -35,7 +40,7 @@ def html(summary: Summary) -> str:
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
-        finalize=lambda value: plain(value) if type(value) is str else value,
+        finalize=lambda value: sanitise(value) if type(value) is str else value,
     )
     source = (
         files("malachi_model.checker.conform.reports")
@@ -44,19 +49,19 @@ def html(summary: Summary) -> str:
     )
     return environment.from_string(source).render(
         summary=summary,
-        counted=counted_line(summary),
+        counted=counts_line(summary),
         causes=causes_line(summary),
-        lacking=untested_lines(summary),
+        lacking=terminal.untested_lines(summary),
         profiles=PROFILES,
         arrows=arrows,
         brief=brief,
-        last_lines=last_lines,
+        last_lines=terminal.last_lines,
         sentence_of=sentence_of,
-        story=story_of,
+        story=terminal.failing_run_lines,
     )
 
 
-def arrows(lines: Sequence[Line]) -> Iterator[Arrow]:
+def arrows(lines: Sequence[Line]) -> Iterator[MessageArrow]:
     """Yield a diagram arrow for each of the last messages up to the mismatch.
 
     The messages that reset the adapter are left out.
@@ -68,4 +73,4 @@ def arrows(lines: Sequence[Line]) -> Iterator[Arrow]:
         text = brief({name: each for name, each in message.items() if name != "type"})
         shortened = text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
         is_last = at == min(LAST, len(said))
-        yield Arrow(who == ">", str(message.get("type")), shortened, is_last)
+        yield MessageArrow(who == ">", str(message.get("type")), shortened, is_last)

@@ -14,7 +14,7 @@ from types import MappingProxyType
 from urllib.parse import quote
 
 from malachi_model.checker.conform.known_failures import PASSES
-from malachi_model.checker.conform.reports.summary import Group, Summary, plain
+from malachi_model.checker.conform.reports.summary import FailureGroup, Summary, sanitise
 from malachi_model.checker.conform.reports.terminal import untested_lines
 from malachi_model.spec.clauses import clause_of
 
@@ -61,7 +61,7 @@ def text(summary: Summary) -> str:
         "invocations": [invocation(summary)],
         "results": [
             *(result(each, rules, summary) for each in wrong),
-            *(not_tested(rules, summary) for _ in lacking),
+            *(untested_result(rules, summary) for _ in lacking),
         ],
         "properties": {"implementation": summary.implementation, "claim": summary.claim},
     }
@@ -71,14 +71,14 @@ def text(summary: Summary) -> str:
 def invocation(summary: Summary) -> dict[str, object]:
     """Return the SARIF invocation: how the run ended, and how far it got if interrupted."""
     left_out = len(summary.causes) - MOST
-    said = [{"level": "error", "message": {"text": plain(summary.ending)}}]
+    said = [{"level": "error", "message": {"text": sanitise(summary.ending)}}]
     cut = [{"level": "warning", "message": {"text": f"{left_out:,} more results are left out"}}]
     notified = [*(said if summary.interruption else []), *(cut if left_out > 0 else [])]
     ended = {"executionSuccessful": summary.is_whole, "exitCode": int(summary.exit)}
     return {**ended, **({"toolExecutionNotifications": notified} if notified else {})}
 
 
-def rule_of(group: Group) -> str:
+def rule_of(group: FailureGroup) -> str:
     """Return the SARIF rule id for a group of failures: the broken clause, or the outcome."""
     if group.finding is None and group.first.weighed.complaint == PASSES:
         return UNEXPECTED
@@ -103,7 +103,7 @@ def rule(name: str) -> dict[str, object]:
     }
 
 
-def result(group: Group, rules: list[str], summary: Summary) -> dict[str, object]:
+def result(group: FailureGroup, rules: list[str], summary: Summary) -> dict[str, object]:
     """Return the SARIF result for one failure cause."""
     return {
         "ruleId": rule_of(group),
@@ -115,26 +115,23 @@ def result(group: Group, rules: list[str], summary: Summary) -> dict[str, object
     }
 
 
-def message(group: Group, summary: Summary) -> str:
-    """Return the message of a SARIF result.
-
-    Where space is short, GitHub shows only its first sentence.
-    """
+def message(group: FailureGroup, summary: Summary) -> str:
+    """Return the message of a SARIF result. GitHub may show only its first sentence."""
     more = len(group.shown) - NAMED
     names = [each.id for each in group.shown[:NAMED]] + ([f"{more:,} more"] if more > 0 else [])
     lines = [f"{group.title}.", *group.lines(summary.rerun), f"Shown by {', '.join(names)}"]
-    return plain("\n".join(lines))
+    return sanitise("\n".join(lines))
 
 
-def not_tested(rules: list[str], summary: Summary) -> dict[str, object]:
+def untested_result(rules: list[str], summary: Summary) -> dict[str, object]:
     """Return one SARIF result that lists everything that the run could not test."""
     said = "; ".join(untested_lines(summary))
-    places = [each for each in map(physical, summary.files) if each is not None]
+    places = [each for each in map(physical_location, summary.files) if each is not None]
     return {
         "ruleId": NOT_TESTED,
         "ruleIndex": rules.index(NOT_TESTED),
         "level": "warning",
-        "message": {"text": plain(said)},
+        "message": {"text": sanitise(said)},
         **({"locations": [{"physicalLocation": places[0]}]} if places else {}),
         "partialFingerprints": fingerprints(NOT_TESTED),
     }
@@ -150,7 +147,7 @@ def fingerprints(name: str) -> dict[str, str]:
     return {"primaryLocationLineHash": f"{hashed}:1", "cause": name}
 
 
-def location(group: Group, files: Iterable[Path]) -> dict[str, object]:
+def location(group: FailureGroup, files: Iterable[Path]) -> dict[str, object]:
     """Return the SARIF location of a group of failures: its smallest scenario, and a file.
 
     The file is the first of these that is in the repository: the scenario's file, the run's
@@ -159,12 +156,12 @@ def location(group: Group, files: Iterable[Path]) -> dict[str, object]:
     scenario = group.first.weighed.result.scenario
     logical = [{"fullyQualifiedName": scenario.id, "kind": "scenario"}]
     paths = (each for each in (scenario.path, *files) if each is not None)
-    place = next((each for each in map(physical, paths) if each is not None), None)
+    place = next((each for each in map(physical_location, paths) if each is not None), None)
     found: dict[str, object] = {} if place is None else {"physicalLocation": place}
     return {**found, "logicalLocations": logical}
 
 
-def physical(path: Path) -> dict[str, object] | None:
+def physical_location(path: Path) -> dict[str, object] | None:
     """Return the SARIF location of a file's first line; None if it is outside the repository."""
     uri = uri_of(path)
     return None if uri is None else {"artifactLocation": {"uri": uri}, "region": first_line(path)}
@@ -172,13 +169,13 @@ def physical(path: Path) -> dict[str, object] | None:
 
 def uri_of(path: Path) -> str | None:
     """Return the URI of a file relative to the repository, or None if it is outside."""
-    real, root = path.resolve(), repository(Path.cwd())
+    real, root = path.resolve(), repository_root(Path.cwd())
     if not real.is_file() or not real.is_relative_to(root):
         return None
     return quote(real.relative_to(root).as_posix())
 
 
-def repository(folder: Path) -> Path:
+def repository_root(folder: Path) -> Path:
     """Return the root of the repository that contains a folder, or else the folder itself."""
     real = folder.resolve()
     return next((each for each in (real, *real.parents) if (each / ".git").exists()), real)

@@ -11,29 +11,23 @@ from functools import cached_property
 from glob import escape
 from pathlib import Path
 
-from malachi_model.checker.conform.diagnosis import diagnosed
+from malachi_model.checker.conform import known_failures, mismatches
+from malachi_model.checker.conform.diagnosis import diagnose
 from malachi_model.checker.conform.exhaustive import Exhaustive
 from malachi_model.checker.conform.hashes import explains
-from malachi_model.checker.conform.known_failures import Known, Mistake, Mistakes, Weighed, key_of
+from malachi_model.checker.conform.known_failures import CheckedResult, Mistakes, SharedDefect
 from malachi_model.checker.conform.messages import LEVELS
-from malachi_model.checker.conform.mismatches import (
-    OUTCOMES,
-    Finding,
-    Outcome,
-    difference_in_words,
-    sentence,
-    suffering_of,
-)
-from malachi_model.checker.conform.probes import Probed
+from malachi_model.checker.conform.mismatches import OUTCOMES, CallMismatch, Outcome
+from malachi_model.checker.conform.probes import ProbeResults
 from malachi_model.checker.conform.scenarios import profiles_of, shipped_named, shipped_names
-from malachi_model.checker.conform.suite_run import WALK, Failure
+from malachi_model.checker.conform.suite_run import WALK, ShrunkFailure
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.support.exits import Exit, worst
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.spec.clauses import sentence_of
 
 
-def claimed(
+def run_claim(
     shown: Iterable[tuple[str | None, Sequence[str]]],
     seen: Collection[str],
     *,
@@ -49,10 +43,10 @@ def claimed(
     holds the ids of the scenarios that were played.
     """
     levels = list(shown)
-    said = claim_of(levels)
+    said = format_claim(levels)
     if not is_whole:
         return f"partial ({said} of what was played)"
-    names = {profile for profile, height in heights(levels).items() if height >= 0}
+    names = {profile for profile, height in highest_levels(levels).items() if height >= 0}
     whole = {
         name
         for name in shipped_names()
@@ -64,12 +58,12 @@ def claimed(
     return f"{said} (of a selection: {len(played)} of the {len(whole)} scenarios that ship)"
 
 
-def claim_of(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
+def format_claim(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
     """Format the level that each profile (group of scenarios) passed, such as `L1 core`.
 
     `shown` holds the level that each scenario passed, with the scenario's profiles.
     """
-    reached = heights(shown)
+    reached = highest_levels(shown)
     said = []
     for height in range(len(LEVELS) - 1, -1, -1):
         names = [one for one in PROFILES if reached.get(one) == height]
@@ -84,7 +78,7 @@ REACHED = re.compile(r"(L\d) ([a-z+]+)")
 
 
 def claim_in_words(claim: str) -> str:
-    """Reword a result of `claimed` for people: `L2 core+plan` becomes `L2 in core, plan`.
+    """Reword a result of `run_claim` for people: `L2 core+plan` becomes `L2 in core, plan`.
 
     It takes a string because stored reports have only that. An unknown form is returned unchanged.
     """
@@ -98,7 +92,7 @@ def claim_in_words(claim: str) -> str:
     return REACHED.sub(lambda each: f"{each[1]} in {each[2].replace('+', ', ')}", claim)
 
 
-def heights(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[str, int]:
+def highest_levels(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[str, int]:
     """Map each profile (group of scenarios) to the highest level that all its scenarios passed.
 
     A level is given as its index, or as -1 if a scenario passed no level.
@@ -127,15 +121,15 @@ class Rerun:
         """Return the command line that plays only this scenario."""
         # `--only` takes patterns, and the name of a file may look like one.
         only = ("--only", escape(scenario))
-        return pasted((*PROGRAM, *self.options, *only, *self.adapter))
+        return shell_command((*PROGRAM, *self.options, *only, *self.adapter))
 
 
-def pasted(words: Iterable[str]) -> str:
+def shell_command(words: Iterable[str]) -> str:
     """Join words into a shell command on one line, with unprintable characters escaped."""
-    return " ".join(shlex.quote(each) if each.isprintable() else escaped(each) for each in words)
+    return " ".join(shlex.quote(each) if each.isprintable() else quote_word(each) for each in words)
 
 
-def escaped(word: str) -> str:
+def quote_word(word: str) -> str:
     """Quote a word that has control characters, using the shell's `$'...'` syntax."""
     kept = frozenset(string.printable.encode()) - frozenset(b"\t\n\r\x0b\x0c\\'")
     escapes = (chr(one) if one in kept else f"\\x{one:02x}" for one in os.fsencode(word))
@@ -153,11 +147,11 @@ UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
 
 
 @dataclass(frozen=True, slots=True)
-class Shown:
+class FailingScenario:
     """The result of one scenario in which a failure cause occurs."""
 
-    weighed: Weighed
-    failure: Failure | None = None
+    weighed: CheckedResult
+    failure: ShrunkFailure | None = None
 
     @property
     def id(self) -> str:
@@ -171,28 +165,28 @@ class Shown:
         return len(steps or self.weighed.result.scenario.steps)
 
     @property
-    def is_drawn(self) -> bool:
+    def is_random(self) -> bool:
         """Whether the scenario was generated at random."""
         return self.id.startswith(WALK)
 
 
 @dataclass(frozen=True, slots=True)
-class Group:
+class FailureGroup:
     """All failing scenarios that share one cause."""
 
     title: str
     """A one-sentence description of the cause."""
-    shown: tuple[Shown, ...]
+    shown: tuple[FailingScenario, ...]
     """The scenarios in which the cause occurs, the one with the fewest steps first."""
-    mistake: Mistake | None = None
+    mistake: SharedDefect | None = None
 
     @property
-    def first(self) -> Shown:
+    def first(self) -> FailingScenario:
         """The failing scenario with the fewest steps."""
         return self.shown[0]
 
     @property
-    def finding(self) -> Finding | None:
+    def finding(self) -> CallMismatch | None:
         """The mismatch in the failing scenario with the fewest steps, or None."""
         return None if self.first.failure is None else self.first.failure.finding
 
@@ -231,56 +225,58 @@ class Group:
             yield f"It was known as `{known.signature}`. {MENDED}"
         if self.clause:
             yield f"{self.clause}: {sentence_of(self.clause)}"
-            yield self.cure or suffering_of(self.clause)
+            yield self.cure or mismatches.harm_sentence(self.clause)
         if self.first.weighed.result.note:
             yield self.first.weighed.result.note
-        if finding is not None and not self.title.startswith(said := sentence(finding)):
+        if finding is not None and not self.title.startswith(said := mismatches.summarise(finding)):
             yield f"here: {said}"
         yield from self.crashes
         if finding is not None:
-            yield from map(difference_in_words, finding.places[:PLACES])
+            yield from map(mismatches.difference_in_words, finding.places[:PLACES])
         yield f"See it again: {rerun.of(self.first.id)}"
 
 
-def grouped(weighed: Iterable[Weighed], mistakes: Mistakes) -> tuple[Group, ...]:
+def group_by_cause(
+    weighed: Iterable[CheckedResult], mistakes: Mistakes
+) -> tuple[FailureGroup, ...]:
     """Group the unexpected results by cause, the cause with the most scenarios first."""
-    found: dict[tuple[object, str], list[Shown]] = {}
+    found: dict[tuple[object, str], list[FailingScenario]] = {}
     for each in weighed:
         if not each.is_expected and each.result.outcome not in UNDETERMINED:
             for failure in each.unknown or (None,):
                 entry = None if each.known is None else each.known.key
                 key: object = entry
                 if failure is not None:
-                    cause = key_of(failure.finding)
+                    cause = known_failures.key_of(failure.finding)
                     key = mistakes.get(cause, cause)
-                said = "" if is_plain(each) else each.complaint
-                found.setdefault((key, said), []).append(Shown(each, failure))
+                said = "" if is_ordinary_failure(each) else each.complaint
+                found.setdefault((key, said), []).append(FailingScenario(each, failure))
     groups = []
     for (key, said), several in found.items():
-        several.sort(key=lambda one: (one.steps, one.is_drawn))
+        several.sort(key=lambda one: (one.steps, one.is_random))
         shown = tuple({each.id: each for each in reversed(several)}.values())[::-1]
-        if isinstance(key, Mistake):
+        if isinstance(key, SharedDefect):
             title = f"{key.text} ({said})" if said else key.text
         else:
-            title = titled(shown[0].weighed, shown[0].failure)
-        groups.append(Group(title, shown, key if isinstance(key, Mistake) else None))
+            title = result_title(shown[0].weighed, shown[0].failure)
+        groups.append(FailureGroup(title, shown, key if isinstance(key, SharedDefect) else None))
     return tuple(sorted(groups, key=lambda each: -len(each.shown)))
 
 
-def is_plain(weighed: Weighed) -> bool:
+def is_ordinary_failure(weighed: CheckedResult) -> bool:
     """Return whether a result is an ordinary failure: neither listed as known nor flaky."""
     return weighed.complaint in OUTCOMES and weighed.result.outcome != "flaky"
 
 
-def titled(weighed: Weighed, failure: Failure | None) -> str:
+def result_title(weighed: CheckedResult, failure: ShrunkFailure | None) -> str:
     """Return a one-sentence title for an unexpected result."""
     if failure is None:
         is_known = weighed.known is not None
         return (
             f"{weighed.result.scenario.id} {weighed.complaint}" if is_known else weighed.complaint
         )
-    said = sentence(failure.finding)
-    return said if is_plain(weighed) else f"{said} ({weighed.complaint})"
+    said = mismatches.summarise(failure.finding)
+    return said if is_ordinary_failure(weighed) else f"{said} ({weighed.complaint})"
 
 
 @dataclass(frozen=True)
@@ -292,7 +288,7 @@ class Summary:
     """The conformance level at which the run was checked."""
     rerun: Rerun
     """The command line that plays one of the scenarios again."""
-    weighed: tuple[Weighed, ...]
+    weighed: tuple[CheckedResult, ...]
     is_whole: bool = True
     """Whether the run finished; False if it was interrupted."""
     left_out: tuple[str, ...] = ()
@@ -309,11 +305,11 @@ class Summary:
     """The options that match no scenario, such as `--only roll-typo`."""
     repairs: tuple[str, ...] = ()
     """The repairs that the user required of the broker."""
-    probed: Probed | None = None
+    probed: ProbeResults | None = None
     """The results of the scenarios that detect repairs; None if the run reports no holes."""
-    hashes: tuple[Mistake, ...] = ()
+    hashes: tuple[SharedDefect, ...] = ()
     """The defects found if the broker declares Erlang's `phash2` but uses another hash."""
-    listed: tuple[Known, ...] = ()
+    listed: tuple[known_failures.KnownFailure, ...] = ()
     """The entries of the user's list of known failures."""
 
     @cached_property
@@ -322,20 +318,20 @@ class Summary:
         level = next(each for each in LEVELS if each == self.level)
         findings = [failure.finding for each in self.weighed for failure in each.result.failures]
         hashed = {e.key: hash_ for hash_ in self.hashes for e in findings if explains(hash_, e)}
-        return {**diagnosed((each.result for each in self.weighed), level), **hashed}
+        return {**diagnose((each.result for each in self.weighed), level), **hashed}
 
     @cached_property
-    def causes(self) -> tuple[Group, ...]:
+    def causes(self) -> tuple[FailureGroup, ...]:
         """The unexpected failures, grouped by cause. All reports begin with them."""
-        return grouped(self.weighed, self.mistakes)
+        return group_by_cause(self.weighed, self.mistakes)
 
     @property
-    def failed(self) -> tuple[Weighed, ...]:
+    def failed(self) -> tuple[CheckedResult, ...]:
         """The results that make the run fail."""
         return tuple(each for each in self.weighed if exit_of(each) is Exit.BROKEN)
 
     @property
-    def untested(self) -> tuple[Weighed, ...]:
+    def untested(self) -> tuple[CheckedResult, ...]:
         """The results that are undecided, because the adapter lacks what they need."""
         return tuple(each for each in self.weighed if exit_of(each) is Exit.UNDETERMINED)
 
@@ -361,7 +357,7 @@ class Summary:
         results = [each.result for each in self.weighed]
         shown = ((each.level, each.lacks or each.scenario.spoken_for) for each in results)
         seen = {*self.left_out, *(each.scenario.id for each in results)}
-        return claimed(shown, seen, is_whole=self.is_whole)
+        return run_claim(shown, seen, is_whole=self.is_whole)
 
     @property
     def reached(self) -> str:
@@ -433,19 +429,19 @@ def causes_line(summary: Summary) -> str:
     return f"{said}, with the same cause" if failures > 1 else said
 
 
-def exit_of(weighed: Weighed) -> Exit:
+def exit_of(weighed: CheckedResult) -> Exit:
     """Return the exit code for the result of one scenario."""
     if weighed.is_expected:
         return Exit.OK
     return Exit.UNDETERMINED if weighed.result.outcome in UNDETERMINED else Exit.BROKEN
 
 
-def plain(text: str) -> str:
+def sanitise(text: str) -> str:
     """Escape the unprintable characters in a string, which XML and HTML do not allow."""
     return "\n".join(map(printable, text.split("\n")))
 
 
-def counted_line(summary: Summary) -> str:
+def counts_line(summary: Summary) -> str:
     """Return a line such as `3 scenarios, 40 calls: 2 pass, 1 fail/state, 1 known`."""
     said = ", ".join(f"{count:,} {outcome}" for outcome, count in summary.counts.items())
     known = f", {summary.known:,} known" if summary.known else ""
@@ -469,7 +465,7 @@ def profile_lines(summary: Summary) -> Iterator[str]:
         shown.append((result.level, profiles))
         for profile in profiles:
             counts.setdefault(profile, Counter())[result.outcome] += 1
-    reached = heights(shown)
+    reached = highest_levels(shown)
     for profile in PROFILES:
         if profile in counts:
             found = counts[profile]

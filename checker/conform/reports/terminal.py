@@ -2,19 +2,19 @@
 
 from collections.abc import Iterator, Sequence
 
-from malachi_model.checker.conform.known_failures import Weighed, loose_lines
-from malachi_model.checker.conform.mismatches import Finding
-from malachi_model.checker.conform.phrases import story
+from malachi_model.checker.conform.known_failures import CheckedResult, unscoped_warning
+from malachi_model.checker.conform.mismatches import CallMismatch
+from malachi_model.checker.conform.phrases import step_lines
 from malachi_model.checker.conform.reports.open_holes import demand_lines, hole_lines
 from malachi_model.checker.conform.reports.summary import (
     Rerun,
     Summary,
     causes_line,
-    counted_line,
+    counts_line,
     profile_lines,
 )
 from malachi_model.checker.conform.steps import Step
-from malachi_model.checker.conform.suite_run import Result
+from malachi_model.checker.conform.suite_run import ScenarioResult
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import sentence_of
@@ -45,10 +45,10 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
     yield from cause_lines(summary, is_short=is_whole)
     if is_whole:
         for weighed in (*summary.failed, *(summary.untested if is_verbose else ())):
-            yield from told_whole(weighed, summary.rerun)
+            yield from failure_with_rerun(weighed, summary.rerun)
     checked = CHECKED[summary.level]
     yield f"{summary.implementation}, judged at {summary.level} (this level checks {checked})"
-    yield counted_line(summary)
+    yield counts_line(summary)
     yield from (f"  {line}" for line in profile_lines(summary))
     yield from (f"{line} (-v lists the scenarios)" for line in unsupported_lines(summary))
     for one, line in zip(summary.exhausted, summary.scopes, strict=True):
@@ -64,7 +64,7 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
             f"{counted(tamed, 'scenario')} ran without the inputs that cannot occur in production"
             " (--profile defensive includes them)"
         )
-    yield from loose_lines(summary.listed)
+    yield from unscoped_warning(summary.listed)
     if summary.interruption:
         yield summary.interruption
     if summary.probed is not None:
@@ -97,7 +97,7 @@ def unsupported_lines(summary: Summary) -> Iterator[str]:
     """Yield lines that count the unsupported and the inconclusive scenarios, with reasons."""
     results = [each.result for each in summary.weighed if each.result.outcome == "unsupported"]
     if results:
-        number, lacking = len(results), lacking_of(results)
+        number, lacking = len(results), missing_calls_phrase(results)
         yield f"{number:,} unsupported, as the adapter lacks {lacking}"
     if number := summary.counts.get("inconclusive", 0):
         yield f"{number:,} inconclusive, as no call was made"
@@ -108,7 +108,7 @@ def untested_lines(summary: Summary) -> tuple[str, ...]:
     return (*unsupported_lines(summary), *summary.gaps)
 
 
-def lacking_of(results: list[Result]) -> str:
+def missing_calls_phrase(results: list[ScenarioResult]) -> str:
     """Return a phrase that names the calls that the adapter lacks for these scenarios.
 
     If there are many, it names their profiles (groups of calls).
@@ -122,13 +122,13 @@ def lacking_of(results: list[Result]) -> str:
     return f"{len(calls)} calls of {', '.join(one for one in PROFILES if one in names)}"
 
 
-def told_whole(weighed: Weighed, rerun: Rerun) -> Iterator[str]:
+def failure_with_rerun(weighed: CheckedResult, rerun: Rerun) -> Iterator[str]:
     """Yield the description of an unexpected result, and the command to reproduce it."""
-    yield from told(weighed)
+    yield from failure_lines(weighed)
     yield f"  See it again: {rerun.of(weighed.result.scenario.id)}"
 
 
-def told(weighed: Weighed) -> Iterator[str]:
+def failure_lines(weighed: CheckedResult) -> Iterator[str]:
     """Yield the description of an unexpected result, line by line."""
     result = weighed.result
     yield f"{result.scenario.id}: {weighed.complaint}"
@@ -136,12 +136,15 @@ def told(weighed: Weighed) -> Iterator[str]:
         yield f"  {result.note}"
     if result.finding is not None:
         yield from (f"  {line}" for line in result.finding.lines())
-        yield from (f"  {line}" for line in meant(result.scenario.clauses, result.finding.clause))
-        yield from (f"  {line}" for line in story_of(result.finding, result.steps))
+        yield from (
+            f"  {line}" for line in tested_clauses(result.scenario.clauses, result.finding.clause)
+        )
+        yield from (f"  {line}" for line in failing_run_lines(result.finding, result.steps))
     for each in result.behind:
         yield "  and without the steps that failed:"
         yield from (
-            f"  {line}" for line in (*each.finding.lines(), *story_of(each.finding, each.steps))
+            f"  {line}"
+            for line in (*each.finding.lines(), *failing_run_lines(each.finding, each.steps))
         )
     if result.complaints:
         yield "  it last wrote on standard error:"
@@ -163,12 +166,12 @@ def last_lines(written: bytes) -> tuple[str, ...]:
     return tuple(line.rstrip("\r") for line in lines) if kept else ()
 
 
-def meant(clauses: Sequence[str], found: str) -> Iterator[str]:
+def tested_clauses(clauses: Sequence[str], found: str) -> Iterator[str]:
     """Yield the clauses that a scenario tests, if the violated clause is not among them."""
     if found and found not in clauses:
         yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in clauses)
 
 
-def story_of(finding: Finding, steps: Sequence[Step]) -> Iterator[str]:
+def failing_run_lines(finding: CallMismatch, steps: Sequence[Step]) -> Iterator[str]:
     """Yield a line for each step of a failing run, with the failing step marked."""
-    return story(steps, finding.replies, finding.step)
+    return step_lines(steps, finding.replies, finding.step)

@@ -70,7 +70,7 @@ class Effects(Protocol):
         """Look up a storage policy."""
 
 
-class Passing:
+class Forwarder:
     """Forwards a call's commands, appends and reads to `effects`, or to a given replacement."""
 
     def __init__(self, effects: Effects, **functions: Callable[..., Any]) -> None:
@@ -79,26 +79,26 @@ class Passing:
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
         """Send a command to the control plane, and return the new view and the reply."""
-        found: tuple[View, CommandReply] = self._of("command")(view, command)
+        found: tuple[View, CommandReply] = self._handler_for("command")(view, command)
         return found
 
     def replicate(self, dispatch: Dispatch) -> ReplicateReply:
         """Send a batch to its primary."""
-        found: ReplicateReply = self._of("replicate")(dispatch)
+        found: ReplicateReply = self._handler_for("replicate")(dispatch)
         return found
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
         """Read records from a broker's log of a segment."""
-        found: ReadReply = self._of("read")(broker, segment_id, offset, max_records)
+        found: ReadReply = self._handler_for("read")(broker, segment_id, offset, max_records)
         return found
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
         """Look up a storage policy."""
         return self.effects.policy(name)
 
-    def _of(self, kind: Kind) -> Callable[..., Any]:
+    def _handler_for(self, kind: Kind) -> Callable[..., Any]:
         return self._functions.get(kind) or getattr(self.effects, kind)
 
 
@@ -174,7 +174,7 @@ class Call:
     def answer(self, front: Frontend, args: Arguments, effects: Effects) -> Any:  # noqa: ANN401
         """Call the reference function, and return its raw result."""
         known, given = {**self.later, **args} if self.later else args, {}
-        for name, told in self._told:
+        for name, told in self._message_names:
             given[name] = known[told]
         for name, kind in self.reached:
             given[name] = getattr(effects, kind)
@@ -192,10 +192,10 @@ class Call:
         reached = {name: getattr(effects, kind) for name, kind in self.reached}
         rest = {
             name: args.get(told, self.later[told])
-            for name, told in self._told
+            for name, told in self._message_names
             if told in self.later
         }
-        told = [(name, told) for name, told in self._told if told not in self.later]
+        told = [(name, told) for name, told in self._message_names if told not in self.later]
         own = [name for name, kind in self.reached if kind in self.effects[:1]]
         names = [*(name for name, _ in told), *own]
 
@@ -215,7 +215,7 @@ class Call:
         return get_type_hints(self.function)
 
     @cached_property
-    def _told(self) -> tuple[tuple[str, str], ...]:
+    def _message_names(self) -> tuple[tuple[str, str], ...]:
         """Each parameter that is not a callback, paired with its name in conformance messages."""
         return tuple(
             (each, SHORT.get(each, each)) for each in self._parameters if each not in EFFECTS
@@ -258,7 +258,7 @@ OPTIONS = tuple(each.name for each in fields(Options) if not each.name.endswith(
 """The names of a frontend's options, without the hash functions, which are never sent."""
 
 
-def opened_with(options: Options) -> dict[str, Any]:
+def plain_options(options: Options) -> dict[str, Any]:
     """Return a frontend's options as a dictionary, without those that are functions."""
     return {name: getattr(options, name) for name in OPTIONS}
 

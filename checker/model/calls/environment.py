@@ -1,8 +1,8 @@
 """Simulates the control plane, the stores and the policies with which a frontend talks.
 
-A request that a call sends to them is called an effect. Their state is an immutable `World`. A call
-runs in an `Environment`, which updates the world for each request, injects faults, and records each
-request with its answer.
+A request that a call sends to them is called an effect. Their state is an immutable `Backend`. A
+call runs in an `Environment`, which updates the world for each request, injects faults, and records
+each request with its answer.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -12,9 +12,9 @@ from types import MappingProxyType
 from typing import Any, Literal, NamedTuple, get_args
 
 from malachi_model.checker.model.calls.calls import Kind
-from malachi_model.checker.model.calls.repairs import decided
+from malachi_model.checker.model.calls.repairs import decide_command
 from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.calls.wire_codecs import Codec, bare, record_of, single, variant
+from malachi_model.checker.model.calls.wire_codecs import Codec, bare, record_of, single, union_of
 from malachi_model.checker.model.calls.wire_values import (
     BOOK,
     LoggedView,
@@ -131,7 +131,7 @@ ANSWERS: Mapping[Kind, Codec[Any]] = MappingProxyType(
         "command": record_of(
             CommandAnswer,
             reply=codec_of(CommandReply),
-            view=variant(
+            view=union_of(
                 bare("keep", "keep"), bare("apply", "apply"), single("set", Installed, "view", view)
             ),
         ),
@@ -146,7 +146,7 @@ BOOK.update({f"Answer.{kind}": codec.schema for kind, codec in ANSWERS.items()})
 Answer = CommandAnswer | ReplicateReply | ReadReply | TopicPolicy | None
 
 
-def replicating(dispatch: Dispatch) -> ReplicateEffect:
+def as_effect(dispatch: Dispatch) -> ReplicateEffect:
     """Convert a planned batch to the request that asks its primary to append it."""
     return ReplicateEffect(
         dispatch.primary,
@@ -168,7 +168,7 @@ Held = Map[Broker, Log]
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class Injected:
     """An injected fault: it overrides the answer to a command, batch or read that a call sends."""
 
     kind: Kind
@@ -194,14 +194,14 @@ class Fault:
         return self.at in {None, number} and self.tag in {None, tag}
 
 
-class Script:
+class FaultSchedule:
     """Decides which injected fault applies to each request that a call makes, in order."""
 
-    def __init__(self, faults: Collection[Fault]) -> None:
+    def __init__(self, faults: Collection[Injected]) -> None:
         self._faults = faults
         self._counts: dict[Kind, int] = {}
 
-    def next(self, kind: Kind, effect: Effect) -> Fault | None:
+    def next(self, kind: Kind, effect: Effect) -> Injected | None:
         """Return the fault to inject into the call's next request of this kind, or None."""
         if not self._faults:
             return None
@@ -212,21 +212,21 @@ class Script:
         return next(hit, None)
 
 
-class Told(NamedTuple):
+class CommandLink(NamedTuple):
     """A node in the linked list of the commands that changed the control plane."""
 
-    before: "Told | None"
+    before: "CommandLink | None"
     command: Command
     now: Millis | None
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class Backend:
     """The immutable state that all frontends share: control plane, stores and policies."""
 
     mode: Mode
     authority: View
-    told: Told | None = None
+    told: CommandLink | None = None
     """The commands that changed the control plane, latest first."""
     logs: Map[SegmentId, Log] = Map()
     """The primary's log of each segment.
@@ -240,7 +240,7 @@ class World:
     """The names of the repairs that change how the control plane and the views apply a command."""
 
     @property
-    def logged(self) -> LoggedView:
+    def as_log(self) -> LoggedView:
         """The control plane's state, given as the log of commands that builds it."""
         found, told = [], self.told
         while told is not None:
@@ -249,42 +249,44 @@ class World:
         return LoggedView(self.authority.ring, tuple(reversed(found)))
 
 
-def world_of(
+def new_backend(
     mode: Mode,
     tokens: Iterable[tuple[VnodeId, int]] | None = None,
     policies: Map[PolicyName, TopicPolicy] = Map(),
-) -> World:
+) -> Backend:
     """Return an empty control plane and empty stores.
 
     A single vnode owns everything, unless `tokens` lists vnodes.
     """
     view = vnodes.single() if tokens is None else vnodes.sharded(tokens)
-    return World(mode, view, policies=policies)
+    return Backend(mode, view, policies=policies)
 
 
-def world_at(world: World, view: View, commands: Iterable[tuple[Command, Millis | None]]) -> World:
+def world_at(
+    world: Backend, view: View, commands: Iterable[tuple[Command, Millis | None]]
+) -> Backend:
     """Return the simulated environment with `view` as the state of its control plane.
 
     `commands` are the commands that produced that state.
     """
     told = None
     for command, now in commands:
-        told = Told(told, command, now)
+        told = CommandLink(told, command, now)
     return replace(world, authority=view, told=told)
 
 
-class Settled(NamedTuple):
+class Performed(NamedTuple):
     """The result of one request: the new control plane and stores, the answer, and the new view."""
 
-    world: World
+    world: Backend
     answer: Answer
     view: View | None = None
     """The caller's new view; None if the request is not a command."""
 
 
-def settle(
-    world: World, effect: Effect, fault: Fault | None, view: View, now: Millis | None
-) -> Settled:
+def perform(
+    world: Backend, effect: Effect, fault: Injected | None, view: View, now: Millis | None
+) -> Performed:
     """Apply a frontend's request to the control plane or a store, and return the result.
 
     `fault`, if given, overrides the answer.
@@ -294,27 +296,29 @@ def settle(
             if fault is None:
                 return _submit(world, command, view, now)
             # Whether the command took, and whether a view comes back, is the fault's to say.
-            after = _unanswered(world, command, now) if fault.is_applied else world
+            after = _apply_unanswered(world, command, now) if fault.is_applied else world
             if fault.authority is not None:
                 after = replace(after, authority=fault.authority)
-            answer = CommandAnswer(told_by(fault), fault.view)
-            return Settled(after, answer, came(fault.view, view, command, now, world.repairs))
+            answer = CommandAnswer(injected_answer(fault), fault.view)
+            return Performed(
+                after, answer, next_view(fault.view, view, command, now, world.repairs)
+            )
         case ReplicateEffect():
             return _replicate(world, effect, fault)
         case ReadEffect():
             log = log_at(world, effect.segment, effect.primary)
             found = Eof() if log is None else store.read(log, effect.offset, effect.max)
-            return Settled(world, found if fault is None else told_by(fault))
+            return Performed(world, found if fault is None else injected_answer(fault))
         case PolicyEffect(name):
-            return Settled(world, world.policies.get(name))
+            return Performed(world, world.policies.get(name))
 
 
-def told_by(fault: Fault) -> Any:  # noqa: ANN401 # a reply to an effect of its kind
+def injected_answer(fault: Injected) -> Any:  # noqa: ANN401 # a reply to an effect of its kind
     """Return the answer that a fault injects."""
     return fault.answer
 
 
-def came(
+def next_view(
     coming: Coming, view: View, command: Command, now: Millis | None, repairs: Collection[str] = ()
 ) -> View:
     """Return the view of a command's sender after the reply has arrived."""
@@ -323,86 +327,88 @@ def came(
             found: View = newest
             return found
         case "apply":
-            return decided(repairs, partial(vnodes.command, now=now), view, command)[0]
+            return decide_command(repairs, partial(vnodes.command, now=now), view, command)[0]
         case "keep":
             return view
 
 
-def _submit(world: World, command: Command, view: View, now: Millis | None) -> Settled:
+def _submit(world: Backend, command: Command, view: View, now: Millis | None) -> Performed:
     if world.repairs:
         return _submit_repaired(world, command, view, now)
     match world.mode:
         case "memory":
             view, reply = commanding.in_memory(view, command, now)
-            return Settled(world, CommandAnswer(reply, "apply"), view)
+            return Performed(world, CommandAnswer(reply, "apply"), view)
         case "authoritative":
             authority, view, reply = commanding.authoritative(world.authority, view, command, now)
-            after = commanded(world, authority, command, now)
-            return Settled(after, CommandAnswer(reply, Installed(authority)), view)
+            after = with_plane(world, authority, command, now)
+            return Performed(after, CommandAnswer(reply, Installed(authority)), view)
         case "raft":
             authority, view, reply = commanding.raft(world.authority, view, command, now)
-            after = commanded(world, authority, command, now)
-            return Settled(after, CommandAnswer(reply, "apply"), view)
+            after = with_plane(world, authority, command, now)
+            return Performed(after, CommandAnswer(reply, "apply"), view)
 
 
-def _submit_repaired(world: World, command: Command, view: View, now: Millis | None) -> Settled:
-    own, reply = _decided(world, view, command, now)
+def _submit_repaired(world: Backend, command: Command, view: View, now: Millis | None) -> Performed:
+    own, reply = _decide(world, view, command, now)
     if world.mode == "memory":
-        return Settled(world, CommandAnswer(reply, "apply"), own)
-    authority, reply = _decided(world, world.authority, command, now)
-    after = commanded(world, authority, command, now)
+        return Performed(world, CommandAnswer(reply, "apply"), own)
+    authority, reply = _decide(world, world.authority, command, now)
+    after = with_plane(world, authority, command, now)
     if world.mode == "raft":
-        return Settled(after, CommandAnswer(reply, "apply"), own)
-    return Settled(after, CommandAnswer(reply, Installed(authority)), authority)
+        return Performed(after, CommandAnswer(reply, "apply"), own)
+    return Performed(after, CommandAnswer(reply, Installed(authority)), authority)
 
 
-def _decided(
-    world: World, view: View, command: Command, now: Millis | None
+def _decide(
+    world: Backend, view: View, command: Command, now: Millis | None
 ) -> tuple[View, CommandReply]:
     send = vnodes.submit if world.mode == "raft" else vnodes.command
-    return decided(world.repairs, partial(send, now=now), view, command)
+    return decide_command(world.repairs, partial(send, now=now), view, command)
 
 
-def _unanswered(world: World, command: Command, now: Millis | None) -> World:
+def _apply_unanswered(world: Backend, command: Command, now: Millis | None) -> Backend:
     """Return the environment after the control plane applies a command whose reply is lost.
 
     The shared control plane applies it even in the mode `memory`, in which a command otherwise
     changes only the sender's view.
     """
-    authority, _ = _decided(world, world.authority, command, now)
-    return commanded(world, authority, command, now)
+    authority, _ = _decide(world, world.authority, command, now)
+    return with_plane(world, authority, command, now)
 
 
-def commanded(world: World, authority: View, command: Command, now: Millis | None) -> World:
+def with_plane(world: Backend, authority: View, command: Command, now: Millis | None) -> Backend:
     """Return the environment with `authority` as the control plane's new state.
 
     If that state changed, the command is added to the list of applied commands.
     """
     if authority is world.authority:
         return world
-    told = Told(world.told, command, now)
-    return World(
+    told = CommandLink(world.told, command, now)
+    return Backend(
         world.mode, authority, told, world.logs, world.policies, world.copies, world.repairs
     )
 
 
-def tell(world: World, command: Command, now: Millis | None = None) -> tuple[World, CommandReply]:
+def tell(
+    world: Backend, command: Command, now: Millis | None = None
+) -> tuple[Backend, CommandReply]:
     """Apply a third party's command to the control plane; return the new state and reply.
 
     `BeginMigration` and `EndMigration` are sent to the vnode that owns their topic.
     """
     if not isinstance(command, BeginMigration | EndMigration):
         send = partial(vnodes.command, now=now)
-        authority, reply = decided(world.repairs, send, world.authority, command)
-        return commanded(world, authority, command, now), reply
+        authority, reply = decide_command(world.repairs, send, world.authority, command)
+        return with_plane(world, authority, command, now), reply
     owner = vnodes.route(world.authority, command.topic)
     if owner is None:
         return world, NoVnode()
     authority, reply = vnodes.submit_to(world.authority, owner, command)
-    return commanded(world, authority, command, now), reply
+    return with_plane(world, authority, command, now), reply
 
 
-def _replicate(world: World, effect: ReplicateEffect, fault: Fault | None) -> Settled:
+def _replicate(world: Backend, effect: ReplicateEffect, fault: Injected | None) -> Performed:
     segment_id, base, records = effect.segment, effect.base_offset, effect.records
     reached = None if fault is None else fault.followers
     if reached is None and segment_id not in world.copies:
@@ -412,11 +418,11 @@ def _replicate(world: World, effect: ReplicateEffect, fault: Fault | None) -> Se
             world, segment_id, effect.replica_set, base, records, reached
         )
     if fault is None or reached is not None:
-        return Settled(after, reply)
-    return Settled(after if fault.is_applied else world, told_by(fault))
+        return Performed(after, reply)
+    return Performed(after if fault.is_applied else world, injected_answer(fault))
 
 
-def with_log(world: World, segment_id: SegmentId, log: Log) -> World:
+def with_log(world: Backend, segment_id: SegmentId, log: Log) -> Backend:
     """Return the simulated environment with a segment's log replaced.
 
     If the replicas are tracked separately, this is the primary's log. A follower then catches up if
@@ -433,19 +439,19 @@ def with_log(world: World, segment_id: SegmentId, log: Log) -> World:
             elif is_behind:
                 held = held.set(broker, replace(one, records=log.records))
         copies = copies.set(segment_id, held)
-    return World(
+    return Backend(
         world.mode, world.authority, world.told, logs, world.policies, copies, world.repairs
     )
 
 
 def append_at(
-    world: World,
+    world: Backend,
     segment_id: SegmentId,
     base: Offset,
     records: tuple[Record, ...],
     *,
     is_forced: bool = False,
-) -> tuple[World, ReplicateReply]:
+) -> tuple[Backend, ReplicateReply]:
     """Append a batch to a segment's log; return the new environment and the store's reply.
 
     A fenced log refuses the batch, unless `is_forced` is set.
@@ -458,20 +464,22 @@ def append_at(
     return with_log(world, segment_id, longer), reply
 
 
-def fence_at(world: World, segment_id: SegmentId, base: Offset) -> tuple[World, Offset, ByteSize]:
+def fence_at(
+    world: Backend, segment_id: SegmentId, base: Offset
+) -> tuple[Backend, Offset, ByteSize]:
     """Fence a segment's log; return the new environment, the end offset and the byte size."""
     log, end, size = store.fence(world.logs.get(segment_id) or Log(base))
     return with_log(world, segment_id, log), end, size
 
 
-def drop_at(world: World, segment_id: SegmentId) -> World:
+def drop_at(world: Backend, segment_id: SegmentId) -> Backend:
     """Return the environment with all copies of a segment deleted, including their fences."""
     return replace(
         world, logs=without(world.logs, segment_id), copies=without(world.copies, segment_id)
     )
 
 
-def log_at(world: World, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
+def log_at(world: Backend, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
     """Return a broker's log of a segment (by default the primary's), or None if it has none."""
     held = world.copies.get(segment_id)
     if held is None or broker is None:
@@ -480,13 +488,13 @@ def log_at(world: World, segment_id: SegmentId, broker: Broker | None = None) ->
 
 
 def append_to_replicas(
-    world: World,
+    world: Backend,
     segment_id: SegmentId,
     replica_set: tuple[Broker, ...],
     base: Offset,
     records: tuple[Record, ...],
     reached: frozenset[Broker] | None,
-) -> tuple[World, ReplicateReply]:
+) -> tuple[Backend, ReplicateReply]:
     """Append a batch at the primary, and replicate it to the followers in `reached`.
 
     If `reached` is None, the batch reaches all followers. It is acknowledged if a majority stores
@@ -505,8 +513,8 @@ def append_to_replicas(
 
 
 def fence_replica(
-    world: World, segment_id: SegmentId, broker: Broker, start: Offset
-) -> tuple[World, Offset, ByteSize]:
+    world: Backend, segment_id: SegmentId, broker: Broker, start: Offset
+) -> tuple[Backend, Offset, ByteSize]:
     """Fence one replica of a segment; return the new environment, the copy's end and size."""
     held = copies_of(world, segment_id, (broker,), start)
     log, end, size = store.fence(held.get(broker, Log(start)))
@@ -515,8 +523,8 @@ def fence_replica(
 
 
 def change_replica(
-    world: World, segment_id: SegmentId, broker: Broker, records: Count | tuple[Record, ...]
-) -> World:
+    world: Backend, segment_id: SegmentId, broker: Broker, records: Count | tuple[Record, ...]
+) -> Backend:
     """Truncate one broker's copy to a number of records, or replace its records."""
     start = start_of(world, segment_id)
     held = copies_of(world, segment_id, (broker,), start)
@@ -532,7 +540,7 @@ def change_replica(
 
 
 def copies_of(
-    world: World, segment_id: SegmentId, brokers: tuple[Broker, ...], start: Offset
+    world: Backend, segment_id: SegmentId, brokers: tuple[Broker, ...], start: Offset
 ) -> Held:
     """Return each replica's log of a segment, by broker.
 
@@ -540,42 +548,42 @@ def copies_of(
     """
     if segment_id in world.copies:
         return world.copies[segment_id]
-    segment = listed(world, segment_id)
+    segment = listed_segment(world, segment_id)
     log = world.logs.get(segment_id, Log(start))
     return Map(dict.fromkeys((*(() if segment is None else segment.replica_set), *brokers), log))
 
 
-def with_copies(world: World, segment_id: SegmentId, held: Held, primary: Broker) -> World:
+def with_copies(world: Backend, segment_id: SegmentId, held: Held, primary: Broker) -> Backend:
     """Return the environment with the logs of a segment's replicas replaced by `held`."""
     logs = world.logs.set(segment_id, held[primary]) if primary in held else world.logs
     return replace(world, logs=logs, copies=world.copies.set(segment_id, held))
 
 
-def primary_of(world: World, segment_id: SegmentId, broker: Broker) -> Broker:
+def primary_of(world: Backend, segment_id: SegmentId, broker: Broker) -> Broker:
     """Return the primary that the control plane lists for a segment, or else `broker`."""
-    segment = listed(world, segment_id)
+    segment = listed_segment(world, segment_id)
     return segment.replica_set[0] if segment is not None and segment.replica_set else broker
 
 
-def start_of(world: World, segment_id: SegmentId) -> Offset:
+def start_of(world: Backend, segment_id: SegmentId) -> Offset:
     """Return a segment's start offset, from its log or else from the control plane."""
-    segment, log = listed(world, segment_id), world.logs.get(segment_id)
+    segment, log = listed_segment(world, segment_id), world.logs.get(segment_id)
     if log is not None:
         return log.start
     return Offset(0) if segment is None else segment.start_offset
 
 
-def listed(world: World, segment_id: SegmentId) -> Segment | None:
+def listed_segment(world: Backend, segment_id: SegmentId) -> Segment | None:
     """Return the control plane's entry for a segment, or None."""
     return vnodes.merged(world.authority).segments.get(segment_id)
 
 
-class Exchange(NamedTuple):
+class RoundTrip(NamedTuple):
     """One request that a call made, its answer, and the control plane and stores after it."""
 
     effect: Effect
     answer: Answer
-    world: World
+    world: Backend
     is_true: bool = True
     """Whether the answer came from the control plane or store, and not from an injected fault."""
 
@@ -592,25 +600,25 @@ class Environment:
     """
 
     def __init__(
-        self, world: World, faults: Collection[Fault] = (), now: Millis | None = None
+        self, world: Backend, faults: Collection[Injected] = (), now: Millis | None = None
     ) -> None:
-        self.exchanges: list[Exchange] = []
+        self.exchanges: list[RoundTrip] = []
         self.world = world
         """The state of the control plane and the stores after the call's latest request."""
-        self._script = Script(faults)
+        self._script = FaultSchedule(faults)
         self.now = now
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
         """Send a command to the control plane, and return the new view and the reply."""
-        settled = self.settled("command", CommandEffect(command), view)
+        settled = self.carry_out("command", CommandEffect(command), view)
         assert isinstance(settled.answer, CommandAnswer)
         assert settled.view is not None
         return settled.view, settled.answer.reply
 
     def replicate(self, dispatch: Dispatch) -> ReplicateReply:
         """Send a batch to its primary."""
-        effect = replicating(dispatch)
-        answer = self.settled("replicate", effect, self.world.authority).answer
+        effect = as_effect(dispatch)
+        answer = self.carry_out("replicate", effect, self.world.authority).answer
         assert isinstance(answer, ReplicateReply)
         return answer
 
@@ -619,7 +627,7 @@ class Environment:
     ) -> ReadReply:
         """Read records from a broker's log of a segment."""
         effect = ReadEffect(broker, segment_id, offset, max_records)
-        answer = self.settled("read", effect, self.world.authority).answer
+        answer = self.carry_out("read", effect, self.world.authority).answer
         assert isinstance(answer, ReadReply)
         return answer
 
@@ -627,17 +635,17 @@ class Environment:
         """Look up a storage policy. Unlike other requests, a lookup is not recorded."""
         return self.world.policies.get(name)
 
-    def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
+    def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
         """Carry out a request with any fault injected for it, and record it with its answer."""
         fault = self._script.next(kind, effect)
-        settled = settle(self.world, effect, fault, view, self.now)
+        settled = perform(self.world, effect, fault, view, self.now)
         self.world = settled.world
-        answer = self.heard(kind, effect, settled.answer)
+        answer = self.answer_for_caller(kind, effect, settled.answer)
         is_true = fault is None or fault.followers is not None
-        self.exchanges.append(Exchange(effect, answer, settled.world, is_true))
+        self.exchanges.append(RoundTrip(effect, answer, settled.world, is_true))
         return settled if answer is settled.answer else settled._replace(answer=answer)
 
-    def heard(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
+    def answer_for_caller(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
         """Return the answer that the caller receives. A subclass may substitute another."""
         del kind, effect
         return answer

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from malachi_model.checker.model.calls.calls import CALLS, Arguments, Call
-from malachi_model.checker.model.calls.events import RULE_OF, Event, Functions
+from malachi_model.checker.model.calls.events import RULE_OF, Callbacks, Event
 from malachi_model.checker.model.calls.rules import RangeIds, Rules
 from malachi_model.reference.calling import Commanded, Ends, PendingRead
 from malachi_model.reference.frontend import CommandFun, Frontend
@@ -26,7 +26,7 @@ class OuterEvent(NamedTuple):
 
     | call | arguments | reply |
     | --- | --- | --- |
-    | `authority_command` | `command`; `is_late` if its sender gave up | the control plane's |
+    | `authority_command` | `command`; `is_out_of_time` if the sender quit | the control plane's |
     | `store_append` | `segment`, `base_offset`, `records` | the primary's |
     | `store_force` | the same, past a latch | `Appended` |
     | `store_fence` | `segment`, `start_offset`, `broker`; `is_failover` | `Latch` |
@@ -69,7 +69,7 @@ class Recorder(_Base):
         self.events.append(Event(self.name, call, args, (), OK, before, after))
         return after
 
-    def operate(self, call: str, reply: object = OK, **args: object) -> None:
+    def add_outer(self, call: str, reply: object = OK, **args: object) -> None:
         """Record an `OuterEvent`: an action of a store, the control plane or a coordinator."""
         self.events.append(OuterEvent(call, args, reply, self.name))
 
@@ -79,7 +79,7 @@ class Recorder(_Base):
 
     def install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
         """[RFR-3] Install a snapshot that was read from the control plane into the frontend."""
-        effects = Functions({"command": tell[0]} if tell else {})
+        effects = Callbacks({"command": tell[0]} if tell else {})
         after = self.rules.install(front, read, *([effects.command] if tell else []))
         args = {"read": PendingRead(read) if isinstance(read, View) else read}
         self.events.append(Event(self.name, "refresh", args, (*effects.made,), OK, front, after))
@@ -93,7 +93,7 @@ class Recorder(_Base):
 
     def reshape(self, front: Frontend, parents: RangeIds, tell: CommandFun) -> Commanded:
         """[RNG-14] Split one parent range, or merge two."""
-        effects = Functions({"command": tell})
+        effects = Callbacks({"command": tell})
         after, reply = self.rules.reshape(front, parents, effects.command)
         call = CALLS["split_range" if len(parents) == 1 else "merge_ranges"]
         args = dict(zip(call.arguments, parents, strict=True))
@@ -118,11 +118,11 @@ class Recorder(_Base):
     def command_as_other(self, view: View, command: Command) -> tuple[View, Any]:
         """Apply and record a third party's command; return the new control plane and the reply."""
         after, reply = self.rules.command(view, command)
-        self.operate("authority_command", reply, command=command)
+        self.add_outer("authority_command", reply, command=command)
         return after, reply
 
 
-def _recording(call: Call, rule: str) -> Callable[..., Any]:
+def _recording_method(call: Call, rule: str) -> Callable[..., Any]:
     """Build the method of `Recorder` that makes one call and records its event.
 
     The method takes the same arguments as the reference's function.
@@ -134,7 +134,7 @@ def _recording(call: Call, rule: str) -> Callable[..., Any]:
         args, function = dict(zip(names, given)), getattr(self.rules, rule)  # noqa: B905 # hot
         if kinds:
             served = dict(zip(kinds, given[len(names) :]))  # noqa: B905 # the last is optional
-            effects = Functions(served)
+            effects = Callbacks(served)
             answer = function(front, *args.values(), *[getattr(effects, each) for each in served])
             made = (*effects.made,)
         else:
@@ -147,4 +147,4 @@ def _recording(call: Call, rule: str) -> Callable[..., Any]:
 
 
 for _name, _rule in RULE_OF.items():
-    setattr(Recorder, _rule, _recording(CALLS[_name], _rule))
+    setattr(Recorder, _rule, _recording_method(CALLS[_name], _rule))

@@ -15,7 +15,7 @@ from malachi_model.checker.model.calls.calls import (
     Call,
     Effects,
     Kind,
-    opened_with,
+    plain_options,
 )
 from malachi_model.checker.model.calls.rules import Function, Rules
 from malachi_model.reference.frontend import Frontend, no_policy
@@ -32,7 +32,7 @@ The call `open` is made through `Rules.reopen`.
 """
 
 
-class Effected(NamedTuple):
+class EffectDone(NamedTuple):
     """One request that a call made (a command, batch, read or policy lookup), with its answer."""
 
     kind: Kind
@@ -48,18 +48,18 @@ class Event(NamedTuple):
     frontend: str
     call: str
     args: Arguments
-    effects: tuple[Effected, ...]
+    effects: tuple[EffectDone, ...]
     reply: Any
     before: Frontend
     after: Frontend
 
 
-class Functions:
+class Callbacks:
     """Answers a call's commands, appends and reads with given callbacks, and logs them."""
 
     def __init__(self, functions: Mapping[Kind, Function]) -> None:
         self._functions = functions
-        self.made: list[Effected] = []
+        self.made: list[EffectDone] = []
 
     def has(self, kind: Kind) -> bool:
         """Return whether a callback was given for this kind of request."""
@@ -67,28 +67,28 @@ class Functions:
 
     def command(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
         """Send a command to the control plane."""
-        return self._make("command", asked)
+        return self._call_and_log("command", asked)
 
     def replicate(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
         """Send a batch to its primary."""
-        return self._make("replicate", asked)
+        return self._call_and_log("replicate", asked)
 
     def read(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
         """Read from a store."""
-        return self._make("read", asked)
+        return self._call_and_log("read", asked)
 
     def policy(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
         """Look up a storage policy."""
-        return self._make("policy", asked)
+        return self._call_and_log("policy", asked)
 
-    def _make(self, kind: Kind, asked: tuple[object, ...]) -> object:
+    def _call_and_log(self, kind: Kind, asked: tuple[object, ...]) -> object:
         function: Function = self._functions.get(kind, no_policy)
         answer = function(*asked)
-        self.made.append(Effected(kind, asked, answer))
+        self.made.append(EffectDone(kind, asked, answer))
         return answer
 
 
-Make = Callable[[Call, Frontend, Arguments, Functions], Answered]
+Make = Callable[[Call, Frontend, Arguments, Callbacks], Answered]
 """A function that makes one call, and returns the new frontend and the reply."""
 
 
@@ -102,8 +102,8 @@ def run(rules: Rules, made: Call, front: Frontend, args: Arguments, effects: Eff
     return made.sort(front, getattr(rules, RULE_OF[made.name])(front, *given))
 
 
-def call(
-    make: Make, frontend: str, made: Call, front: Frontend, args: Arguments, effects: Functions
+def call_as_event(
+    make: Make, frontend: str, made: Call, front: Frontend, args: Arguments, effects: Callbacks
 ) -> Event:
     """Make a call of a frontend with the function `make`, and return its `Event`."""
     after, reply = make(made, front, args, effects)
@@ -114,24 +114,24 @@ def routed(rules: Rules, make: Make) -> Rules:
     """Return a copy of `rules` in which every function of a frontend goes through `make`."""
 
     def reopen(front: Frontend, view: View) -> Frontend:
-        args = {**opened_with(front.options), "view": view}
-        return make(CALLS["open"], front, args, Functions({}))[0]
+        args = {**plain_options(front.options), "view": view}
+        return make(CALLS["open"], front, args, Callbacks({}))[0]
 
     changed: dict[str, Any] = {rule: _as_rule(CALLS[name], make) for name, rule in RULE_OF.items()}
     return replace(rules, reopen=reopen, **changed)
 
 
-def observed(rules: Rules, listener: Callable[[Event], None]) -> Rules:
+def observed_rules(rules: Rules, listener: Callable[[Event], None]) -> Rules:
     """Wrap rules so that each call also passes its `Event` to a listener.
 
     The rules do not know which frontend is called, so the events do not name it.
     """
 
-    def plain(made: Call, front: Frontend, args: Arguments, effects: Functions) -> Answered:
+    def plain(made: Call, front: Frontend, args: Arguments, effects: Callbacks) -> Answered:
         return run(rules, made, front, args, effects)
 
-    def make(made: Call, front: Frontend, args: Arguments, effects: Functions) -> Answered:
-        event = call(plain, "", made, front, args, effects)
+    def make(made: Call, front: Frontend, args: Arguments, effects: Callbacks) -> Answered:
+        event = call_as_event(plain, "", made, front, args, effects)
         listener(event)
         return event.after, event.reply
 
@@ -140,14 +140,14 @@ def observed(rules: Rules, listener: Callable[[Event], None]) -> Rules:
 
 def _as_rule(made: Call, make: Make) -> Function:
     """Return a replacement for a call's reference function, which forwards to `make`."""
-    names, kinds, none = tuple(made.arguments), [kind for _, kind in made.reached], Functions({})
+    names, kinds, none = tuple(made.arguments), [kind for _, kind in made.reached], Callbacks({})
     listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]
 
     def rule(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
         args = dict(zip(names, given, strict=False))
         for name in listed:
             args[name] = tuple(args[name])
-        effects = Functions(dict(zip(kinds, given[len(names) :], strict=False))) if kinds else none
+        effects = Callbacks(dict(zip(kinds, given[len(names) :], strict=False))) if kinds else none
         return made.unsort(*make(made, front, args, effects))
 
     return rule

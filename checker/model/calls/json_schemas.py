@@ -20,7 +20,7 @@ def array(item: Schema) -> Schema:
     return {"type": "array", "items": item}
 
 
-def row(*items: Schema) -> Schema:
+def fixed_array(*items: Schema) -> Schema:
     """Return the schema of a list of fixed length, with one item for each given schema."""
     return {"type": "array", "prefixItems": list(items), "items": False, "minItems": len(items)}
 
@@ -40,7 +40,7 @@ def line(fields: Mapping[str, Schema], **optional: Schema) -> Schema:
     return {**record(fields, **optional), "additionalProperties": True}
 
 
-def by_name(value: Schema) -> Schema:
+def string_map(value: Schema) -> Schema:
     """Return the schema of an object with arbitrary keys, whose values all fit `value`."""
     return {"type": "object", "additionalProperties": value}
 

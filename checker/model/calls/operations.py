@@ -13,8 +13,8 @@ from malachi_model.checker.model.calls.calls import (
     Arguments,
     Call,
     Effects,
+    Forwarder,
     Kind,
-    Passing,
     Profile,
     Run,
 )
@@ -45,7 +45,7 @@ GroupsRun = Callable[[Frontend, Any, Effects], Answered]
 
 
 @dataclass(frozen=True, slots=True)
-class Grouped:
+class CallGroups:
     """Describes how a call splits into independent groups, which may be handled in any order.
 
     For example, a produce call has one group of records for each range.
@@ -66,7 +66,7 @@ class Grouped:
     """
 
 
-def route(front: Frontend, args: Arguments) -> Groups | Refusal:
+def group_by_range(front: Frontend, args: Arguments) -> Groups | Refusal:
     """Group the records of a produce call by the range that their keys belong to."""
     return producing.route(front, args["topic"], args["records"])
 
@@ -79,7 +79,7 @@ def produce_groups(front: Frontend, groups: Groups, effects: Effects) -> Answere
     return front, in_range_order(reply)
 
 
-def produce_opened(front: Frontend, groups: Groups, effects: Effects) -> Answered:
+def produce_after_opening(front: Frontend, groups: Groups, effects: Effects) -> Answered:
     """Produce records to several ranges, opening all their segments before sending any batch."""
     answers: dict[Command, tuple[View, CommandReply]] = {}
 
@@ -119,7 +119,7 @@ def in_range_order(reply: object) -> object:
             return reply
 
 
-def by_segment(_front: Frontend, args: Arguments) -> list[tuple[Command, ...]]:
+def group_by_segment(_front: Frontend, args: Arguments) -> list[tuple[Command, ...]]:
     """Group heal commands by segment. If any command is not about a segment, return one group."""
     groups: dict[SegmentId, tuple[Command, ...]] = {}
     for each in args["commands"]:
@@ -142,11 +142,11 @@ def heal_in_order(name: str) -> GroupsRun:
     return run
 
 
-GROUPED: Mapping[str, Grouped] = {
-    "produce": Grouped(route, produce_groups, (produce_opened,)),
-    "produce_plan": Grouped(route, plan_groups),
+GROUPED: Mapping[str, CallGroups] = {
+    "produce": CallGroups(group_by_range, produce_groups, (produce_after_opening,)),
+    "produce_plan": CallGroups(group_by_range, plan_groups),
     **{
-        name: Grouped(by_segment, heal_in_order(name), is_hashed=False)
+        name: CallGroups(group_by_segment, heal_in_order(name), is_hashed=False)
         for name in ("apply_heal", "apply_heal_reply")
     },
 }
@@ -167,7 +167,7 @@ class Operation:
     arguments: Mapping[str, Codec[Any]] = field(default_factory=dict)
     effects: tuple[Kind, ...] = ()
     """The kinds of requests (effects) that the call may make, such as commands or reads."""
-    grouped: Grouped | None = None
+    grouped: CallGroups | None = None
     is_query: bool = False
     """Whether the call leaves the frontend unchanged."""
     later: Mapping[str, object] = field(default_factory=dict)
@@ -279,7 +279,7 @@ def operations_of(rules: Rules) -> Mapping[str, Operation]:
     }
 
 
-def wrapped(operation: Operation, changes: tuple[Function, ...]) -> Operation:
+def wrap_operation(operation: Operation, changes: tuple[Function, ...]) -> Operation:
     """Return the operation wrapped in the functions `changes`, innermost first.
 
     Each wrapper takes the function that it wraps as its first argument.
@@ -290,8 +290,11 @@ def wrapped(operation: Operation, changes: tuple[Function, ...]) -> Operation:
     names, kinds = tuple(call.arguments), [kind for _, kind in call.reached]
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        """Run the call through all its wrappers."""
+
         def inner(seen: Frontend, *given: Any) -> object:  # noqa: ANN401 # of any call
-            passed = Passing(effects, **dict(zip(kinds, given[len(names) :], strict=True)))
+            """Run the original call, with the arguments and effects that the wrappers pass on."""
+            passed = Forwarder(effects, **dict(zip(kinds, given[len(names) :], strict=True)))
             return call.unsort(*operation.run(seen, dict(zip(names, given, strict=False)), passed))
 
         function: Function = inner
@@ -309,4 +312,4 @@ def with_changes(operation: Operation, repairs: Collection[str]) -> Operation:
     """Return the operation with the changes that the named repairs make to its call."""
     name = ALIKE.get(operation.name, operation.name)
     found = (each.changes.get(name) for each in REPAIRS.values() if each.name in repairs)
-    return wrapped(operation, tuple(each for each in found if callable(each)))
+    return wrap_operation(operation, tuple(each for each in found if callable(each)))

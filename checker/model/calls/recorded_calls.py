@@ -26,8 +26,8 @@ from malachi_model.checker.model.calls.recording_codecs import (
     RANGE,
     STATE,
     STORE,
+    field_forms,
     form_of,
-    parts_of,
 )
 from malachi_model.checker.model.calls.terms import MalformedError, Term, field, whole, wrong
 from malachi_model.checker.model.calls.wire_codecs import Codec, Reader, fields_writer
@@ -69,9 +69,9 @@ def as_term(said: str) -> Term:
 
 
 @cache
-def facts_of(kind: Any) -> Mapping[str, Codec[Any]]:  # noqa: ANN401 # a class
+def reply_fields(kind: Any) -> Mapping[str, Codec[Any]]:  # noqa: ANN401 # a class
     """Return the codec of each field of a reply class."""
-    return parts_of(kind, *field_names(kind))
+    return field_forms(kind, *field_names(kind))
 
 
 def answer(one: object) -> Term:  # noqa: PLR0911 # one case for each kind of reply
@@ -95,7 +95,7 @@ def answer(one: object) -> Term:  # noqa: PLR0911 # one case for each kind of re
             return {"ok": one}
         case _:
             kind: Any = type(one)
-            facts = [form.encode(getattr(one, name)) for name, form in facts_of(kind).items()]
+            facts = [form.encode(getattr(one, name)) for name, form in reply_fields(kind).items()]
             if isinstance(one, Refusal):
                 return {"error": [one.name, *facts] if facts else one.name}
             return {"ok": facts[0] if len(facts) == 1 else facts}
@@ -121,14 +121,14 @@ Two classes are named `sealed`; this map holds the one that carries an end offse
 """
 
 
-def refusal(term: Term, name: str) -> Refusal:
+def read_refusal(term: Term, name: str) -> Refusal:
     """Decode an error reply from a recording. An unknown error becomes a `Failed`."""
     match term:
         case replies.RangeSealed.name:
             return replies.RangeSealed()
         case str(word) | [str(word), *_] if word in REFUSALS:
             facts = term[1:] if isinstance(term, list) else []
-            forms = facts_of(REFUSALS[word])
+            forms = reply_fields(REFUSALS[word])
             if len(facts) == len(forms):
                 found = zip(forms.values(), facts, strict=True)
                 return REFUSALS[word](*[form.decode(fact, name) for form, fact in found])
@@ -137,13 +137,13 @@ def refusal(term: Term, name: str) -> Refusal:
     return replies.Failed(as_text(term))
 
 
-def _command_reply(term: Term, name: str) -> replies.CommandReply:
+def _read_command_reply(term: Term, name: str) -> replies.CommandReply:
     """Decode the reply to a command. A reply outside the protocol is kept as `Unexpected`."""
     match term:
         case "ok":
             return replies.Ok()
         case {"error": reason, **rest} if not rest:
-            return refusal(reason, name)
+            return read_refusal(reason, name)
         case {"ok": [str(), int()] as one, **rest} if not rest:
             return replies.Created((RANGE.decode(one, name),))
         case {"ok": [list() as one, list() as other], **rest} if not rest:
@@ -152,10 +152,10 @@ def _command_reply(term: Term, name: str) -> replies.CommandReply:
             return replies.Unexpected(as_text(term))
 
 
-def _replicate_reply(term: Term, name: str) -> replies.ReplicateReply:
+def _read_replicate_reply(term: Term, name: str) -> replies.ReplicateReply:
     match term:
         case {"error": reason, **rest} if not rest:
-            return refusal(reason, name)
+            return read_refusal(reason, name)
         case {"ok": last, **rest} if not rest:
             return replies.Appended(vocabulary.Offset(whole(last, name)))
         case _:
@@ -167,7 +167,7 @@ def _read_reply(term: Term, name: str) -> replies.ReadReply:
         case "eof":
             return replies.Eof()
         case {"error": reason, **rest} if not rest:
-            return refusal(reason, name)
+            return read_refusal(reason, name)
         case {"ok": found, **rest} if not rest:
             return replies.Records(form_of(tuple[Record, ...]).decode(found, name))
         case _:
@@ -175,8 +175,8 @@ def _read_reply(term: Term, name: str) -> replies.ReadReply:
 
 
 ANSWERS: Mapping[Kind, Reader[Any]] = {
-    "command": _command_reply,
-    "replicate": _replicate_reply,
+    "command": _read_command_reply,
+    "replicate": _read_replicate_reply,
     "read": _read_reply,
 }
 """For each kind of request (command, append, read), the decoder of its recorded answer."""
@@ -192,7 +192,7 @@ REQUESTS: Mapping[type, Callable[[Any], Term]] = {
 """For each class of request (command, append, read), its encoder for recordings."""
 
 
-def written_effect(kind: Kind, effect: Effect, reply: object) -> dict[str, Term]:
+def write_effect(kind: Kind, effect: Effect, reply: object) -> dict[str, Term]:
     """Encode a call's request, such as a read, together with its answer for a recording."""
     return {"kind": kind, "request": REQUESTS[type(effect)](effect), "reply": answer(reply)}
 
@@ -262,23 +262,23 @@ def write_args(arguments: Arguments, args: Mapping[str, Any]) -> dict[str, Term]
     }
 
 
-def frontend(term: Term, running: Frontend, name: str = "state") -> Frontend:
+def read_frontend(term: Term, running: Frontend, name: str = "state") -> Frontend:
     """Decode a recorded frontend.
 
     Its options, and the fields that recordings omit, come from `running`, the reference's frontend
     in the replay.
     """
     held = STATE.decode(term, name)
-    held["view"] = carried(Metadata(**held["view"]), running.view)
+    held["view"] = view_from_metadata(Metadata(**held["view"]), running.view)
     return Frontend(running.options, **held)
 
 
-def view(term: Term, running: View, name: str) -> View:
+def read_view(term: Term, running: View, name: str) -> View:
     """Decode a recorded control plane into a view, with each topic on the vnode that owns it."""
-    return carried(Metadata(**PLANE.decode(term, name)), running)
+    return view_from_metadata(Metadata(**PLANE.decode(term, name)), running)
 
 
-def carried(whole: Metadata, running: View) -> View:
+def view_from_metadata(whole: Metadata, running: View) -> View:
     """Build a view from recorded metadata.
 
     The fields that recordings omit come from `running`, the reference's view in the replay.
@@ -290,21 +290,21 @@ def carried(whole: Metadata, running: View) -> View:
     found = replace(
         whole,
         ranges=Map(
-            (key, replace(one, keyspace_size=size_of(key, ranges.get(key), whole.topics)))
+            (key, replace(one, keyspace_size=keyspace_size_of(key, ranges.get(key), whole.topics)))
             for key, one in whole.ranges.items()
         ),
         segments=Map(
-            (key, listed(key, one, segments.get(key))) for key, one in whole.segments.items()
+            (key, fill_segment(key, one, segments.get(key))) for key, one in whole.segments.items()
         ),
     )
     vnodes = {
-        vnode: owned(found, vnode, running, known.migrating)
+        vnode: owned_by(found, vnode, running, known.migrating)
         for vnode, known in running.vnodes.items()
     }
     return replace(running, vnodes=Map(vnodes))
 
 
-def size_of(one: RangeId, running: Range | None, topics: Map[TopicName, Topic]) -> int:
+def keyspace_size_of(one: RangeId, running: Range | None, topics: Map[TopicName, Topic]) -> int:
     """Return the keyspace size of a recorded range, which recordings omit.
 
     It comes from `running`, the same range in the replay, or else from the range's topic.
@@ -316,7 +316,7 @@ def size_of(one: RangeId, running: Range | None, topics: Map[TopicName, Topic]) 
     return topics[one.topic].keyspace_size
 
 
-def listed(one: SegmentId, shown: Segment, running: Segment | None) -> Segment:
+def fill_segment(one: SegmentId, shown: Segment, running: Segment | None) -> Segment:
     """Return a recorded segment with the fields that recordings omit filled in.
 
     These are its range id and its opening time. They come from `running`, the same segment in the
@@ -327,7 +327,7 @@ def listed(one: SegmentId, shown: Segment, running: Segment | None) -> Segment:
     return replace(shown, range_id=running.range_id, opened_at=running.opened_at)
 
 
-def owned(
+def owned_by(
     whole_view: Metadata, vnode: VnodeId, running: View, migrating: frozenset[TopicName]
 ) -> Metadata:
     """Return the part of the whole control plane's metadata that one vnode owns.
@@ -349,17 +349,17 @@ def owned(
     )
 
 
-def store(term: Term, running: Map[SegmentId, Log], name: str = "store") -> Map[SegmentId, Log]:
+def read_logs(term: Term, running: Map[SegmentId, Log], name: str = "store") -> Map[SegmentId, Log]:
     """Decode the recorded log of each segment.
 
     Recordings omit the contents of records. A record gets its content from the one with the same
     key and offset in `running`, the logs of the replay.
     """
     logs = STORE.decode(term, name)
-    return Map((one, filled(log, running.get(one, log))) for one, log in logs.items())
+    return Map((one, complete_log(log, running.get(one, log))) for one, log in logs.items())
 
 
-def filled(log: Log, running: Log) -> Log:
+def complete_log(log: Log, running: Log) -> Log:
     """Return a recorded log with the record contents that recordings omit filled in.
 
     Each record is replaced by the one with the same offset and key in `running`, the log of the

@@ -16,27 +16,27 @@ from malachi_model.checker.model.calls.json_schemas import (
     WHOLE,
     WORD,
     array,
-    by_name,
+    fixed_array,
     one_of,
     or_null,
     record,
-    row,
     said,
+    string_map,
 )
 from malachi_model.checker.model.calls.terms import (
     MalformedError,
     Term,
+    as_boolean,
     count,
     field,
     fields,
-    flag,
     items,
     only,
     text,
     whole,
     wrong,
 )
-from malachi_model.checker.model.calls.wire_codecs import Codec, Schema, fields_writer, once
+from malachi_model.checker.model.calls.wire_codecs import Codec, Schema, fields_writer, memoize
 from malachi_model.checker.model.calls.wire_values import field_names
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
@@ -114,7 +114,7 @@ KEPT = 20_000
 @cache
 def form_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
     """Return the codec that recordings use for a type."""
-    codec = OWN[kind]() if kind in OWN else _form_of(kind)
+    codec = OWN[kind]() if kind in OWN else _derive_form(kind)
     if kind not in DEFINED:
         return codec
     name, description = DEFINED[kind]
@@ -122,7 +122,7 @@ def form_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotat
     return Codec(codec.encode, codec.decode, codec.schema, name)
 
 
-def _form_of(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for each kind of type
+def _derive_form(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for each kind of type
     origin, args = get_origin(kind), get_args(kind)
     if isinstance(kind, NewType):
         return form_of(kind.__supertype__)
@@ -130,11 +130,11 @@ def _form_of(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for e
         (other,) = (each for each in args if each is not NoneType)
         return _or_none(form_of(other))
     if origin is tuple and args[-1] is not ...:
-        return _row(lambda *parts: parts, *map(form_of, args))
+        return _fixed_list(lambda *parts: parts, *map(form_of, args))
     if origin in LISTS:
-        return _list(form_of(args[0]))
+        return _list_codec(form_of(args[0]))
     if origin is frozenset:
-        several = _list(form_of(args[0]))
+        several = _list_codec(form_of(args[0]))
         return replace(
             several,
             encode=lambda some: several.encode(sorted(some)),
@@ -143,14 +143,14 @@ def _form_of(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for e
     if origin in {Map, Mapping}:
         of_ids = args[0] in {RangeId, SegmentId}
         values = NATURAL if args[1] in FROM_0 - {vocabulary.Offset} else form_of(args[1])
-        return _pairs(form_of(args[0]), values) if of_ids else _by_name(values)
+        return _pairs_codec(form_of(args[0]), values) if of_ids else _by_name_codec(values)
     if issubclass(kind, tuple):
-        ids = _row(kind, *parts_of(kind, *field_names(kind)).values())
+        ids = _fixed_list(kind, *field_forms(kind, *field_names(kind)).values())
         return replace(ids, encode=lru_cache(IDS)(ids.encode))
     return object_form(kind, *field_names(kind))
 
 
-def parts_of(kind: type, *names: str) -> dict[str, Codec[Any]]:
+def field_forms(kind: type, *names: str) -> dict[str, Codec[Any]]:
     """Return the recording codec of each named field of a class."""
     types = get_type_hints(kind)
     return {
@@ -166,7 +166,7 @@ def object_form(
 
     With `is_open`, decoding ignores other fields.
     """
-    parts, maker = parts_of(kind, *names), make or kind
+    parts, maker = field_forms(kind, *names), make or kind
     known = frozenset(parts)
 
     def decode(term: Term, name: str) -> object:
@@ -184,29 +184,29 @@ def object_form(
     return Codec(fields_writer(parts, "it.{}"), decode, schema)
 
 
-def part(kind: type, *names: str, **unshown: object) -> Codec[Any]:
+def state_codec(kind: type, *names: str, **unshown: object) -> Codec[Any]:
     """Return the codec of a class that occurs inside a recorded state, such as `Segment`.
 
     Recordings omit some fields. When decoding, these get the values in the keyword arguments
     (`unshown`). Unknown JSON fields are ignored.
     """
     shown = names or tuple(name for name in field_names(kind) if name not in unshown)
-    return kept(object_form(kind, *shown, make=partial(kind, **unshown), is_open=True))
+    return id_cached(object_form(kind, *shown, make=partial(kind, **unshown), is_open=True))
 
 
-def kept(form: Codec[Any]) -> Codec[Any]:
+def id_cached(form: Codec[Any]) -> Codec[Any]:
     """Wrap a codec so that it caches the encodings of recent objects, by their identity."""
-    return replace(form, encode=once(form.encode, KEPT))
+    return replace(form, encode=memoize(form.encode, KEPT))
 
 
-def _renamed(kind: type, told: Mapping[str, tuple[str, str]]) -> Codec[Any]:
+def _renamed_keys_codec(kind: type, told: Mapping[str, tuple[str, str]]) -> Codec[Any]:
     """Return the codec of an object whose JSON keys differ from its class's field names.
 
     `told` maps each key to a field name and a description. Decoding gives a dictionary by field
     name, because the caller has to add the fields that recordings omit.
     """
     types = get_type_hints(kind)
-    forms = {word: kept(form_of(types[name])) for word, (name, _) in told.items()}
+    forms = {word: id_cached(form_of(types[name])) for word, (name, _) in told.items()}
     names = {word: name for word, (name, _) in told.items()}
 
     def encode(value: object) -> Term:
@@ -235,7 +235,7 @@ def _or_none(form: Codec[Any]) -> Codec[Any]:
     )
 
 
-def _list(form: Codec[Any]) -> Codec[Any]:
+def _list_codec(form: Codec[Any]) -> Codec[Any]:
     write, read = form.encode, form.decode
     return Codec(
         lambda values: [write(each) for each in values],
@@ -244,7 +244,7 @@ def _list(form: Codec[Any]) -> Codec[Any]:
     )
 
 
-def _row(make: Callable[..., Any], *parts: Codec[Any]) -> Codec[Any]:
+def _fixed_list(make: Callable[..., Any], *parts: Codec[Any]) -> Codec[Any]:
     """Return the codec of a list of fixed length, with one item for each codec in `parts`."""
     writes, reads = [part.encode for part in parts], [part.decode for part in parts]
 
@@ -255,10 +255,10 @@ def _row(make: Callable[..., Any], *parts: Codec[Any]) -> Codec[Any]:
         found = items(term, name, len(reads))
         return make(*[read(part, name) for read, part in zip(reads, found, strict=True)])
 
-    return Codec(encode, decode, row(*(part.used() for part in parts)))
+    return Codec(encode, decode, fixed_array(*(part.used() for part in parts)))
 
 
-def _pairs(keys: Codec[Any], values: Codec[Any]) -> Codec[Any]:
+def _pairs_codec(keys: Codec[Any], values: Codec[Any]) -> Codec[Any]:
     """Return the codec that writes a map keyed by ids as a sorted list of pairs.
 
     If a key occurs twice, the last pair wins.
@@ -271,11 +271,11 @@ def _pairs(keys: Codec[Any], values: Codec[Any]) -> Codec[Any]:
     return Codec(
         lambda some: [[keys.encode(key), values.encode(some[key])] for key in sorted(some)],
         decode,
-        array(row(keys.used(), values.used())),
+        array(fixed_array(keys.used(), values.used())),
     )
 
 
-def _by_name(values: Codec[Any]) -> Codec[Any]:
+def _by_name_codec(values: Codec[Any]) -> Codec[Any]:
     """Return the codec that writes a map keyed by strings as a JSON object."""
     return Codec(
         lambda some: {key: values.encode(some[key]) for key in sorted(some)},
@@ -283,11 +283,11 @@ def _by_name(values: Codec[Any]) -> Codec[Any]:
             (key, values.decode(value, f"{name}.{key}"))
             for key, value in fields(term, name).items()
         ),
-        by_name(values.used()),
+        string_map(values.used()),
     )
 
 
-def _record() -> Codec[Record]:
+def _record_codec() -> Codec[Record]:
     """Return the codec of a record. Its headers are optional, and written only if it has any."""
     headers = form_of(tuple[tuple[bytes, bytes], ...])
     known = frozenset({"offset", "key", "value", "headers"})
@@ -319,7 +319,7 @@ def _record() -> Codec[Record]:
     return Codec(encode, decode, schema)
 
 
-def _cursor(term: Term, name: str) -> HistoryCursor:
+def _read_cursor(term: Term, name: str) -> HistoryCursor:
     """Decode a history cursor: `"start"`, `"done"` or `[source, offset]`."""
     if term == START:
         return START
@@ -329,9 +329,9 @@ def _cursor(term: Term, name: str) -> HistoryCursor:
     return Cursor(count(source, name), vocabulary.Offset(count(offset, name)))
 
 
-def _position(term: Term, name: str) -> ConsumeCursor:
+def _read_consume_cursor(term: Term, name: str) -> ConsumeCursor:
     """Decode a consumer's cursor, which is any history cursor except `"done"`."""
-    found = _cursor(term, name)
+    found = _read_cursor(term, name)
     if found == DONE:
         raise wrong(name, "a position", term)
     return found
@@ -341,14 +341,14 @@ def _write_cursor(value: HistoryCursor) -> Term:
     return value if isinstance(value, str) else list(value)
 
 
-def _state(term: Term, name: str) -> State:
+def _read_state(term: Term, name: str) -> State:
     for each in State:
         if term == each.value:
             return each
     raise wrong(name, '"active" or "sealed"', term)
 
 
-def _listed() -> Codec[tuple[SegmentId, Segment]]:
+def _segment_pair_codec() -> Codec[tuple[SegmentId, Segment]]:
     """Return the codec of a pair (segment id, segment), as `request_rolls` receives it."""
     one = form_of(SegmentId)
     rest = object_form(Segment, "range_id", "replica_set", "start_offset", "state")
@@ -375,10 +375,10 @@ MOVES = (commands.ExtractTopic, commands.InsertTopic)
 """The commands that move a topic between vnodes. Recordings cannot contain them."""
 
 
-def _command() -> Codec[Command]:
+def _command_codec() -> Codec[Command]:
     """Return the codec that writes a command as an array: its tag, then its arguments."""
     shown = {tag: kind for tag, kind in COMMANDS.items() if kind not in MOVES}
-    parts = {tag: parts_of(kind, *field_names(kind)) for tag, kind in shown.items()}
+    parts = {tag: field_forms(kind, *field_names(kind)) for tag, kind in shown.items()}
     tags = {kind: tag for tag, kind in shown.items()}
 
     def encode(one: Command) -> Term:
@@ -410,15 +410,15 @@ def _command() -> Codec[Command]:
     unknown = {"type": "string", "not": {"enum": list(COMMANDS)}}
     schema = one_of(
         *(
-            row({"const": tag}, *(part.used() for part in found.values()))
+            fixed_array({"const": tag}, *(part.used() for part in found.values()))
             for tag, found in parts.items()
         ),
         {"type": "array", "prefixItems": [unknown], "minItems": 1},
     )
-    return Codec(once(encode, KEPT), decode, schema)
+    return Codec(memoize(encode, KEPT), decode, schema)
 
 
-def _policy() -> Codec[RetentionPolicy]:
+def _retention_codec() -> Codec[RetentionPolicy]:
     """Return the codec of a retention policy, whose age and size limits are both optional."""
     limits = dict.fromkeys(field_names(RetentionPolicy), _or_none(NATURAL))
 
@@ -433,9 +433,9 @@ def _policy() -> Codec[RetentionPolicy]:
     return Codec(fields_writer(limits, "it.{}"), decode, record({}, **schemas))
 
 
-def _answer_of_fence() -> Codec[FenceAnswer]:
+def _fence_answer_codec() -> Codec[FenceAnswer]:
     """Return the codec that writes a replica's answer to a fence as a list."""
-    form = _row(FenceAnswer, *map(form_of, get_type_hints(FenceAnswer).values()))
+    form = _fixed_list(FenceAnswer, *map(form_of, get_type_hints(FenceAnswer).values()))
     return replace(form, encode=lambda one: [one.broker, one.end_offset, one.byte_size])
 
 
@@ -445,13 +445,13 @@ def _over(term: Term, name: str) -> Term:
     return term
 
 
-def same(value: Any) -> Term:  # noqa: ANN401 # a number, a word or a flag
+def unchanged(value: Any) -> Term:  # noqa: ANN401 # a number, a word or a flag
     """Return the value unchanged: the encoder for integers, strings and booleans."""
     found: Term = value
     return found
 
 
-def shown_only(encode: Callable[[Any], Term]) -> Codec[Any]:
+def write_only(encode: Callable[[Any], Term]) -> Codec[Any]:
     """Return a write-only codec, whose decoder always raises MalformedError."""
 
     def decode(term: Term, name: str) -> object:
@@ -460,7 +460,7 @@ def shown_only(encode: Callable[[Any], Term]) -> Codec[Any]:
     return Codec(encode, decode, {})
 
 
-def _skip(one: Skip) -> Term:
+def _write_skip(one: Skip) -> Term:
     """Encode a skip: the offsets that a read passed over, and whether their count is exact."""
     known = "exact" if one.source is Source.SELF else "upper_bound"
     return {
@@ -478,9 +478,9 @@ AUTHORITY: Literal["authority"] = "authority"
 """The string that a recording writes for an argument that is the control plane's whole state."""
 
 
-def _committed() -> Codec[Map[tuple[Group, TopicName], Positions]]:
+def _commits_codec() -> Codec[Map[tuple[Group, TopicName], Positions]]:
     """Return the codec of committed offsets, written as `[group, topic, positions]` items."""
-    one = _row(lambda *parts: parts, *map(form_of, (Group, TopicName, Positions)))
+    one = _fixed_list(lambda *parts: parts, *map(form_of, (Group, TopicName, Positions)))
 
     def decode(term: Term, name: str) -> Map[tuple[Group, TopicName], Positions]:
         rows = [one.decode(each, name) for each in items(term, name)]
@@ -493,9 +493,9 @@ def _committed() -> Codec[Map[tuple[Group, TopicName], Positions]]:
     )
 
 
-def _log() -> Codec[Log]:
+def _log_codec() -> Codec[Log]:
     """Return the codec of a log, which writes only the key of each record."""
-    keys, ends = form_of(tuple[bytes | None, ...]), _or_none(_row(Latch, NATURAL, NATURAL))
+    keys, ends = form_of(tuple[bytes | None, ...]), _or_none(_fixed_list(Latch, NATURAL, NATURAL))
 
     def encode(one: Log) -> Term:
         latch = one.latch
@@ -523,9 +523,9 @@ def _log() -> Codec[Log]:
     return Codec(encode, decode, record(schema))
 
 
-def _view() -> Codec[Any]:
+def _view_codec() -> Codec[Any]:
     """Return the codec that writes a view with the metadata of all vnodes merged."""
-    whole_view, merged = form_of(Metadata), once(vnodes.merged)
+    whole_view, merged = form_of(Metadata), memoize(vnodes.merged)
     return replace(whole_view, encode=lambda view: whole_view.encode(merged(view)))
 
 
@@ -536,10 +536,7 @@ HELD = {
     "rolling": ("rolling", "The fences that are owed."),
     "fencing": ("fencing", "The fences that are under way."),
     "unrecovered": ("unrecovered", "The ranges whose end is not known."),
-    "journal": (
-        "journal",
-        "The commands that changed the view; null where no journal is kept.",
-    ),
+    "journal": ("journal", "The commands that changed the view; null where no journal is kept."),
     "metadata": ("view", ""),
 }
 """Maps each JSON key of a recorded frontend to the name of its field and a description."""
@@ -550,47 +547,47 @@ LISTED = {
     "committed_offsets": ("committed", "Group, topic, and what the group committed."),
 }
 """Maps each JSON key of a recorded control plane to its field's name and a description."""
-NATURAL: Codec[Any] = Codec(same, count, COUNT, inline="{}")
+NATURAL: Codec[Any] = Codec(unchanged, count, COUNT, inline="{}")
 OWN: dict[Any, Callable[[], Codec[Any]]] = {
-    int: lambda: Codec(same, whole, WHOLE, inline="{}"),
-    str: lambda: Codec(same, text, WORD, inline="{}"),
-    bool: lambda: Codec(same, flag, FLAG, inline="{}"),
+    int: lambda: Codec(unchanged, whole, WHOLE, inline="{}"),
+    str: lambda: Codec(unchanged, text, WORD, inline="{}"),
+    bool: lambda: Codec(unchanged, as_boolean, FLAG, inline="{}"),
     bytes: lambda: Codec(bytes.decode, lambda term, name: text(term, name).encode(), WORD),
-    Any: lambda: Codec(same, lambda term, _: term, {}),
+    Any: lambda: Codec(unchanged, lambda term, _: term, {}),
     Literal["hard", "soft"]: lambda: form_of(str),
-    Literal["authority"]: lambda: Codec(same, _over, {"const": AUTHORITY}),
-    State: lambda: Codec(lambda value: value.value, _state, {"enum": ["active", "sealed"]}),
-    Record: _record,
+    Literal["authority"]: lambda: Codec(unchanged, _over, {"const": AUTHORITY}),
+    State: lambda: Codec(lambda value: value.value, _read_state, {"enum": ["active", "sealed"]}),
+    Record: _record_codec,
     ConsumeCursor: lambda: Codec(
-        _write_cursor, _position, one_of({"const": START}, row(COUNT, COUNT))
+        _write_cursor, _read_consume_cursor, one_of({"const": START}, fixed_array(COUNT, COUNT))
     ),
     HistoryCursor: lambda: Codec(
-        _write_cursor, _cursor, one_of({"const": DONE}, form_of(ConsumeCursor).used())
+        _write_cursor, _read_cursor, one_of({"const": DONE}, form_of(ConsumeCursor).used())
     ),
-    tuple[SegmentId, Segment]: _listed,
-    Command: _command,
-    RetentionPolicy: _policy,
-    FenceAnswer: _answer_of_fence,
-    Topic: lambda: part(Topic),
-    Range: lambda: part(Range, keyspace_size=0),
-    Segment: lambda: part(
+    tuple[SegmentId, Segment]: _segment_pair_codec,
+    Command: _command_codec,
+    RetentionPolicy: _retention_codec,
+    FenceAnswer: _fence_answer_codec,
+    Topic: lambda: state_codec(Topic),
+    Range: lambda: state_codec(Range, keyspace_size=0),
+    Segment: lambda: state_codec(
         Segment,
         *("state", "start_offset", "length", "byte_size", "sealed_at", "replica_set"),
         range_id=RANGE.decode(["", 0], ""),
     ),
-    Head: lambda: part(Head),
-    Fencing: lambda: part(Fencing),
-    Map[tuple[Group, TopicName], Positions]: _committed,
-    Metadata: lambda: kept(_renamed(Metadata, LISTED)),
-    View: _view,
-    Frontend: lambda: kept(_renamed(Frontend, HELD)),
-    Log: lambda: kept(_log()),
-    Placement: lambda: shown_only(lambda one: [RANGE.encode(one.range_id), [one.first, one.last]]),
-    Skip: lambda: shown_only(_skip),
+    Head: lambda: state_codec(Head),
+    Fencing: lambda: state_codec(Fencing),
+    Map[tuple[Group, TopicName], Positions]: _commits_codec,
+    Metadata: lambda: id_cached(_renamed_keys_codec(Metadata, LISTED)),
+    View: _view_codec,
+    Frontend: lambda: id_cached(_renamed_keys_codec(Frontend, HELD)),
+    Log: lambda: id_cached(_log_codec()),
+    Placement: lambda: write_only(lambda one: [RANGE.encode(one.range_id), [one.first, one.last]]),
+    Skip: lambda: write_only(_write_skip),
 }
 """Custom codecs, for the types whose codec cannot be derived from their annotations."""
 RANGE: Codec[RangeId] = form_of(RangeId)
 SEGMENT: Codec[SegmentId] = form_of(SegmentId)
 STATE: Codec[Any] = form_of(Frontend)
 PLANE: Codec[Any] = form_of(View)
-STORE: Codec[Map[SegmentId, Log]] = kept(form_of(Map[SegmentId, Log]))
+STORE: Codec[Map[SegmentId, Log]] = id_cached(form_of(Map[SegmentId, Log]))

@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cache, partial, wraps
 
-from malachi_model.checker.model.calls.rules import RAFT, Changes, Function, Rules, exchanged
+from malachi_model.checker.model.calls.rules import RAFT, Changes, Function, Rules, with_changes
 from malachi_model.checker.model.calls.terms import MalformedError, Term, items, text
-from malachi_model.checker.support.wording import MistakeError, unknown
+from malachi_model.checker.support.wording import DataFileError, unknown
 from malachi_model.reference import repairs
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend
@@ -41,7 +41,7 @@ class Repair:
     """The other repairs that this repair needs in order to be safe or to have an effect."""
 
 
-def instead(function: Function) -> Function:
+def as_change(function: Function) -> Function:
     """Wrap `function` so that it replaces a rule completely, without calling the original.
 
     Every replacement is passed the original rule as its first argument; the wrapper drops it.
@@ -78,7 +78,7 @@ REPAIRS: Mapping[str, Repair] = {
             "fetch-topic",
             "REP-1",
             {
-                "bring": instead(repairs.fetch_topic),
+                "bring": as_change(repairs.fetch_topic),
                 **{
                     name: _at(place, repairs.keep_what_came) for name, place in COMMAND_FUNS.items()
                 },
@@ -89,7 +89,7 @@ REPAIRS: Mapping[str, Repair] = {
             "REP-2",
             {
                 "install": _install,
-                "replay_journal": instead(repairs.replay_nothing),
+                "replay_journal": as_change(repairs.replay_nothing),
                 "bind_topic_policy": _at(2, repairs.journal_each_success),
                 "apply_heal_reply": _at(1, repairs.journal_each_success),
             },
@@ -120,7 +120,7 @@ REPAIRS: Mapping[str, Repair] = {
                 "produce": repairs.produce_and_mark,
                 "seed_range_state": repairs.seed_and_mark,
                 "seed_unrecovered_range": repairs.await_the_mark,
-                "recovered_end": instead(repairs.durable_end),
+                "recovered_end": as_change(repairs.durable_end),
                 **dict.fromkeys(READS, repairs.read_to_the_horizon),
             },
         ),
@@ -165,18 +165,18 @@ REPAIRS: Mapping[str, Repair] = {
             },
             needs=("fetch-topic",),
         ),
-        Repair("fence-primary", "REP-16", {"is_shut": instead(repairs.is_follower_fenced)}),
+        Repair("fence-primary", "REP-16", {"is_shut": as_change(repairs.is_follower_fenced)}),
         Repair(
             "enough-fences",
             "REP-17",
             {
-                "may_fence": instead(repairs.are_enough),
+                "may_fence": as_change(repairs.are_enough),
                 "failover_candidates": repairs.failover_without_a_majority,
-                "failover_plan": instead(repairs.failover_with_enough),
+                "failover_plan": as_change(repairs.failover_with_enough),
             },
         ),
-        Repair("keep-latch", "REP-18", {"remove": instead(repairs.remove_but_keep_the_latch)}),
-        Repair("orphan-sweep", "REP-19", {"orphans": instead(repairs.orphans)}),
+        Repair("keep-latch", "REP-18", {"remove": as_change(repairs.remove_but_keep_the_latch)}),
+        Repair("orphan-sweep", "REP-19", {"orphans": as_change(repairs.orphans)}),
     )
 }
 """All repairs, in the order in which they are wrapped around a rule: the first is innermost."""
@@ -185,7 +185,7 @@ OF_PLANE = frozenset(name for name, each in REPAIRS.items() if "command" in each
 """The names of the repairs that change how the control plane applies a command."""
 
 
-def decided(
+def decide_command(
     names: Collection[str], decide: repairs.Deciding, view: View, command: Command
 ) -> tuple[View, CommandReply]:
     """Apply a command at a control plane that has the named repairs.
@@ -198,18 +198,18 @@ def decided(
     return decide(view, command)
 
 
-def repaired(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:
+def add_repairs(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:
     """Return the rules with exactly the named repairs added; dependencies are not added."""
     for repair in REPAIRS.values():
         if repair.name in names and repair.name not in rules.repairs:
-            rules = exchanged(rules, repair.changes)
+            rules = with_changes(rules, repair.changes)
     return replace(rules, repairs=rules.repairs | frozenset(names)) if names else rules
 
 
 @cache
 def rules_with(names: frozenset[str]) -> Rules:
     """Return the rules of the mode `raft` with exactly the named repairs."""
-    return repaired(RAFT, names)
+    return add_repairs(RAFT, names)
 
 
 def repairs_in(header: Mapping[str, Term]) -> frozenset[str]:
@@ -217,20 +217,20 @@ def repairs_in(header: Mapping[str, Term]) -> frozenset[str]:
     names = [text(each, "repairs") for each in items(header.get("repairs", []), "repairs")]
     try:
         return frozenset(with_needs(names))
-    except MistakeError as error:
+    except DataFileError as error:
         raise MalformedError(str(error)) from None
 
 
 def with_needs(names: Iterable[str]) -> tuple[str, ...]:
     """Return the named repairs and all that they depend on, in the order of `REPAIRS`.
 
-    Raises MistakeError for an unknown name.
+    Raises DataFileError for an unknown name.
     """
     found, left = set[str](), list(names)
     while left:
         name = left.pop()
         if name not in REPAIRS:
-            raise MistakeError(unknown("repair", name, REPAIRS, "malachi-model spec repairs"))
+            raise DataFileError(unknown("repair", name, REPAIRS, "malachi-model spec repairs"))
         left += [] if name in found else REPAIRS[name].needs
         found.add(name)
     return tuple(filter(found.__contains__, REPAIRS))

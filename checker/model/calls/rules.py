@@ -374,18 +374,18 @@ class Rules(Calls):
         return function
 
 
-def exchanged(rules: Rules, changes: Changes) -> Rules:
+def with_changes(rules: Rules, changes: Changes) -> Rules:
     """Return a copy of `rules` with the replacements in `changes` applied."""
     found: dict[str, Any] = {"around": rules.around}
     for name, change in changes.items():
         if name in COMPOSITE:
             found["around"] += ((name, change),)
         else:
-            found[name] = wrapping(change, getattr(rules, name)) if callable(change) else change
+            found[name] = wrap_rule(change, getattr(rules, name)) if callable(change) else change
     return replace(rules, **found)
 
 
-def wrapping(change: Function, original: Function | None) -> Function:
+def wrap_rule(change: Function, original: Function | None) -> Function:
     """Return a function that is called like `original`, and runs `change` in its place."""
 
     @wraps(change)

@@ -10,7 +10,7 @@ from typing import TypeAlias
 
 import orjson
 
-from malachi_model.checker.support.inputs import STRICT, UnreadableError, is_deep, value_of
+from malachi_model.checker.support.inputs import STRICT, UnreadableError, is_too_deep, parse_line
 from malachi_model.checker.support.wording import printable
 
 Term: TypeAlias = "bool | int | str | list[Term] | dict[str, Term] | None"
@@ -54,7 +54,7 @@ def text(term: Term, name: str) -> str:
     return term
 
 
-def flag(term: Term, name: str) -> bool:
+def as_boolean(term: Term, name: str) -> bool:
     """Return a JSON value if it is a boolean; else raise MalformedError."""
     if isinstance(term, bool):
         return term
@@ -86,15 +86,15 @@ def only(term: dict[str, Term], names: frozenset[str], name: str) -> None:
     """Raise MalformedError if the object has a field that is not in `names`."""
     unknown = term.keys() - names
     if unknown:
-        raise MalformedError(f"{name} has the unknown field {shown(min(unknown))}")
+        raise MalformedError(f"{name} has the unknown field {describe(min(unknown))}")
 
 
 def wrong(name: str, wanted: str, term: Term) -> MalformedError:
     """Return the error for a field whose value is not the `wanted` kind of value."""
-    return MalformedError(f"{name} is {shown(term)}, not {wanted}")
+    return MalformedError(f"{name} is {describe(term)}, not {wanted}")
 
 
-def shown(term: Term) -> str:
+def describe(term: Term) -> str:
     """Describe a JSON value briefly for an error message, such as `a list of 3`."""
     match term:
         case list():
@@ -106,10 +106,10 @@ def shown(term: Term) -> str:
         case True | False | None:
             return {True: "true", False: "false", None: "null"}[term]
         case _:
-            return number(term)
+            return format_integer(term)
 
 
-def number(value: int) -> str:
+def format_integer(value: int) -> str:
     """Format an integer, or only its length in bits if it is very large."""
     is_short = abs(value) < 1 << SHOWN * 3
     return str(value) if is_short else f"a number of {int(value).bit_length()} bits"
@@ -126,7 +126,7 @@ PATIENT_ENCODER = json.JSONEncoder(separators=(",", ":"), check_circular=False)
 """The fallback encoder for what orjson rejects: lone surrogates and very large integers."""
 
 
-def text_of(term: Term) -> bytes:
+def to_json_bytes(term: Term) -> bytes:
     """Serialize a JSON value to bytes, without spaces."""
     try:
         return orjson.dumps(term)
@@ -136,31 +136,31 @@ def text_of(term: Term) -> bytes:
 
 def write_line(message: dict[str, Term]) -> bytes:
     """Serialize a message as one line of JSON."""
-    return text_of(message) + b"\n"
+    return to_json_bytes(message) + b"\n"
 
 
 def read_line(line: bytes) -> dict[str, Term]:
     """Parse a line as a JSON message. Raises MalformedError for anything else."""
     if line.startswith(BOM_UTF8):
         raise MalformedError("begins with a byte order mark")
-    if len(line) > VALUES and marks(line) > VALUES and not is_deep(line):
+    if len(line) > VALUES and max_value_count(line) > VALUES and not is_too_deep(line):
         raise MalformedError(f"holds more than {VALUES:,} values")
     if len(line) > MANY_DIGITS and DIGITS.search(line):
         raise MalformedError(f"holds a number of more than {MANY_DIGITS} digits")
     try:
-        return fields(value_of(line, STRICT), "the message")
+        return fields(parse_line(line, STRICT), "the message")
     except UnicodeDecodeError as error:
         raise MalformedError(f"not UTF-8 at byte {error.start}") from None
     except UnreadableError as error:
         raise MalformedError(str(error)) from None
 
 
-def marks(line: bytes) -> int:
+def max_value_count(line: bytes) -> int:
     """Return an upper bound on the values in a line, by counting commas and opening brackets."""
     return line.count(b",") + line.count(b"[") + line.count(b"{")
 
 
-def quoted(line: bytes) -> str:
+def excerpt(line: bytes) -> str:
     """Return the start of a line, escaped so that it is safe to print on a terminal."""
     text = line[:EXCERPT].decode(errors="replace").rstrip("\r\n")
     return printable(text) + ("..." if len(line) > EXCERPT else "")

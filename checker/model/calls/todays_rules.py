@@ -8,8 +8,8 @@ from collections.abc import Collection
 from dataclasses import replace as with_fields
 from typing import Any
 
-from malachi_model.checker.model.calls.repairs import READS, REPAIRS, repaired
-from malachi_model.checker.model.calls.rules import Changes, Function, Rules, exchanged
+from malachi_model.checker.model.calls.repairs import READS, REPAIRS, add_repairs
+from malachi_model.checker.model.calls.rules import Changes, Function, Rules, with_changes
 from malachi_model.reference import repairs
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
@@ -104,12 +104,12 @@ FIXES: Changes = {
 }
 
 
-def as_today(rules: Rules, added: Collection[str] = ()) -> Rules:
+def with_todays_behaviour(rules: Rules, added: Collection[str] = ()) -> Rules:
     """Return `rules`, which must be in the mode `raft`, changed to behave like today's Malachi.
 
     This applies Malachi's own fixes, and the further repairs named in `added`.
     """
-    rules = exchanged(rules, FIXES)
+    rules = with_changes(rules, FIXES)
     if {"read-horizon", "steady-horizon"}.isdisjoint(added):
-        rules = with_fields(exchanged(rules, HORIZON), repairs=rules.repairs | {"read-horizon"})
-    return repaired(rules, {*ADOPTED, "read-horizon", *added})
+        rules = with_fields(with_changes(rules, HORIZON), repairs=rules.repairs | {"read-horizon"})
+    return add_repairs(rules, {*ADOPTED, "read-horizon", *added})

@@ -27,18 +27,18 @@ from malachi_model.checker.model.calls.terms import (
 from malachi_model.spec.maps import Map
 
 
-def object_of(fields: Iterable[tuple[str, str]]) -> str:
+def dict_source(fields: Iterable[tuple[str, str]]) -> str:
     """Return the Python source of a dict literal, from pairs of key and value expression."""
     return "{" + ", ".join(f"{name!r}: {source}" for name, source in fields) + "}"
 
 
-def construction(make: str, fields: Iterable[tuple[str, str]]) -> str:
+def call_source(make: str, fields: Iterable[tuple[str, str]]) -> str:
     """Return the Python source of a call to `make` with the fields as keyword arguments."""
     return f"{make}({', '.join(f'{name}={source}' for name, source in fields)})"
 
 
 @cache
-def _compiled(source: str) -> CodeType:
+def _compile_expression(source: str) -> CodeType:
     """Compile a Python expression, with caching.
 
     The same sources recur, because codecs are built again for every defect and remedy.
@@ -46,9 +46,9 @@ def _compiled(source: str) -> CodeType:
     return compile(source, "<string>", "eval")
 
 
-def function(takes: str, source: str, names: Mapping[str, object]) -> Callable[..., Any]:
+def build_lambda(takes: str, source: str, names: Mapping[str, object]) -> Callable[..., Any]:
     """Build a lambda with the parameters `takes`, the body `source` and the globals `names`."""
-    made: Callable[..., Any] = eval(_compiled(f"lambda {takes}: {source}"), dict(names))  # noqa: S307 # our own
+    made: Callable[..., Any] = eval(_compile_expression(f"lambda {takes}: {source}"), dict(names))  # noqa: S307 # our own
     return made
 
 
@@ -88,20 +88,20 @@ class Codec(Generic[Value]):
         return {"$ref": f"#/$defs/{self.name}"} if self.name else self.schema
 
 
-def named(name: str, codec: Codec[Value], book: dict[str, Schema]) -> Codec[Value]:
+def named_codec(name: str, codec: Codec[Value], book: dict[str, Schema]) -> Codec[Value]:
     """Register a codec's schema in `book` under `name`, and return the codec with that name."""
     book[name] = codec.schema
     return Codec(codec.encode, codec.decode, codec.schema, name)
 
 
-def once(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Value], Form]:
+def memoize(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Value], Form]:
     """Wrap a function so that its result is cached by the identity of its argument.
 
     The cache keeps the argument alive, so that its id cannot be reused.
     """
     found: dict[int, tuple[Value, Form]] = {}
 
-    def recalling(value: Value) -> Form:
+    def cached(value: Value) -> Form:
         known = found.get(id(value))
         if known is not None:
             return known[1]
@@ -111,10 +111,10 @@ def once(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Value
         found[id(value)] = value, result
         return result
 
-    return recalling
+    return cached
 
 
-def kept(codec: Codec[Value]) -> Codec[Value]:
+def cached_by_identity(codec: Codec[Value]) -> Codec[Value]:
     """Wrap a codec so that it caches the encodings of recent objects, by their identity.
 
     If the codec is asked to decode its own output, it returns the original object at once. That is
@@ -135,10 +135,10 @@ def kept(codec: Codec[Value]) -> Codec[Value]:
         terms[id(value)] = values[id(term)] = value, term
         return term
 
-    return Codec(encode, knowing(values, codec.decode), codec.schema, codec.name)
+    return Codec(encode, cached_reader(values, codec.decode), codec.schema, codec.name)
 
 
-def hashed(codec: Codec[Value]) -> Codec[Value]:
+def cached_by_value(codec: Codec[Value]) -> Codec[Value]:
     """Wrap a codec so that equal values, such as frequent ids, are encoded only once."""
     write = codec.encode
     values: dict[int, tuple[Value, Term]] = {}
@@ -151,10 +151,10 @@ def hashed(codec: Codec[Value]) -> Codec[Value]:
         values[id(term)] = value, term
         return term
 
-    return Codec(encode, knowing(values, codec.decode), codec.schema, codec.name)
+    return Codec(encode, cached_reader(values, codec.decode), codec.schema, codec.name)
 
 
-def knowing(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value]) -> Reader[Value]:
+def cached_reader(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value]) -> Reader[Value]:
     """Wrap a decoder so that it looks a JSON object up in a cache before it decodes it.
 
     `values` maps the `id` of such an object to the value that it encodes.
@@ -167,28 +167,28 @@ def knowing(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value]) -> 
     return read
 
 
-def whole_number(make: Callable[[int], Value]) -> Codec[Value]:
+def integer_codec(make: Callable[[int], Value]) -> Codec[Value]:
     """Return the codec of an integer. A large integer is written as `{"#bigint": "..."}`."""
 
     def encode(value: Value) -> Term:
         number = cast("int", value)
-        return number if -SMALL < number < SMALL else large(number)
+        return number if -SMALL < number < SMALL else encode_bigint(number)
 
     def decode(term: Term, path: str) -> Value:
         if type(term) is int and -SMALL < term < SMALL:
             return make(term)
-        return make(big_number(term, path))
+        return make(decode_bigint(term, path))
 
     inline = "(n if -SMALL < (n := {}) < SMALL else large(n))"
     return Codec(encode, decode, {"$ref": "#/$defs/Integer"}, inline=inline)
 
 
-def large(number: int) -> Term:
+def encode_bigint(number: int) -> Term:
     """Encode an integer as a `#bigint` object that holds its digits as a string."""
     return {"#bigint": str(number)}
 
 
-def big_number(term: Term, path: str) -> int:
+def decode_bigint(term: Term, path: str) -> int:
     """Decode an integer from a `#bigint` object."""
     if not isinstance(term, dict) or term.keys() != {"#bigint"}:
         raise wrong(path, f"an integer below 2^53 or a {'#bigint'}", term)
@@ -212,7 +212,7 @@ INTEGER_SCHEMA: Schema = {
 }
 
 
-def string(make: Callable[[str], Value]) -> Codec[Value]:
+def string_codec(make: Callable[[str], Value]) -> Codec[Value]:
     """Return the codec of a string."""
 
     def decode(term: Term, path: str) -> Value:
@@ -221,7 +221,7 @@ def string(make: Callable[[str], Value]) -> Codec[Value]:
     return Codec(lambda value: cast("str", value), decode, {"type": "string"}, inline="{}")
 
 
-def one_of(*values: Any) -> Codec[Any]:  # noqa: ANN401 # members of any one enumeration
+def enum_codec(*values: Any) -> Codec[Any]:  # noqa: ANN401 # members of any one enumeration
     """Return the codec of an enumeration, which writes each member as its string value."""
     words = {each.value: each for each in values}
 
@@ -233,13 +233,13 @@ def one_of(*values: Any) -> Codec[Any]:  # noqa: ANN401 # members of any one enu
     return Codec(attrgetter("_value_"), decode, {"enum": list(words)}, inline="{}._value_")
 
 
-def _boolean(term: Term, path: str) -> bool:
+def _decode_boolean(term: Term, path: str) -> bool:
     if isinstance(term, bool):
         return term
     raise wrong(path, "true or false", term)
 
 
-boolean: Codec[bool] = Codec(lambda value: value, _boolean, {"type": "boolean"}, inline="{}")
+boolean: Codec[bool] = Codec(lambda value: value, _decode_boolean, {"type": "boolean"}, inline="{}")
 
 
 def _encode_blob(value: bytes) -> Term:
@@ -267,7 +267,7 @@ blob: Codec[bytes] = Codec(
 )
 
 
-def many(codec: Codec[Value]) -> Codec[tuple[Value, ...]]:
+def list_of(codec: Codec[Value]) -> Codec[tuple[Value, ...]]:
     """Return the codec that writes a tuple of any length as a JSON list, in order."""
     encode, decode = codec.encode, codec.decode
 
@@ -283,14 +283,14 @@ def many(codec: Codec[Value]) -> Codec[tuple[Value, ...]]:
     )
 
 
-def wrapped(term: Term, key: str, path: str) -> list[Term]:
+def tagged_list(term: Term, key: str, path: str) -> list[Term]:
     """Return the list under an object's only key, which is `#tup`, `#map` or `#set`."""
     if not isinstance(term, dict) or term.keys() != {key}:
         raise wrong(path, f'an object with the one key "{key}"', term)
     return items(term[key], path)
 
 
-def wrapping(key: str, inside: Schema) -> Schema:
+def tagged_schema(key: str, inside: Schema) -> Schema:
     """Return the schema of an object whose only key is `key`, with a value that fits `inside`."""
     return {
         "type": "object",
@@ -310,7 +310,7 @@ def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
         return {"#tup": [write(part) for write, part in zip(encodes, parts, strict=True)]}
 
     def decode(term: Term, path: str) -> Value:
-        parts = wrapped(term, "#tup", path)
+        parts = tagged_list(term, "#tup", path)
         if len(parts) != len(decodes):
             raise wrong(path, f"a tuple of {len(decodes)}", term)
         return make(*[read(part, path) for read, part in zip(decodes, parts, strict=True)])
@@ -321,7 +321,7 @@ def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
         "minItems": len(codecs),
         "maxItems": len(codecs),
     }
-    return Codec(encode, decode, wrapping("#tup", inside))
+    return Codec(encode, decode, tagged_schema("#tup", inside))
 
 
 def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
@@ -338,7 +338,7 @@ def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
 
     def decode(term: Term, path: str) -> Map[Key, Entry]:
         found: dict[Key, Entry] = {}
-        pairs = wrapped(term, "#map", path)
+        pairs = tagged_list(term, "#map", path)
         for pair in pairs:
             first, second = items(pair, path, 2)
             key = decode_key(first, path)
@@ -353,7 +353,7 @@ def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
         "minItems": 2,
         "maxItems": 2,
     }
-    return Codec(encode, decode, wrapping("#map", {"type": "array", "items": pair}))
+    return Codec(encode, decode, tagged_schema("#map", {"type": "array", "items": pair}))
 
 
 def key_text(key: object) -> str:
@@ -371,7 +371,7 @@ def set_of(codec: Codec[Value]) -> Codec[frozenset[Value]]:
     encode, decode = codec.encode, codec.decode
 
     def decode_set(term: Term, path: str) -> frozenset[Value]:
-        some = wrapped(term, "#set", path)
+        some = tagged_list(term, "#set", path)
         found = frozenset(decode(each, path) for each in some)
         if len(found) != len(some):
             raise MalformedError(f"{path} holds a value twice")
@@ -380,7 +380,7 @@ def set_of(codec: Codec[Value]) -> Codec[frozenset[Value]]:
     return Codec(
         lambda values: {"#set": [encode(each) for each in sorted(cast("Iterable[Any]", values))]},
         decode_set,
-        wrapping("#set", {"type": "array", "items": codec.used()}),
+        tagged_schema("#set", {"type": "array", "items": codec.used()}),
     )
 
 
@@ -397,24 +397,24 @@ def fields_writer(codecs: Mapping[str, Codec[Any]], place: str) -> Callable[[Any
     value and `{}` is the field's name.
     """
     names = {f"write_{name}": each.encode for name, each in codecs.items()}
-    parts = object_of(
+    parts = dict_source(
         (name, (each.inline or f"write_{name}({{}})").format(place.format(name)))
         for name, each in codecs.items()
     )
-    return function("it", parts, {**names, "SMALL": SMALL, "large": large})
+    return build_lambda("it", parts, {**names, "SMALL": SMALL, "large": encode_bigint})
 
 
 def fields_reader(codecs: Mapping[str, Codec[Any]], make: Callable[..., Value]) -> Reader[Value]:
     """Generate a decoder that reads an object with exactly these fields, and calls `make`."""
     names = {f"read_{name}": each.decode for name, each in codecs.items()}
     parts = [(name, f"read_{name}(it[{name!r}], path + {'.' + name!r})") for name in codecs]
-    read = function("it, path", construction("make", parts), {**names, "make": make})
+    read = build_lambda("it, path", call_source("make", parts), {**names, "make": make})
     expected = frozenset(codecs)
 
     def decode(term: Term, path: str) -> Value:
         found = fields(term, path)
         if found.keys() != expected:
-            raise unlike(found, expected, path)
+            raise wrong_fields_error(found, expected, path)
         made: Value = read(found, path)
         return made
 
@@ -431,7 +431,7 @@ def record_schema(codecs: Mapping[str, Codec[Any]]) -> Schema:
     }
 
 
-def unlike(found: dict[str, Term], names: frozenset[str], path: str) -> MalformedError:
+def wrong_fields_error(found: dict[str, Term], names: frozenset[str], path: str) -> MalformedError:
     """Return the error for an object that lacks a field or has an unknown one."""
     missing, unknown = names - found.keys(), found.keys() - names
     if missing:
@@ -440,7 +440,7 @@ def unlike(found: dict[str, Term], names: frozenset[str], path: str) -> Malforme
 
 
 @dataclass(frozen=True, slots=True)
-class Case:
+class UnionCase:
     """Describes how to encode one alternative of a tagged union, such as the reply `eof`."""
 
     tag: str
@@ -455,35 +455,35 @@ class Case:
     """The class of all values of this alternative; None if they have different classes."""
 
 
-def bare(tag: str, value: object) -> Case:
+def bare(tag: str, value: object) -> UnionCase:
     """Describe a tag of a union that carries no data and means one constant `value`."""
-    return Case(tag, lambda other: other == value, None, None, lambda _: value, type(value))
+    return UnionCase(tag, lambda other: other == value, None, None, lambda _: value, type(value))
 
 
-def single(tag: str, kind: type, name: str, codec: Codec[Any]) -> Case:
+def single(tag: str, kind: type, name: str, codec: Codec[Any]) -> UnionCase:
     """Describe a tag of a union that encodes a class by the value of its only field."""
-    return Case(tag, lambda _: True, codec, attrgetter(name), kind, kind)
+    return UnionCase(tag, lambda _: True, codec, attrgetter(name), kind, kind)
 
 
-def whole_record(tag: str, kind: type, **codecs: Codec[Any]) -> Case:
+def record_case(tag: str, kind: type, **codecs: Codec[Any]) -> UnionCase:
     """Describe a tag of a union that encodes a class as a JSON object of its fields."""
     codec: Codec[Any] = record_of(kind, **codecs)
-    return Case(tag, lambda _: True, codec, None, lambda value: value, kind)
+    return UnionCase(tag, lambda _: True, codec, None, lambda value: value, kind)
 
 
-def direct(tag: str, is_mine: Callable[[Any], bool], codec: Codec[Any]) -> Case:
+def direct(tag: str, is_mine: Callable[[Any], bool], codec: Codec[Any]) -> UnionCase:
     """Describe a tag of a union that encodes the value itself with `codec`."""
-    return Case(tag, is_mine, codec, None, lambda value: value)
+    return UnionCase(tag, is_mine, codec, None, lambda value: value)
 
 
-def variant(*cases: Case) -> Codec[Any]:
+def union_of(*cases: UnionCase) -> Codec[Any]:
     """Return the codec of a tagged union, written as `{"tag": ..., "value": ...}`."""
     by_tag = {case.tag: case for case in cases}
 
     def decode(term: Term, path: str) -> object:
         found = fields(term, path)
         if found.keys() != {"tag", "value"}:
-            raise unlike(found, frozenset({"tag", "value"}), path)
+            raise wrong_fields_error(found, frozenset({"tag", "value"}), path)
         tag = text(field(found, "tag", path), f"{path}.tag")
         if tag not in by_tag:
             raise wrong(f"{path}.tag", " or ".join(sorted(by_tag)), tag)
@@ -495,10 +495,10 @@ def variant(*cases: Case) -> Codec[Any]:
         return case.make(case.codec.decode(found["value"], f"{path}.{tag}"))
 
     schema = {"oneOf": [case_schema(case) for case in cases]}
-    return Codec(writer_of(cases), decode, schema)
+    return Codec(union_writer(cases), decode, schema)
 
 
-def writer_of(cases: tuple[Case, ...]) -> Callable[[object], Term]:
+def union_writer(cases: tuple[UnionCase, ...]) -> Callable[[object], Term]:
     """Return the encoder of a tagged union; it uses the first alternative that fits a value."""
     by_kind: dict[type, list[tuple[Callable[[Any], bool], Callable[[Any], Term]]]] = {}
     for case in cases:
@@ -515,7 +515,7 @@ def writer_of(cases: tuple[Case, ...]) -> Callable[[object], Term]:
     return encode
 
 
-def case_writer(case: Case) -> Callable[[Any], Term]:
+def case_writer(case: UnionCase) -> Callable[[Any], Term]:
     """Return a function that encodes a value as the given alternative of a tagged union."""
     tag = case.tag
     if case.codec is None:
@@ -527,7 +527,7 @@ def case_writer(case: Case) -> Callable[[Any], Term]:
     return lambda value: {"tag": tag, "value": write(body(value))}
 
 
-def case_schema(case: Case) -> Schema:
+def case_schema(case: UnionCase) -> Schema:
     """Return the schema of one alternative of a tagged union."""
     value: Schema = {"const": UNIT} if case.codec is None else case.codec.used()
     return {
@@ -538,12 +538,12 @@ def case_schema(case: Case) -> Schema:
     }
 
 
-def option(codec: Codec[Value]) -> Codec[Value | None]:
+def optional_of(codec: Codec[Value]) -> Codec[Value | None]:
     """Return the codec of an optional value.
 
     It writes `{"tag": "some", "value": x}` or `{"tag": "none", "value": {"#tup": []}}`.
     """
-    either = variant(bare("none", None), direct("some", lambda value: value is not None, codec))
+    either = union_of(bare("none", None), direct("some", lambda value: value is not None, codec))
     write, nothing = codec.encode, either.encode(None)
 
     def encode(value: Value | None) -> Term:

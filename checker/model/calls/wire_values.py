@@ -15,29 +15,29 @@ from typing import Any, Literal, NewType, TypeGuard, Union, get_args, get_origin
 from malachi_model.checker.model.calls.terms import Term
 from malachi_model.checker.model.calls.wire_codecs import (
     INTEGER_SCHEMA,
-    Case,
     Codec,
     Schema,
+    UnionCase,
     bare,
     blob,
     boolean,
+    cached_by_identity,
+    cached_by_value,
     direct,
-    hashed,
-    kept,
-    many,
+    enum_codec,
+    integer_codec,
+    list_of,
     map_of,
-    named,
-    one_of,
-    option,
+    named_codec,
+    optional_of,
+    record_case,
     record_of,
     record_schema,
     set_of,
     single,
-    string,
+    string_codec,
     tuple_of,
-    variant,
-    whole_number,
-    whole_record,
+    union_of,
 )
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
@@ -119,21 +119,21 @@ def as_listed(found: Metadata) -> Metadata:
 @cache
 def codec_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
     """Return the codec that the conformance protocol uses for a type."""
-    codec = OWN[kind]() if kind in OWN else _codec_of(kind)
+    codec = OWN[kind]() if kind in OWN else _make_codec(kind)
     if kind in NAMES:
-        return kept(named(NAMES[kind], codec, BOOK))
-    if kind in OWN or not is_class(kind):
+        return cached_by_identity(named_codec(NAMES[kind], codec, BOOK))
+    if kind in OWN or not is_record_class(kind):
         return codec
-    codec = named(kind.__name__, codec, BOOK)
-    return hashed(codec) if issubclass(kind, tuple) else kept(codec)
+    codec = named_codec(kind.__name__, codec, BOOK)
+    return cached_by_value(codec) if issubclass(kind, tuple) else cached_by_identity(codec)
 
 
 def record_codec(kind: type, *names: str) -> Codec[Any]:
     """Return the codec that writes a class as an object of all its fields, or the named ones."""
-    return record_of(kind, **parts_of(kind, *names))
+    return record_of(kind, **codecs_of(kind, *names))
 
 
-def parts_of(kind: type, *names: str) -> dict[str, Codec[Any]]:
+def codecs_of(kind: type, *names: str) -> dict[str, Codec[Any]]:
     """Return the codec of each field of a class, or only of the named fields."""
     types = get_type_hints(kind)
     return {name: codec_of(types[name]) for name in names or field_names(kind)}
@@ -146,33 +146,33 @@ def field_names(kind: type) -> tuple[str, ...]:
     return getattr(kind, "_fields", ())
 
 
-def is_class(kind: object) -> TypeGuard[type]:
+def is_record_class(kind: object) -> TypeGuard[type]:
     """Return whether a type is a dataclass or a named tuple."""
     return isinstance(kind, type) and (is_dataclass(kind) or hasattr(kind, "_fields"))
 
 
-def _codec_of(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for each kind of type
+def _make_codec(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for each kind of type
     origin, args = get_origin(kind), get_args(kind)
     if isinstance(kind, NewType):
-        return whole_number(kind) if kind.__supertype__ is int else string(kind)
+        return integer_codec(kind) if kind.__supertype__ is int else string_codec(kind)
     if origin in {Union, UnionType}:
-        return _union(args)
+        return _union_codec(args)
     if origin is tuple and args[-1] is not ...:
         return tuple_of(lambda *parts: parts, *map(codec_of, args))
     if origin in {tuple, Iterable, Sequence}:
-        return many(codec_of(args[0]))
+        return list_of(codec_of(args[0]))
     if origin is Map:
-        return kept(map_of(codec_of(args[0]), codec_of(args[1])))
+        return cached_by_identity(map_of(codec_of(args[0]), codec_of(args[1])))
     if origin is frozenset:
         return set_of(codec_of(args[0]))
     if issubclass(kind, Enum):
-        return one_of(*kind)
+        return enum_codec(*kind)
     if issubclass(kind, tuple):
-        return tuple_of(kind, *parts_of(kind).values())
-    return _extended(kind, EXTENDED[kind]) if kind in EXTENDED else record_codec(kind)
+        return tuple_of(kind, *codecs_of(kind).values())
+    return _extended_codec(kind, EXTENDED[kind]) if kind in EXTENDED else record_codec(kind)
 
 
-def _extended(kind: type, subclass: type) -> Codec[Any]:
+def _extended_codec(kind: type, subclass: type) -> Codec[Any]:
     """Return the codec of a record that may also have the further fields of a subclass."""
     plain, longer, names = record_codec(kind), record_codec(subclass), field_names(kind)
 
@@ -183,22 +183,22 @@ def _extended(kind: type, subclass: type) -> Codec[Any]:
     return Codec(
         lambda value: (plain if type(value) is kind else longer).encode(value),
         decode,
-        {**record_schema(parts_of(subclass)), "required": list(names)},
+        {**record_schema(codecs_of(subclass)), "required": list(names)},
     )
 
 
-def _union(kinds: Collection[Any]) -> Codec[Any]:
+def _union_codec(kinds: Collection[Any]) -> Codec[Any]:
     """Return the codec of a union type: a reply that may be an error, or an optional value."""
     others = [each for each in kinds if not is_refusal_type(each) and each not in NOT_SENT]
     if len(others) < len(kinds):
         error = direct("error", lambda value: isinstance(value, Refusal), codec_of(Refusal))
-        return variant(*_answers(others), error)
+        return union_of(*_success_cases(others), error)
     if NoneType not in kinds:
         raise TypeError(f"protocol 1 has no encoding for the union of {kinds}")
-    return option(codec_of(reduce(or_, [each for each in kinds if each is not NoneType])))
+    return optional_of(codec_of(reduce(or_, [each for each in kinds if each is not NoneType])))
 
 
-def _answers(kinds: Collection[Any]) -> Iterable[Case]:
+def _success_cases(kinds: Collection[Any]) -> Iterable[UnionCase]:
     """Describe how each successful reply of a call is encoded as a tag with its data."""
     if all(getattr(each, "__module__", "") == replies.__name__ for each in kinds):
         return [reply_case(each) for each in kinds]
@@ -206,16 +206,16 @@ def _answers(kinds: Collection[Any]) -> Iterable[Case]:
     return [direct("ok", lambda value: not isinstance(value, Refusal), answer)]
 
 
-def reply_case(kind: type) -> Case:
+def reply_case(kind: type) -> UnionCase:
     """Describe how a class of `spec.replies` is encoded: as a tag with the class's fields."""
     tag = TAGS.get(kind) or (kind.name if issubclass(kind, Refusal) else "ok")
     match field_names(kind):
         case ():
             return bare(tag, kind())
         case (name,):
-            return single(tag, kind, name, parts_of(kind)[name])
+            return single(tag, kind, name, codecs_of(kind)[name])
         case _:
-            return whole_record(tag, kind, **parts_of(kind))
+            return record_case(tag, kind, **codecs_of(kind))
 
 
 def is_refusal_type(kind: object) -> TypeGuard[type[Refusal]]:
@@ -223,8 +223,8 @@ def is_refusal_type(kind: object) -> TypeGuard[type[Refusal]]:
     return isinstance(kind, type) and issubclass(kind, Refusal)
 
 
-def _refusals() -> Codec[Refusal]:
-    return variant(
+def _refusal_codec() -> Codec[Refusal]:
+    return union_of(
         *(
             reply_case(each)
             for each in vars(replies).values()
@@ -234,33 +234,33 @@ def _refusals() -> Codec[Refusal]:
     )
 
 
-def _commands() -> Codec[Command]:
+def _command_codec() -> Codec[Command]:
     sent = [each for each in get_args(Command) if each not in NOT_SENT]
     tags = {each: each.tag for each in sent}
     tags[commands.ReplaceSegmentReplicas] = "replace_segment_replicas"
-    return variant(*(whole_record(tag, each, **parts_of(each)) for each, tag in tags.items()))
+    return union_of(*(record_case(tag, each, **codecs_of(each)) for each, tag in tags.items()))
 
 
-def _cursors(*words: str) -> Codec[Any]:
-    place = tuple_of(Cursor, *parts_of(Cursor).values())
+def _cursor_codec(*words: str) -> Codec[Any]:
+    place = tuple_of(Cursor, *codecs_of(Cursor).values())
     at = direct("at", lambda value: isinstance(value, Cursor), place)
     start, *others = (bare(word, word) for word in words)
-    return variant(start, at, *others)
+    return union_of(start, at, *others)
 
 
 OWN: Mapping[Any, Callable[[], Codec[Any]]] = {
-    int: lambda: whole_number(int),
-    str: lambda: string(str),
+    int: lambda: integer_codec(int),
+    str: lambda: string_codec(str),
     bool: lambda: boolean,
     bytes: lambda: blob,
-    Literal["hard", "soft"]: lambda: string(str),
-    replies.Ok: lambda: variant(reply_case(replies.Ok)),
-    Refusal: _refusals,
+    Literal["hard", "soft"]: lambda: string_codec(str),
+    replies.Ok: lambda: union_of(reply_case(replies.Ok)),
+    Refusal: _refusal_codec,
     replies.Records | Refusal: lambda: codec_of(replies.ReadReply),
-    Command: _commands,
-    ConsumeCursor: lambda: _cursors(START),
-    HistoryCursor: lambda: _cursors(START, DONE),
-    TopicPolicy | None: lambda: option(record_codec(TopicPolicy)),
+    Command: _command_codec,
+    ConsumeCursor: lambda: _cursor_codec(START),
+    HistoryCursor: lambda: _cursor_codec(START, DONE),
+    TopicPolicy | None: lambda: optional_of(record_codec(TopicPolicy)),
 }
 """Custom codecs, for the types whose codec cannot be derived from their annotations."""
 
@@ -278,12 +278,12 @@ class LoggedView:
 
 
 ring: Codec[tuple[tuple[int, VnodeId], ...]] = codec_of(tuple[tuple[int, VnodeId], ...])
-view: Codec[View | LoggedView] = kept(
-    named(
+view: Codec[View | LoggedView] = cached_by_identity(
+    named_codec(
         "View",
-        variant(
-            whole_record("value", View, **parts_of(View, "ring", "vnodes")),
-            whole_record("log", LoggedView, **parts_of(LoggedView)),
+        union_of(
+            record_case("value", View, **codecs_of(View, "ring", "vnodes")),
+            record_case("log", LoggedView, **codecs_of(LoggedView)),
         ),
         BOOK,
     )
@@ -304,7 +304,9 @@ def as_view(told: View | LoggedView) -> View:
     return view
 
 
-def blanked(view: View, log: LoggedView, unread: Collection[VnodeId]) -> tuple[View, LoggedView]:
+def blank_unread(
+    view: View, log: LoggedView, unread: Collection[VnodeId]
+) -> tuple[View, LoggedView]:
     """Return a view and its command log with the vnodes in `unread` emptied."""
     blank = {one for one in unread if one in view.vnodes}
     kept = tuple(pair for pair in log.commands if owner_of(view, pair[0]) not in blank)

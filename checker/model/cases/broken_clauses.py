@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from malachi_model.checker.model.calls.environment import Mode
 from malachi_model.checker.model.calls.terms import Term
 from malachi_model.checker.model.cases.machine import CALLS as ENTRIES
-from malachi_model.checker.model.cases.recordings import Call
-from malachi_model.checker.model.cases.value_paths import Difference
+from malachi_model.checker.model.cases.recordings import CallLine
+from malachi_model.checker.model.cases.value_paths import Divergence
 
 EFFECT = re.compile(r"effects\[(\d+)\](?:\.([a-z]+)(?:\.([a-z_]+))?)?")
 PAGE = re.compile(r"reply\.ok\[([012])\]")
@@ -28,7 +28,7 @@ Each maps to its main clause.
 """
 
 
-def cited_by(function: Callable[..., object]) -> str:
+def first_cited_clause(function: Callable[..., object]) -> str:
     """Return the id of the first clause that a function's docstring cites."""
     found = CITED.search(function.__doc__ or "")
     assert found is not None, f"{function.__name__} cites no clause"
@@ -36,7 +36,7 @@ def cited_by(function: Callable[..., object]) -> str:
 
 
 CALLS: Mapping[str, str] = {
-    name: OTHER.get(name) or cited_by(entry.function) for name, entry in ENTRIES.items()
+    name: OTHER.get(name) or first_cited_clause(entry.function) for name, entry in ENTRIES.items()
 }
 """The main clause of each call, used when no more specific clause applies."""
 
@@ -139,25 +139,25 @@ READS: Mapping[str, str] = {
 """The clause that specifies each field of a read request."""
 
 
-def clause_of(call: Call, difference: Difference, mode: Mode) -> str:
+def clause_of(call: CallLine, difference: Divergence, mode: Mode) -> str:
     """Return the clause that a difference most likely violates, from its call and its path."""
     path = difference.path
     match path.split(".", 1)[0].partition("[")[0]:
         case "effects":
-            return of_effect(call, path)
+            return effect_clause(call, path)
         case "state":
             part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
             of_view = VIEWS[mode] if part == "metadata" else STATE.get(part, CALLS[call.call])
             return OF_CALL.get((call.call, part), of_view)
         case "authority":
-            return of_control_plane(call)
+            return plane_clause(call)
         case "store":
             return "ROL-1" if ".fence" in path else "ROL-31"
         case _:
-            return of_reply(call, difference)
+            return reply_clause(call, difference)
 
 
-def of_reply(call: Call, difference: Difference) -> str:
+def reply_clause(call: CallLine, difference: Divergence) -> str:
     """Return the id of the clause that a call's wrong reply violates.
 
     For `read_consume`, the clause depends on what differs: the records, the cursor or the skips.
@@ -175,14 +175,14 @@ def of_reply(call: Call, difference: Difference) -> str:
             return {"0": "RDG-14", "1": "RDG-11", "2": "RDG-20"}[part[1]]
 
 
-def of_effect(call: Call, path: str) -> str:
+def effect_clause(call: CallLine, path: str) -> str:
     """Return the clause to report if a call's command, append or read is wrong or missing."""
     found = EFFECT.match(path)
     at, part, below = found.groups() if found else ("0", None, None)
     recorded = call.effects[int(at)] if int(at) < len(call.effects) else {}
     match recorded.get("kind"):
         case "command":
-            word = word_of(recorded.get("request"))
+            word = command_tag(recorded.get("request"))
             table = COMMANDS if part == "reply" else SENT
             return table.get(word, CALLS[call.call])
         case "replicate":
@@ -193,17 +193,17 @@ def of_effect(call: Call, path: str) -> str:
             return CALLS[call.call]
 
 
-def of_control_plane(call: Call) -> str:
+def plane_clause(call: CallLine) -> str:
     """Return the clause to report if the control plane's state is wrong after a call.
 
     It is the clause of the command that the call sent.
     """
     commands = [each["request"] for each in call.effects if each["kind"] == "command"]
-    words = [word_of(one) for one in [*commands, call.args.get("command")]]
+    words = [command_tag(one) for one in [*commands, call.args.get("command")]]
     return next((COMMANDS[word] for word in words if word in COMMANDS), "RNG-3")
 
 
-def word_of(command: Term) -> str:
+def command_tag(command: Term) -> str:
     """Return the tag of an encoded command, or an empty string if it has none."""
     match command:
         case [str(word), *_]:

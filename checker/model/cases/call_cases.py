@@ -5,48 +5,23 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Literal
 
-from malachi_model.checker.model.calls.environment import (
-    change_replica,
-    fence_replica,
-    replicating,
-    settle,
-    start_of,
-)
+from malachi_model.checker.model.calls import environment, recording_codecs
+from malachi_model.checker.model.calls.environment import as_effect, change_replica, fence_replica
 from malachi_model.checker.model.calls.recorded_calls import answer
-from malachi_model.checker.model.calls.recording_codecs import (
-    HELD,
-    LISTED,
-    NATURAL,
-    SEGMENT,
-    STATE,
-    STORE,
-    form_of,
-)
+from malachi_model.checker.model.calls.recording_codecs import HELD, NATURAL, STATE, STORE, form_of
 from malachi_model.checker.model.calls.terms import MalformedError, Term, fields, items, text
+from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.broken_clauses import clause_of
-from malachi_model.checker.model.cases.case_files import StepError, inline, only
-from malachi_model.checker.model.cases.case_judge import CaseJudge, judging_invariants
-from malachi_model.checker.model.cases.case_types import (
-    AnyStep,
-    Broken,
-    CallCase,
-    CallStep,
-    Case,
-    CaseResult,
-    Departure,
-    MessageStep,
-    ReplicaStep,
-    Taken,
-    Verb,
-    WorldCase,
-)
-from malachi_model.checker.model.cases.machine import IMPLEMENTATION, Called, Caller
-from malachi_model.checker.model.cases.recordings import Call, Header
+from malachi_model.checker.model.cases.case_files import StepError, reject_unknown_keys, toml_value
+from malachi_model.checker.model.cases.case_judge import CaseJudge, checked_invariants
+from malachi_model.checker.model.cases.case_types import AnyStep, CallStep, CaseResult, MessageStep
+from malachi_model.checker.model.cases.machine import IMPLEMENTATION, CaseCaller, MadeCall
+from malachi_model.checker.model.cases.recordings import CallLine, Preamble
 from malachi_model.checker.model.cases.replaying import abridged
 from malachi_model.checker.model.cases.request_faults import faults_of
-from malachi_model.checker.model.cases.scope_cases import possible, run_world
-from malachi_model.checker.model.cases.value_paths import Difference, differences, term_at
-from malachi_model.checker.model.cases.write_summary import Write, outcome_of, writes_in
+from malachi_model.checker.model.cases.scope_cases import possible_steps_text, run_scope_case
+from malachi_model.checker.model.cases.value_paths import Divergence, differences, term_at
+from malachi_model.checker.model.cases.write_summary import Write, summarize_writes, writes_in
 from malachi_model.checker.model.invariants.run_history import shared
 from malachi_model.checker.support.wording import in_brief, unknown
 from malachi_model.reference.store import Latch, Log
@@ -55,26 +30,26 @@ from malachi_model.spec.replies import Appended, Failed, Ok, Planned, Refusal, S
 from malachi_model.spec.vocabulary import Broker, Dispatch, Offset, Record, Roll, SegmentId
 
 
-def expected_differences(expected: Mapping[str, Term], made: Called) -> Iterator[Difference]:
+def expected_differences(expected: Mapping[str, Term], made: MadeCall) -> Iterator[Divergence]:
     """Yield each difference between what a case's step expects and what its call did."""
     if "reply" in expected:
         yield from differences("reply", expected["reply"], made.shown)
     for path, value in fields(expected.get("reply_at", {}), "reply_at").items():
-        yield from place_differing_in(made.shown, path, value, f"reply.{path}")
+        yield from differences_under(made.shown, path, value, f"reply.{path}")
     if "effects" in expected:
-        yield from effects_differing(items(expected["effects"], "effects"), made.effects)
+        yield from effect_differences(items(expected["effects"], "effects"), made.effects)
     for key, there, known in (
         ("state", made.state, sorted(HELD)),
-        ("plane", made.plane, sorted(LISTED)),
+        ("plane", made.plane, sorted(recording_codecs.LISTED)),
         ("store", {"store": made.store}, ["store"]),
     ):
         for path, value in fields(expected.get(key, {}), key).items():
-            yield from place_differing(key, path, value, there, known)
+            yield from differences_at(key, path, value, there, known)
 
 
-def place_differing(
+def differences_at(
     key: str, path: str, value: Term, there: Term, known: list[str]
-) -> Iterator[Difference]:
+) -> Iterator[Divergence]:
     """Yield the differences between the expected and the actual value at a state's path.
 
     `key` says whether the path is in the frontend, the control plane or the store. Raises
@@ -85,10 +60,10 @@ def place_differing(
     if root not in known:
         raise MalformedError(unknown(f"part of {key} called", root, known))
     under = {"state": f"state.{path}", "plane": f"authority.{path}", "store": at}[key]
-    yield from place_differing_in(there, at, value, under)
+    yield from differences_under(there, at, value, under)
 
 
-def place_differing_in(there: Term, at: str, value: Term, under: str) -> Iterator[Difference]:
+def differences_under(there: Term, at: str, value: Term, under: str) -> Iterator[Divergence]:
     """Yield the differences between the expected `value` and the value at path `at` in `there`.
 
     If None is expected for a path that ends in `[key]`, a missing entry matches too.
@@ -97,28 +72,28 @@ def place_differing_in(there: Term, at: str, value: Term, under: str) -> Iterato
     if is_there:
         yield from differences(under, value, found)
     elif value is not None or not at.endswith("]"):
-        yield Difference(under, value, "(absent)")
+        yield Divergence(under, value, "(absent)")
 
 
-def effects_differing(expected: list[Term], there: list[Term]) -> Iterator[Difference]:
+def effect_differences(expected: list[Term], there: list[Term]) -> Iterator[Divergence]:
     """Yield the differences between the requests that a call should send and those it sent.
 
     A field that the case omits matches any value.
     """
     if len(expected) != len(there):
         kinds: list[Term] = [fields(one, "an effect").get("kind") for one in there]
-        yield Difference("effects", [fields(one, "effect").get("kind") for one in expected], kinds)
+        yield Divergence("effects", [fields(one, "effect").get("kind") for one in expected], kinds)
         return
     for at, (one, other) in enumerate(zip(expected, there, strict=True)):
         said = fields(one, "an effect")
-        only(said, ("kind", "request", "reply"), "an effect")
+        reject_unknown_keys(said, ("kind", "request", "reply"), "an effect")
         for name, value in said.items():
             yield from differences(f"effects[{at}].{name}", value, fields(other, "effect")[name])
 
 
 def store_differences(
     before: Mapping[SegmentId, Log], after: Mapping[SegmentId, Log]
-) -> Iterator[Difference]:
+) -> Iterator[Divergence]:
     """Yield each difference between the stores' logs before and after a step.
 
     Records that a log kept unchanged are skipped without being encoded.
@@ -139,14 +114,14 @@ def store_differences(
             yield replace(one, path=f"{key[1]}[{int(key[2]) + kept}]") if key else one
 
 
-def as_recorded(made: Called) -> Call:
+def as_recorded(made: MadeCall) -> CallLine:
     """Convert a call that the reference made into the form that a recording uses."""
     effects = [fields(one, "effect") for one in made.effects]
-    return Call(0, 0, made.frontend, made.call, made.terms, made.shown, effects)
+    return CallLine(0, 0, made.frontend, made.call, made.terms, made.shown, effects)
 
 
 Stage = Literal["sent", "answered", "heard", "lost"]
-STAGES: Mapping[Stage, tuple[Verb, ...]] = {
+STAGES: Mapping[Stage, tuple[case_types.Verb, ...]] = {
     "sent": ("deliver", "lose"),
     "answered": ("hear", "lose"),
     "heard": (),
@@ -156,7 +131,7 @@ STAGES: Mapping[Stage, tuple[Verb, ...]] = {
 
 
 @dataclass(slots=True)
-class Message:
+class SavedMessage:
     """A batch or a fence that a frontend sends to a store, and the stage of its delivery."""
 
     frontend: str
@@ -165,14 +140,14 @@ class Message:
     answer: object = None
 
 
-class Messages:
+class SavedMessages:
     """The batches and fences that the steps of a case have saved with `keep`, by name."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: CaseCaller) -> None:
         self.caller = caller
-        self.kept: dict[str, list[Message]] = {}
+        self.kept: dict[str, list[SavedMessage]] = {}
 
-    def keep(self, name: str, made: Called) -> None:
+    def save(self, name: str, made: MadeCall) -> None:
         """Save the batches or fences that a call returned, for later steps to deliver by name."""
         match made.reply:
             case Planned(_, dispatches):
@@ -183,40 +158,40 @@ class Messages:
                 bodies = rolls
             case _:
                 return
-        self.kept[name] = [Message(made.frontend, each) for each in bodies]
+        self.kept[name] = [SavedMessage(made.frontend, each) for each in bodies]
 
-    def take(self, step: MessageStep) -> Called | None:
+    def run_step(self, step: MessageStep) -> MadeCall | None:
         """Run a step that delivers or loses a saved batch or fence, or the store's answer to it."""
-        message = self.found(step)
+        message = self.message_for(step)
         due: Stage = "answered" if step.verb == "hear" else "sent"
         if step.verb == "lose" and message.stage in {"sent", "answered"}:
             message.stage = "lost"
             return None
         if message.stage != due and not step.again:
-            raise MalformedError(self.refusal(step, message))
+            raise MalformedError(self.wrong_stage_text(step, message))
         if step.verb == "deliver":
             made = self.deliver(message, step)
             if message.stage == due:
                 message.stage, message.answer = "answered", made.reply
             return made
         message.stage = "heard"
-        return self.hear(message, step)
+        return self.deliver_answer(message, step)
 
-    def refusal(self, step: MessageStep, message: Message) -> str:
+    def wrong_stage_text(self, step: MessageStep, message: SavedMessage) -> str:
         """Return the error for a step that a message's stage does not allow.
 
         The error lists the steps that are possible instead.
         """
         can = [
-            f"{verb} = {inline(name)}" + (f", item = {item}" if item else "")
+            f"{verb} = {toml_value(name)}" + (f", item = {item}" if item else "")
             for name, several in self.kept.items()
             for item, one in enumerate(several)
             for verb in STAGES[one.stage]
         ]
         said = f"cannot {step.verb} {step.message!r}: it is {message.stage}"
-        return f"{said}; of messages, {possible(can)}"
+        return f"{said}; of messages, {possible_steps_text(can)}"
 
-    def found(self, step: MessageStep) -> Message:
+    def message_for(self, step: MessageStep) -> SavedMessage:
         """Return the saved message that a step refers to, or raise MalformedError."""
         if step.message not in self.kept:
             raise MalformedError(unknown("message called", step.message, self.kept))
@@ -225,7 +200,7 @@ class Messages:
             raise MalformedError(f"{step.message!r} has {len(several)} messages, counted from 0")
         return several[step.item]
 
-    def deliver(self, message: Message, step: MessageStep) -> Called:
+    def deliver(self, message: SavedMessage, step: MessageStep) -> MadeCall:
         """Deliver a batch or a fence to its store."""
         body, running, faults = message.body, self.caller.machine, faults_of(step.answers)
         segment_id, is_apart = body.segment_id, body.segment_id in running.world.copies
@@ -244,20 +219,18 @@ class Messages:
             return replace(made, args={**args, "broker": body.primary})
         if any(each.kind != "replicate" for each in faults):
             raise MalformedError("a step that delivers a batch accepts only answers.replicate")
-        args = {
-            "segment": segment_id,
-            "base_offset": body.base_offset,
-            "records": body.records,
-        }
+        args = {"segment": segment_id, "base_offset": body.base_offset, "records": body.records}
         if not faults and not is_apart:
             return self.caller.call_with(message.frontend, "store_append", args)
         fault = next((one for one in faults if one.hits(0, "")), None)
-        settled = settle(running.world, replicating(body), fault, running.world.authority, None)
+        settled = environment.perform(
+            running.world, as_effect(body), fault, running.world.authority, None
+        )
         running.world = settled.world
         self.caller.unrecorded = "a batch is answered otherwise than its one log would answer"
         return self.caller.note(message.frontend, "store_append", args, settled.answer)
 
-    def hear(self, message: Message, step: MessageStep) -> Called | None:
+    def deliver_answer(self, message: SavedMessage, step: MessageStep) -> MadeCall | None:
         """Deliver the store's answer to the frontend that sent the message."""
         body, faults = message.body, faults_of(step.answers)
         names: dict[str, Any] = {"range": body.range_id, "segment": body.segment_id}
@@ -283,7 +256,7 @@ ERRORS = (
 """The error names that a call may return, apart from those that a case injects."""
 
 
-def run_calls(case: CallCase) -> CaseResult:
+def run_calls(case: case_types.CallCase) -> CaseResult:
     """Run a case whose steps are calls, check the invariants after each, and return the result.
 
     Raises MalformedError for a call that cannot be made.
@@ -291,45 +264,45 @@ def run_calls(case: CallCase) -> CaseResult:
     return begun(case, keeps_states=False).result()
 
 
-def begun(case: CallCase, *, keeps_states: bool = True) -> "Run":
+def begun(case: case_types.CallCase, *, keeps_states: bool = True) -> "CallCaseRun":
     """Return a new run of a case. Raises MalformedError if it names an unknown invariant."""
-    names = judging_invariants()
+    names = checked_invariants()
     if case.breaks is not None and case.breaks.law not in names:
         raise MalformedError(unknown("invariant of calls named", case.breaks.law, names))
-    return Run(case, keeps_states=keeps_states)
+    return CallCaseRun(case, keeps_states=keeps_states)
 
 
-class Run:
+class CallCaseRun:
     """One execution of a case that lists calls: the simulated cluster and the results."""
 
-    def __init__(self, case: CallCase, *, keeps_states: bool = True) -> None:
+    def __init__(self, case: case_types.CallCase, *, keeps_states: bool = True) -> None:
         self.case = case
-        self.caller = Caller(Header(case.heading.name, IMPLEMENTATION, case.plane))
+        self.caller = CaseCaller(Preamble(case.heading.name, IMPLEMENTATION, case.plane))
         self.caller.is_shown = keeps_states
-        self.kept: dict[str, Called] = {}
-        self.messages = Messages(self.caller)
+        self.kept: dict[str, MadeCall] = {}
+        self.messages = SavedMessages(self.caller)
         self.judge = CaseJudge(self.caller.machine, case.plane)
         self.names = sorted({step.frontend for step in case.steps if isinstance(step, CallStep)})
         self.states = [self.state()]
         """The full state before the first step and, if states are kept, after each step."""
         self.writes: list[Write] = []
-        self.taken: list[Taken] = []
-        self.departures: list[Departure] = []
-        self.broken: tuple[Broken, ...] = ()
+        self.taken: list[case_types.StepDone] = []
+        self.departures: list[case_types.CaseMismatch] = []
+        self.broken: tuple[case_types.Violated, ...] = ()
 
     def result(self) -> CaseResult:
         """Run all steps, and return the result of the case."""
         for number, step in enumerate(self.case.steps, 1):
             self.play(number, step)
         found = tuple(self.taken), tuple(self.departures), self.broken
-        return CaseResult(self.case, *found, outcome_of(self.caller.machine, self.writes))
+        return CaseResult(self.case, *found, summarize_writes(self.caller.machine, self.writes))
 
-    def play(self, number: int, step: AnyStep) -> Called | None:
+    def play(self, number: int, step: AnyStep) -> MadeCall | None:
         """Run one step, check its expectations and the invariants, and return its call."""
         shown, logs = self.shown(has_store=False), self.caller.machine.world.logs
         try:
             self.judge.begin(self.caller_of(step))
-            made = self.take(step)
+            made = self.run_step(step)
             self.compare(number, step, made)
         except MalformedError as error:
             raise StepError(number, str(error)) from None
@@ -340,12 +313,12 @@ class Run:
         said = tuple(
             f"{one.path}: {in_brief(one.expected)} -> {in_brief(one.observed)}" for one in changed
         )
-        self.taken.append(Taken(self.phrase(step, made), said))
+        self.taken.append(case_types.StepDone(self.describe_step(step, made), said))
         if self.caller.is_shown:
             self.states.append(self.state())
         if made is not None:
             self.writes += writes_in(number, made)
-            self.broken += self.judge.end(number, made, is_planned=is_again(step))
+            self.broken += self.judge.end(number, made, is_planned=is_redelivery(step))
         return made
 
     def caller_of(self, step: AnyStep) -> str:
@@ -357,31 +330,31 @@ class Run:
             case CallStep():
                 return step.frontend
             case MessageStep():
-                return self.messages.found(step).frontend
-            case ReplicaStep():
+                return self.messages.message_for(step).frontend
+            case case_types.ReplicaStep():
                 return self.caller.called[-1].frontend if self.caller.called else ""
 
-    def calls(self) -> list[Called]:
+    def calls(self) -> list[MadeCall]:
         """Run all steps without checks, and return the calls for use in a conformance test."""
         for number, step in enumerate(self.case.steps, 1):
-            if isinstance(step, ReplicaStep):
+            if isinstance(step, case_types.ReplicaStep):
                 said = "a broker is tested over one log for each segment: leave out the replica"
                 raise StepError(number, f"{said}, or give this case to `malachi-model run`")
             try:
-                self.take(step)
+                self.run_step(step)
             except MalformedError as error:
                 raise StepError(number, str(error)) from None
         return self.caller.called
 
-    def take(self, step: AnyStep) -> Called | None:
+    def run_step(self, step: AnyStep) -> MadeCall | None:
         """Run one step, and return its call, or None if it made no call."""
         match step:
             case MessageStep():
-                made = self.messages.take(step)
-            case ReplicaStep():
-                made = self.change(step)
+                made = self.messages.run_step(step)
+            case case_types.ReplicaStep():
+                made = self.change_replica(step)
             case CallStep():
-                args = {key: self.resolved(value) for key, value in step.args.items()}
+                args = {key: self.resolve_references(value) for key, value in step.args.items()}
                 made = self.caller.call(step.frontend, step.call, args, faults_of(step.answers))
         if step.keep is not None:
             if step.keep in self.kept:
@@ -389,28 +362,28 @@ class Run:
             if made is None:
                 raise MalformedError("this step has no reply to keep: remove `keep`")
             self.kept[step.keep] = made
-            self.messages.keep(step.keep, made)
+            self.messages.save(step.keep, made)
         return made
 
-    def change(self, step: ReplicaStep) -> Called:
+    def change_replica(self, step: case_types.ReplicaStep) -> MadeCall:
         """Fence one replica of a segment, truncate it, or replace its records."""
         running, broker = self.caller.machine, Broker(step.replica)
-        terms: dict[str, Term] = {"segment": self.resolved(step.segment)}
-        segment_id = SEGMENT.decode(terms["segment"], "segment")
+        terms: dict[str, Term] = {"segment": self.resolve_references(step.segment)}
+        segment_id = recording_codecs.SEGMENT.decode(terms["segment"], "segment")
         reply: object = Ok()
         if step.fenced:
-            start = start_of(running.world, segment_id)
+            start = environment.start_of(running.world, segment_id)
             running.world, end, size = fence_replica(running.world, segment_id, broker, start)
             reply = Latch(end, size)
         else:
-            holds = terms["holds"] = self.resolved(step.holds)
+            holds = terms["holds"] = self.resolve_references(step.holds)
             form = NATURAL if isinstance(holds, int) else form_of(tuple[Record, ...])
             left = form.decode(holds, "holds")
             running.world = change_replica(running.world, segment_id, broker, left)
         self.caller.unrecorded = "it tells replicas apart, and a recording has one log of a segment"
         return self.caller.note(step.replica, "replica", {"segment": segment_id}, reply, terms)
 
-    def resolved(self, term: Term) -> Term:
+    def resolve_references(self, term: Term) -> Term:
         """Return an argument with each reference to a saved reply replaced by its value."""
         match term:
             case {"from": str(name), **rest} if rest.keys() <= {"at"}:
@@ -422,9 +395,9 @@ class Run:
                     raise MalformedError(f"the reply {name!r} has nothing at {path!r}")
                 return found
             case dict():
-                return {key: self.resolved(each) for key, each in term.items()}
+                return {key: self.resolve_references(each) for key, each in term.items()}
             case list():
-                return [self.resolved(each) for each in term]
+                return [self.resolve_references(each) for each in term]
             case _:
                 return term
 
@@ -443,18 +416,18 @@ class Run:
         _, fronts["plane"], fronts["store"] = machine.shown("", has_store=has_store)
         return fronts
 
-    def phrase(self, step: AnyStep, made: Called | None) -> str:
+    def describe_step(self, step: AnyStep, made: MadeCall | None) -> str:
         """Describe a step and its reply in a few words."""
         if isinstance(step, MessageStep) and made is None:
             return f"{step.verb} {step.message}"
         assert made is not None, "a call was made"
-        if isinstance(step, ReplicaStep):
+        if isinstance(step, case_types.ReplicaStep):
             what = "is fenced" if step.fenced else "holds something else"
             return f"the copy of {step.replica} {what}: {in_brief(made.shown, 120)}"
         said = f"{made.frontend} calls {made.call}: {in_brief(made.shown, 120)}"
         return f"{step.verb} {step.message}: {said}" if isinstance(step, MessageStep) else said
 
-    def compare(self, number: int, step: AnyStep, made: Called | None) -> None:
+    def compare(self, number: int, step: AnyStep, made: MadeCall | None) -> None:
         """Compare a step's reply and state with its expectations, and record each mismatch."""
         if made is None:
             if step.expected:
@@ -467,7 +440,7 @@ class Run:
         for found in expected_differences(step.expected, made):
             clause = clause_of(as_recorded(made), found, self.case.plane.mode)
             self.departures.append(
-                Departure(
+                case_types.CaseMismatch(
                     number,
                     f"{made.frontend} calls {made.call}",
                     found.path,
@@ -477,7 +450,7 @@ class Run:
                 )
             )
 
-    def refuse_unknown_error(self, expected: Term, made: Called) -> None:
+    def refuse_unknown_error(self, expected: Term, made: MadeCall) -> None:
         """Raise MalformedError if a step expects an error with an unknown name.
 
         The name must be one that the reference returns, or that the case injects.
@@ -491,7 +464,7 @@ class Run:
                 pass
 
 
-def is_again(step: AnyStep) -> bool:
+def is_redelivery(step: AnyStep) -> bool:
     """Return whether a step delivers to a store a batch that a client has already sent."""
     match step:
         case MessageStep():
@@ -504,7 +477,7 @@ def is_again(step: AnyStep) -> bool:
 
 def errors_in(step: AnyStep) -> Iterator[str]:
     """Yield the name of each error that a step injects into a command, append or read."""
-    for one in () if isinstance(step, ReplicaStep) else faults_of(step.answers):
+    for one in () if isinstance(step, case_types.ReplicaStep) else faults_of(step.answers):
         match answer(one.answer):
             case {"error": str(name)} | {"error": [str(name), *_]}:
                 yield name
@@ -512,13 +485,13 @@ def errors_in(step: AnyStep) -> Iterator[str]:
                 pass
 
 
-def run_case(case: Case) -> CaseResult:
+def run_case(case: case_types.Case) -> CaseResult:
     """Run a case, whether it lists calls or the steps of a scope, and return its result.
 
     Raises MalformedError if it cannot be run: for an unknown name, or a step that cannot be taken.
     """
     match case:
-        case WorldCase():
-            return run_world(case)
-        case CallCase():
+        case case_types.ScopeCase():
+            return run_scope_case(case)
+        case case_types.CallCase():
             return run_calls(case)

@@ -9,39 +9,17 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    Term,
-    count,
-    field,
-    fields,
-    flag,
-    items,
-    text,
-    whole,
-    wrong,
-)
+from malachi_model.checker.model.calls import terms
+from malachi_model.checker.model.calls.terms import count, field, fields, items, text, whole, wrong
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases import recordings as trace
-from malachi_model.checker.model.cases.case_types import (
-    FORMAT,
-    AnyStep,
-    Breaks,
-    CallCase,
-    CallStep,
-    Case,
-    Heading,
-    MessageStep,
-    ReplicaStep,
-    WorldCase,
-    WorldStep,
-)
+from malachi_model.checker.model.cases.case_types import Case, MessageStep, ReplicaStep, ScopeCase
 from malachi_model.checker.model.cases.machine import CALLS
-from malachi_model.checker.support.inputs import UnreadableError, read_text, toml_of
+from malachi_model.checker.support.inputs import UnreadableError, parse_toml, read_text
 from malachi_model.checker.support.wording import unknown
 from malachi_model.spec.clauses import clauses
 
-NONE: Term = {"none": True}
+NONE: terms.Term = {"none": True}
 """The TOML table that represents None."""
 STEPS = re.compile(r"^[ \t]*\[\[[ \t]*steps[ \t]*\]\]", re.MULTILINE)
 
@@ -62,7 +40,7 @@ class CaseError(Exception):
     """A case cannot be run. The one-line message says why, and where in the file."""
 
 
-class LineError(MalformedError):
+class LineError(terms.MalformedError):
     """An error at one line of a case file."""
 
     def __init__(self, error: UnreadableError) -> None:
@@ -70,7 +48,7 @@ class LineError(MalformedError):
         self.line = error.line
 
 
-class StepError(MalformedError):
+class StepError(terms.MalformedError):
     """An error in one step of a case, with the step's number."""
 
     def __init__(self, number: int, message: str) -> None:
@@ -78,19 +56,19 @@ class StepError(MalformedError):
         self.number = number
 
 
-def load(path: Path) -> Case:
+def load_case(path: Path) -> Case:
     """Load a case from a file. Raises CaseError, naming the path, if it is not a valid case."""
     try:
         written = read(path)
-    except MalformedError as error:
-        raise CaseError(located(path, "", error)) from None
+    except terms.MalformedError as error:
+        raise CaseError(locate_error(path, "", error)) from None
     try:
         return parse(written)
-    except MalformedError as error:
-        raise CaseError(located(path, written, error)) from None
+    except terms.MalformedError as error:
+        raise CaseError(locate_error(path, written, error)) from None
 
 
-def located(path: Path, written: str, error: MalformedError) -> str:
+def locate_error(path: Path, written: str, error: terms.MalformedError) -> str:
     """Format an error with the file's path and, if it is known, the line number."""
     if isinstance(error, LineError) and error.line is not None:
         return f"{path}:{error.line}: {error}"
@@ -106,29 +84,29 @@ def read(path: Path) -> str:
     """Return the text of a file. Raises MalformedError if it cannot be read."""
     try:
         if path.exists() and not path.is_file():
-            raise MalformedError("not a regular file")
+            raise terms.MalformedError("not a regular file")
         return read_text(path)
     except OSError as error:
-        raise MalformedError(error.strerror or str(error)) from None
+        raise terms.MalformedError(error.strerror or str(error)) from None
     except UnreadableError as error:
         raise LineError(error) from None
 
 
 def parse(written: str) -> Case:
     """Parse a case from TOML text. Raises MalformedError if it is not a valid case."""
-    return case_of(parsed(written))
+    return case_of(parse_case_toml(written))
 
 
-def parsed(written: str) -> dict[str, Term]:
+def parse_case_toml(written: str) -> dict[str, terms.Term]:
     """Parse the TOML text of a case file into plain JSON values."""
     try:
-        table = toml_of(written)
+        table = parse_toml(written)
     except UnreadableError as error:
         raise LineError(error) from None
     return {key: as_term(value, key) for key, value in table.items()}
 
 
-def as_term(value: object, name: str) -> Term:
+def as_term(value: object, name: str) -> terms.Term:
     """Convert a TOML value to a JSON value. Raises MalformedError for floats and dates."""
     match value:
         case bool() | int() | str():
@@ -138,126 +116,128 @@ def as_term(value: object, name: str) -> Term:
         case dict():
             return {key: as_term(each, f"{name}.{key}") for key, each in value.items()}
         case _:
-            raise MalformedError(f"{name} is {value}: a case cannot contain floats or dates")
+            raise terms.MalformedError(f"{name} is {value}: a case cannot contain floats or dates")
 
 
-def plain(term: Term) -> Term:
+def restore_none(term: terms.Term) -> terms.Term:
     """Return a parsed TOML value with each `{none = true}` in it replaced by None."""
     match term:
         case list():
-            return [plain(each) for each in term]
+            return [restore_none(each) for each in term]
         case dict():
-            return None if term == NONE else {key: plain(each) for key, each in term.items()}
+            return None if term == NONE else {key: restore_none(each) for key, each in term.items()}
         case _:
             return term
 
 
-def case_of(term: dict[str, Term]) -> Case:
+def case_of(term: dict[str, terms.Term]) -> Case:
     """Validate the parsed TOML of a case file, and return the case."""
-    only(term, CASE, "the case")
+    reject_unknown_keys(term, CASE, "the case")
     if field(term, "format", "") != case_types.FORMAT:
         raise wrong("format", f'"{case_types.FORMAT}"', term["format"])
     if ("world" in term) == ("plane" in term):
-        raise MalformedError(
+        raise terms.MalformedError(
             "a case has either a [plane], for calls, or a [world], for the steps of a scope:"
             ' to write down an incident, add [plane] with mode = "raft"'
         )
-    heading = heading_of(term)
+    heading = parse_heading(term)
     steps = [fields(each, "a step") for each in items(field(term, "steps", ""), "steps")]
     if not steps:
-        raise MalformedError("steps is empty: a case needs at least one step")
+        raise terms.MalformedError("steps is empty: a case needs at least one step")
     breaks = breaks_of(fields(term["breaks"], "breaks"), len(steps)) if "breaks" in term else None
     if "world" in term:
-        world = world_of(fields(term["world"], "world"))
-        taken = tuple(world_step(number, step) for number, step in enumerate(steps, 1))
-        return WorldCase(heading, world, taken, breaks)
+        world = parse_scope_table(fields(term["world"], "world"))
+        taken = tuple(parse_scope_step(number, step) for number, step in enumerate(steps, 1))
+        return ScopeCase(heading, world, taken, breaks)
     said = fields(term["plane"], "plane")
-    only(said, PLANE, "plane")
-    plane = trace.plane_of(
-        {"mode": None, **said, "policies": plain(said.get("policies", {}))}, "plane"
+    reject_unknown_keys(said, PLANE, "plane")
+    plane = trace.parse_plane(
+        {"mode": None, **said, "policies": restore_none(said.get("policies", {}))}, "plane"
     )
-    called = tuple(call_step(number, step) for number, step in enumerate(steps, 1))
-    return CallCase(heading, plane, called, breaks)
+    called = tuple(parse_call_step(number, step) for number, step in enumerate(steps, 1))
+    return case_types.CallCase(heading, plane, called, breaks)
 
 
-def heading_of(term: dict[str, Term]) -> Heading:
+def parse_heading(term: dict[str, terms.Term]) -> case_types.Heading:
     """Parse the name, the description and the cited clauses of a case."""
     cited = tuple(text(each, "clauses") for each in items(term.get("clauses", []), "clauses"))
     known = {clause.id for clause in clauses()}
     for each in cited:
         if each not in known:
-            raise MalformedError(unknown("clause", each, sorted(known)))
-    return Heading(
+            raise terms.MalformedError(unknown("clause", each, sorted(known)))
+    return case_types.Heading(
         name=text(field(term, "name", ""), "name"),
         about=text(term.get("about", ""), "about"),
         clauses=cited,
     )
 
 
-def world_of(term: dict[str, Term]) -> case_types.World:
+def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
     """Parse a case's `[world]` table: a scope, and at most one defect, finding or remedy."""
-    only(term, WORLD, "world")
+    reject_unknown_keys(term, WORLD, "world")
     named = {key: text(value, f"world.{key}") for key, value in term.items()}
     if "scope" not in named:
-        raise MalformedError("world.scope is missing")
+        raise terms.MalformedError("world.scope is missing")
     if len(named) > len(("scope", "change")):
-        raise MalformedError("[world] may have only one of defect, finding and remedy")
-    return case_types.World(**named)
+        raise terms.MalformedError("[world] may have only one of defect, finding and remedy")
+    return case_types.Setup(**named)
 
 
-def breaks_of(term: dict[str, Term], steps: int) -> Breaks:
+def breaks_of(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
     """Parse a case's `[breaks]` table: which invariant must break, and at which step."""
-    only(term, BREAKS, "breaks")
+    reject_unknown_keys(term, BREAKS, "breaks")
     at = count(field(term, "step", "breaks"), "breaks.step")
     if at == 0:
-        raise MalformedError("breaks.step is 0, and the first step is 1")
+        raise terms.MalformedError("breaks.step is 0, and the first step is 1")
     if at > steps:
-        raise MalformedError(f"breaks.step is {at}, and the last step is {steps}")
+        raise terms.MalformedError(f"breaks.step is {at}, and the last step is {steps}")
     loop = count(term["loop"], "breaks.loop") if "loop" in term else None
     if loop is not None and loop > steps:
-        raise MalformedError(f"breaks.loop is {loop}, and the last step is {steps}")
-    return Breaks(text(field(term, "law", "breaks"), "breaks.law"), at, loop)
+        raise terms.MalformedError(f"breaks.loop is {loop}, and the last step is {steps}")
+    return case_types.Breaks(text(field(term, "law", "breaks"), "breaks.law"), at, loop)
 
 
-def world_step(number: int, term: dict[str, Term]) -> case_types.WorldStep:
+def parse_scope_step(number: int, term: dict[str, terms.Term]) -> case_types.ScopeStep:
     """Parse one step of a case that runs in a scope. Raises StepError."""
     try:
-        only(term, WORLD_STEP, "the step")
+        reject_unknown_keys(term, WORLD_STEP, "the step")
         expected = fields(term.get("state", {}), "state")
-        return case_types.WorldStep(
+        return case_types.ScopeStep(
             step=text(field(term, "step", ""), "step"),
             outcome=text(term["outcome"], "outcome") if "outcome" in term else None,
-            state={path: plain(value) for path, value in expected.items()},
+            state={path: restore_none(value) for path, value in expected.items()},
         )
-    except MalformedError as error:
+    except terms.MalformedError as error:
         raise StepError(number, str(error)) from None
 
 
-def call_step(number: int, term: dict[str, Term]) -> AnyStep:
+def parse_call_step(number: int, term: dict[str, terms.Term]) -> case_types.AnyStep:
     """Parse one step of a case that lists calls.
 
     The step calls a frontend, delivers or loses a message, or changes one replica directly.
     """
     try:
         if "replica" in term:
-            return replica(term)
+            return parse_replica_step(term)
         verbs = [verb for verb in case_types.VERBS if verb in term]
-        return message(term, verbs[0]) if verbs else called(term)
-    except MalformedError as error:
+        return parse_message_step(term, verbs[0]) if verbs else parse_frontend_call(term)
+    except terms.MalformedError as error:
         raise StepError(number, str(error)) from None
 
 
-def message(term: dict[str, Term], verb: case_types.Verb) -> MessageStep:
+def parse_message_step(term: dict[str, terms.Term], verb: case_types.Verb) -> MessageStep:
     """Parse a step that delivers or loses a message, or delivers its answer."""
-    only(term, MESSAGE_STEP, "the step")
+    reject_unknown_keys(term, MESSAGE_STEP, "the step")
     twice = [key for key in (*case_types.VERBS, "call") if key in term and key != verb]
     if twice:
-        raise MalformedError(
+        raise terms.MalformedError(
             f"a step may have only one action, but this one has {verb} and {twice[0]}"
         )
-    again = flag(term.get("again", False), "again")
+    again = terms.as_boolean(term.get("again", False), "again")
     if again and verb != "deliver":
-        raise MalformedError(f"`again` is allowed only with deliver, but this step has {verb}")
+        raise terms.MalformedError(
+            f"`again` is allowed only with deliver, but this step has {verb}"
+        )
     return MessageStep(
         verb=verb,
         message=text(term[verb], verb),
@@ -270,12 +250,17 @@ def message(term: dict[str, Term], verb: case_types.Verb) -> MessageStep:
     )
 
 
-def replica(term: dict[str, Term]) -> ReplicaStep:
+def parse_replica_step(term: dict[str, terms.Term]) -> ReplicaStep:
     """Parse a step that fences one replica or changes its records."""
-    only(term, REPLICA_STEP, "the step")
-    fenced, holds = flag(term.get("fenced", False), "fenced"), plain(term.get("holds"))
+    reject_unknown_keys(term, REPLICA_STEP, "the step")
+    fenced, holds = (
+        terms.as_boolean(term.get("fenced", False), "fenced"),
+        restore_none(term.get("holds")),
+    )
     if fenced == ("holds" in term):
-        raise MalformedError("a replica step needs exactly one of `fenced = true` and `holds`")
+        raise terms.MalformedError(
+            "a replica step needs exactly one of `fenced = true` and `holds`"
+        )
     if not isinstance(holds, list) and "holds" in term:
         count(holds, "holds")
     return ReplicaStep(
@@ -288,20 +273,20 @@ def replica(term: dict[str, Term]) -> ReplicaStep:
     )
 
 
-def called(term: dict[str, Term]) -> CallStep:
+def parse_frontend_call(term: dict[str, terms.Term]) -> case_types.CallStep:
     """Parse a step that calls a frontend, and validate the names of its arguments."""
-    only(term, CALL_STEP, "the step")
+    reject_unknown_keys(term, CALL_STEP, "the step")
     name = text(field(term, "call", ""), "call")
     if name not in CALLS:
-        raise MalformedError(unknown("call", name, sorted(CALLS)))
-    args = fields(plain(term.get("args", {})), "args")
+        raise terms.MalformedError(unknown("call", name, sorted(CALLS)))
+    args = fields(restore_none(term.get("args", {})), "args")
     known = CALLS[name].known - {"fault"}
     for key in args:
         if key not in known:
-            raise MalformedError(unknown(f"argument of {name} called", key, sorted(known)))
+            raise terms.MalformedError(unknown(f"argument of {name} called", key, sorted(known)))
     missing = sorted(CALLS[name].required - args.keys())
     if missing:
-        raise MalformedError(f"args.{missing[0]} is missing")
+        raise terms.MalformedError(f"args.{missing[0]} is missing")
     if name == "open" and "reply" not in term and not isinstance(args["brokers"], list):
         said = (
             'a list; where that is meant, say what comes of it: reply = {raise = "ArgumentError"}'
@@ -309,8 +294,8 @@ def called(term: dict[str, Term]) -> CallStep:
         raise wrong("args.brokers", said, args["brokers"])
     frontend = text(field(term, "frontend", ""), "frontend")
     if frontend in SHARED:
-        raise MalformedError(f"a frontend cannot be called {frontend}: the name is reserved")
-    return CallStep(
+        raise terms.MalformedError(f"a frontend cannot be called {frontend}: the name is reserved")
+    return case_types.CallStep(
         frontend=frontend,
         call=name,
         args={key: with_keys(key, value) for key, value in args.items()},
@@ -320,35 +305,35 @@ def called(term: dict[str, Term]) -> CallStep:
     )
 
 
-def with_keys(name: str, term: Term) -> Term:
+def with_keys(name: str, term: terms.Term) -> terms.Term:
     """Return an argument, adding `key: None` to each record in `records` that has no key."""
     if name != "records" or not isinstance(term, list):
         return term
     return [{"key": None, **each} if isinstance(each, dict) else each for each in term]
 
 
-def answers_of(term: dict[str, Term]) -> dict[str, Term]:
+def answers_of(term: dict[str, terms.Term]) -> dict[str, terms.Term]:
     """Return a step's `answers` table, which overrides the answers to the call's requests."""
-    return fields(plain(term.get("answers", {})), "answers")
+    return fields(restore_none(term.get("answers", {})), "answers")
 
 
-def expected_of(term: dict[str, Term]) -> dict[str, Term]:
+def expected_of(term: dict[str, terms.Term]) -> dict[str, terms.Term]:
     """Return what a step expects: the call's reply, its requests and the state after it."""
-    found = {key: plain(term[key]) for key in EXPECTED if key in term}
+    found = {key: restore_none(term[key]) for key in EXPECTED if key in term}
     for key in BY_PATH:
         if key in found:
             fields(found[key], key)
     for each in items(found.get("effects", []), "effects"):
-        only(fields(each, "an effect"), ("kind", "request", "reply"), "an effect")
+        reject_unknown_keys(fields(each, "an effect"), ("kind", "request", "reply"), "an effect")
     return found
 
 
-def only(term: dict[str, Term], known: Iterable[str], name: str) -> None:
+def reject_unknown_keys(term: dict[str, terms.Term], known: Iterable[str], name: str) -> None:
     """Raise MalformedError for an unknown key, and suggest the closest known one."""
     allowed = list(known)
     for key in term:
         if key not in allowed:
-            raise MalformedError(unknown(f"key of {name} called", key, allowed))
+            raise terms.MalformedError(unknown(f"key of {name} called", key, allowed))
 
 
 BARE = re.compile(r"[A-Za-z0-9_-]+")
@@ -356,78 +341,78 @@ BARE = re.compile(r"[A-Za-z0-9_-]+")
 
 def written(case: Case) -> str:
     """Serialize a case as the TOML text of a case file."""
-    return "\n".join(_lines(case)) + "\n"
+    return "\n".join(_case_lines(case)) + "\n"
 
 
-def _lines(case: Case) -> Iterator[str]:
+def _case_lines(case: Case) -> Iterator[str]:
     heading = case.heading
-    yield f"format = {inline(FORMAT)}"
-    yield f"name = {inline(heading.name)}"
+    yield f"format = {toml_value(case_types.FORMAT)}"
+    yield f"name = {toml_value(heading.name)}"
     if heading.about:
-        yield f"about = {inline(heading.about)}"
+        yield f"about = {toml_value(heading.about)}"
     if heading.clauses:
-        yield f"clauses = {inline(list(heading.clauses))}"
+        yield f"clauses = {toml_value(list(heading.clauses))}"
     yield ""
-    yield from _table("world" if isinstance(case, WorldCase) else "plane", _setting(case))
+    yield from _toml_table("world" if isinstance(case, ScopeCase) else "plane", _setup_table(case))
     if case.breaks is not None:
-        said: dict[str, Term] = {"law": case.breaks.law, "step": case.breaks.step}
+        said: dict[str, terms.Term] = {"law": case.breaks.law, "step": case.breaks.step}
         if case.breaks.loop is not None:
             said["loop"] = case.breaks.loop
         yield ""
-        yield from _table("breaks", said)
+        yield from _toml_table("breaks", said)
     if not case.steps:
         yield ""
         yield "steps = []"
     for step in case.steps:
         yield ""
-        yield from _step(step)
+        yield from _step_lines(step)
 
 
-def _setting(case: Case) -> dict[str, Term]:
-    if isinstance(case, WorldCase):
+def _setup_table(case: Case) -> dict[str, terms.Term]:
+    if isinstance(case, ScopeCase):
         world = case.world
-        named: dict[str, Term] = {
+        named: dict[str, terms.Term] = {
             "scope": world.scope,
             "defect": world.defect,
             "finding": world.finding,
             "remedy": world.remedy,
         }
         return {key: value for key, value in named.items() if value is not None}
-    return trace.written_plane(case.plane)
+    return trace.encode_plane(case.plane)
 
 
-def _table(name: str, content: Mapping[str, Term]) -> Iterator[str]:
+def _toml_table(name: str, content: Mapping[str, terms.Term]) -> Iterator[str]:
     yield f"[{name}]"
     for key, value in content.items():
-        yield f"{as_key(key)} = {inline(value)}"
+        yield f"{toml_key(key)} = {toml_value(value)}"
 
 
-def _step(step: WorldStep | AnyStep) -> Iterator[str]:
+def _step_lines(step: case_types.ScopeStep | case_types.AnyStep) -> Iterator[str]:
     yield "[[steps]]"
-    if isinstance(step, WorldStep):
-        yield f"step = {inline(step.step)}"
+    if isinstance(step, case_types.ScopeStep):
+        yield f"step = {toml_value(step.step)}"
         if step.outcome is not None:
-            yield f"outcome = {inline(step.outcome)}"
+            yield f"outcome = {toml_value(step.outcome)}"
         if step.state:
-            yield from _table("steps.state", step.state)
+            yield from _toml_table("steps.state", step.state)
         return
-    yield from _done(step)
+    yield from _action_lines(step)
     if step.keep is not None:
-        yield f"keep = {inline(step.keep)}"
+        yield f"keep = {toml_value(step.keep)}"
     if not isinstance(step, ReplicaStep) and step.answers:
-        yield f"answers = {inline(dict(step.answers))}"
-    yield from _expected(step.expected)
+        yield f"answers = {toml_value(dict(step.answers))}"
+    yield from _expectation_lines(step.expected)
 
 
-def _done(step: AnyStep) -> Iterator[str]:
+def _action_lines(step: case_types.AnyStep) -> Iterator[str]:
     match step:
-        case CallStep():
-            yield f"frontend = {inline(step.frontend)}"
-            yield f"call = {inline(step.call)}"
+        case case_types.CallStep():
+            yield f"frontend = {toml_value(step.frontend)}"
+            yield f"call = {toml_value(step.call)}"
             if step.args:
-                yield f"args = {inline(dict(step.args))}"
+                yield f"args = {toml_value(dict(step.args))}"
         case MessageStep():
-            yield f"{step.verb} = {inline(step.message)}"
+            yield f"{step.verb} = {toml_value(step.message)}"
             if step.item:
                 yield f"item = {step.item}"
             if step.now:
@@ -435,23 +420,23 @@ def _done(step: AnyStep) -> Iterator[str]:
             if step.again:
                 yield "again = true"
         case ReplicaStep():
-            yield f"replica = {inline(step.replica)}"
-            yield f"segment = {inline(step.segment)}"
-            yield "fenced = true" if step.fenced else f"holds = {inline(step.holds)}"
+            yield f"replica = {toml_value(step.replica)}"
+            yield f"segment = {toml_value(step.segment)}"
+            yield "fenced = true" if step.fenced else f"holds = {toml_value(step.holds)}"
 
 
-def _expected(expected: Mapping[str, Term]) -> Iterator[str]:
+def _expectation_lines(expected: Mapping[str, terms.Term]) -> Iterator[str]:
     tables = [key for key in ("reply_at", "state", "plane", "store") if expected.get(key)]
     for key, value in expected.items():
         if key not in tables:
-            yield f"{key} = {inline(value)}"
+            yield f"{key} = {toml_value(value)}"
     for key in tables:
         value = expected[key]
         assert isinstance(value, dict), "a state is expected by path"
-        yield from _table(f"steps.{key}", value)
+        yield from _toml_table(f"steps.{key}", value)
 
 
-def inline(term: Term) -> str:
+def toml_value(term: terms.Term) -> str:
     """Format a JSON value as a TOML value on one line."""
     match term:
         case None:
@@ -461,19 +446,19 @@ def inline(term: Term) -> str:
         case int():
             return str(term)
         case str():
-            return quoted(term)
+            return toml_string(term)
         case list():
-            return f"[{', '.join(map(inline, term))}]"
+            return f"[{', '.join(map(toml_value, term))}]"
         case dict():
-            pairs = (f"{as_key(key)} = {inline(value)}" for key, value in term.items())
+            pairs = (f"{toml_key(key)} = {toml_value(value)}" for key, value in term.items())
             return "{" + ", ".join(pairs) + "}"
 
 
-def quoted(text: str) -> str:
+def toml_string(text: str) -> str:
     """Quote a string for TOML: as JSON does, but also escaping the DEL character."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007F")
 
 
-def as_key(name: str) -> str:
+def toml_key(name: str) -> str:
     """Format a TOML key, quoting it only if needed."""
-    return name if BARE.fullmatch(name) else quoted(name)
+    return name if BARE.fullmatch(name) else toml_string(name)

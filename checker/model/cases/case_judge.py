@@ -8,13 +8,13 @@ from malachi_model.checker.model.calls.environment import start_of
 from malachi_model.checker.model.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.calls.wire_values import without_vnodes
-from malachi_model.checker.model.cases.case_types import Broken, Plane
-from malachi_model.checker.model.cases.machine import Called, Machine
+from malachi_model.checker.model.cases.case_types import Plane, Violated
+from malachi_model.checker.model.cases.machine import MadeCall, Testbed
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.invariants.bindings import all_invariants, bindings_of
-from malachi_model.checker.model.invariants.run_history import APPENDS, Moment
+from malachi_model.checker.model.invariants.run_history import APPENDS, Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge, why_not_judged
-from malachi_model.checker.model.invariants.subjects import heard_in, is_unanswered
+from malachi_model.checker.model.invariants.subjects import commands_in, is_unanswered
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Latch
@@ -53,12 +53,12 @@ def why_not_in_cases(name: str) -> str | None:
 
 
 @cache
-def judging_invariants() -> tuple[str, ...]:
+def checked_invariants() -> tuple[str, ...]:
     """Return the names of the invariants that are checked on a case that lists calls."""
     return tuple(name for name in all_invariants() if why_not_in_cases(name) is None)
 
 
-def moment(machine: Machine, caller: str) -> Moment:
+def snapshot(machine: Testbed, caller: str) -> Instant:
     """Return a snapshot of the stores and the control plane.
 
     In the mode `memory` there is no shared control plane, so the view of the frontend `caller` is
@@ -66,7 +66,7 @@ def moment(machine: Machine, caller: str) -> Moment:
     """
     world, front = machine.world, machine.frontends.get(caller)
     plane = front.view if world.mode == "memory" and front is not None else world.authority
-    return Moment(plane, world.copies, world.logs)
+    return Instant(plane, world.copies, world.logs)
 
 
 class CaseJudge:
@@ -75,7 +75,7 @@ class CaseJudge:
     In the mode `memory`, frontends share no control plane, so each is checked as a separate run.
     """
 
-    def __init__(self, machine: Machine, plane: Plane) -> None:
+    def __init__(self, machine: Testbed, plane: Plane) -> None:
         self.machine, self.plane = machine, plane
         self._judges: dict[str, RunJudge] = {}
         self._reported: set[str] = set()
@@ -99,20 +99,20 @@ class CaseJudge:
 
     def begin(self, caller: str) -> None:
         """Save the state before a step, so that `end` can compare the new state with it."""
-        self._caller, self._before = caller, moment(self.machine, caller)
+        self._caller, self._before = caller, snapshot(self.machine, caller)
         self._front = self.machine.frontends.get(caller)
 
-    def end(self, number: int, made: Called, *, is_planned: bool) -> tuple[Broken, ...]:
+    def end(self, number: int, made: MadeCall, *, is_planned: bool) -> tuple[Violated, ...]:
         """Check the step that just ran; return the invariants that it is the first to break.
 
         Set `is_planned` if the step delivers a batch that an earlier step sent, so that the batch
         is not counted twice.
         """
-        event = self._event(made, self._front, is_planned=is_planned)
+        event = self._as_event(made, self._front, is_planned=is_planned)
         if made.call == "snapshot":
             self._read_at[made.args["name"]] = {name: len(its) for name, its in self._took.items()}
         elif isinstance(event, Event):
-            took = (each for each, reply in heard_in(event) if isinstance(reply, Ok | Created))
+            took = (each for each, reply in commands_in(event) if isinstance(reply, Ok | Created))
             self._took.setdefault(made.frontend, []).extend(took)
         places = [at for at, each in enumerate(made.made) if each.kind != "policy"]
         made_up = [
@@ -120,40 +120,40 @@ class CaseJudge:
             for at, each in zip(places, made.exchanges, strict=True)
             if not (each.is_true or isinstance(each.reply, Failed))
         ]
-        after, judge = moment(self.machine, self._caller), self.of(self._caller)
+        after, judge = snapshot(self.machine, self._caller), self.of(self._caller)
         found = []
         for invariant, findings in judge.take(
-            event, self._before, after, self._failovers(event), made_up
+            event, self._before, after, self._failover_events(event), made_up
         ):
             name, known = invariant.__name__, finding_named(findings[0]) if findings else None
             if name not in self._reported:
                 self._reported.add(name)
                 title = None if known is None else f"{known.name} {known.title}"
                 found.append(
-                    Broken(number, name, clause_cited(invariant), in_words(invariant), title)
+                    Violated(number, name, clause_cited(invariant), in_words(invariant), title)
                 )
         return tuple(found)
 
-    def _event(self, made: Called, before: Frontend | None, *, is_planned: bool) -> AnyEvent:
+    def _as_event(self, made: MadeCall, before: Frontend | None, *, is_planned: bool) -> AnyEvent:
         """Convert a call into the event on which the invariants are checked.
 
         A call that no invariant covers becomes an `OuterEvent` named `other`.
         """
         call, args, after = made.call, {**made.args}, self.machine.frontends.get(made.frontend)
         if call == "replica":
-            return self._of_replica(made)
+            return self._replica_event(made)
         if call in OPERATIONS:
             return OuterEvent(call, args | {"is_planned": is_planned}, made.reply, made.frontend)
         has_raised = isinstance(made.shown, dict) and "raise" in made.shown
         if after is None or has_raised or call not in {*CALLS, "refresh", "restart"}:
             return OuterEvent("other", args)
         if call == "refresh":
-            args = {"read": self._read(made, before or after)}
+            args = {"read": self._installed_read(made, before or after)}
         elif args.get("over"):
             call = "domain_violations_over"
         return Event(made.frontend, call, args, made.made, made.reply, before or after, after)
 
-    def _read(self, made: Called, front: Frontend) -> PendingRead:
+    def _installed_read(self, made: MadeCall, front: Frontend) -> PendingRead:
         """Return the control plane state that a `refresh` call installs.
 
         For a saved snapshot, the result also lists the frontend's commands that were accepted after
@@ -169,7 +169,7 @@ class CaseJudge:
             without_vnodes(view, unread), frozenset(unread).intersection(view.vnodes), tuple(since)
         )
 
-    def _of_replica(self, made: Called) -> OuterEvent:
+    def _replica_event(self, made: MadeCall) -> OuterEvent:
         segment_id, broker = made.args["segment"], Broker(made.frontend)
         args = {"segment": segment_id, "broker": broker}
         if not isinstance(made.reply, Latch):
@@ -178,14 +178,14 @@ class CaseJudge:
         start = start_of(self.machine.world, segment_id)
         return OuterEvent("store_fence", args | {"start_offset": start}, made.reply)
 
-    def _failovers(self, event: AnyEvent) -> Iterator[OuterEvent]:
+    def _failover_events(self, event: AnyEvent) -> Iterator[OuterEvent]:
         """Yield a `failover_plan` event for each segment whose replicas the case fenced one by one.
 
         This lets the failover invariants judge a seal of that segment. Yields nothing unless
         `event` is a call that can seal a segment.
         """
         if event.call in {"apply_heal", "apply_heal_reply", "authority_command"}:
-            lost = (reply for _, reply in heard_in(event) if is_unanswered(reply))
+            lost = (reply for _, reply in commands_in(event) if is_unanswered(reply))
             reply = next(lost, Ok())
             for segment_id, ends in self._ends.items():
                 asking = Asking(segment_id, tuple(ends), (), tuple(ends.items()))

@@ -24,7 +24,7 @@ class Heading:
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class Setup:
     """The scope in which a case's steps are taken, with an optional defect, finding or remedy."""
 
     scope: str
@@ -48,7 +48,7 @@ class Breaks:
 
 
 @dataclass(frozen=True, slots=True)
-class WorldStep:
+class ScopeStep:
     """One step of a case that runs in a scope."""
 
     step: str
@@ -59,12 +59,12 @@ class WorldStep:
 
 
 @dataclass(frozen=True, slots=True)
-class WorldCase:
+class ScopeCase:
     """A case whose steps are those of a named scope."""
 
     heading: Heading
-    world: World
-    steps: tuple[WorldStep, ...]
+    world: Setup
+    steps: tuple[ScopeStep, ...]
     breaks: Breaks | None = None
 
 
@@ -151,7 +151,7 @@ class CallCase:
     breaks: Breaks | None = None
 
 
-Case = WorldCase | CallCase
+Case = ScopeCase | CallCase
 
 
 Verdict = Literal["as expected", "departs", "broken", "unbroken", "undecided"]
@@ -164,7 +164,7 @@ case expects nothing, and nothing succeeded.
 
 
 @dataclass(frozen=True, slots=True)
-class Departure:
+class CaseMismatch:
     """A mismatch between a run and an expectation of its case."""
 
     step: int
@@ -179,11 +179,11 @@ class Departure:
     def text(self) -> str:
         """Return the message to print for this failure, quoting its clause if there is one."""
         said = f"step {self.step}, {self.taken}: {self.path} is {self.got}, not {self.expected}"
-        return said if self.clause is None else f"{said}\n  {quoted(self.clause)}"
+        return said if self.clause is None else f"{said}\n  {quote_clause(self.clause)}"
 
 
 @dataclass(frozen=True, slots=True)
-class Broken:
+class Violated:
     """An invariant that a step breaks."""
 
     step: int
@@ -196,7 +196,7 @@ class Broken:
     def text(self) -> str:
         """Return the message to print for this failure, quoting its clause if there is one."""
         where = f"step {self.step} breaks" if self.step else "the initial state breaks"
-        said = f"{where} {self.law} [{self.clause}]: {self.sentence}\n  {quoted(self.clause)}"
+        said = f"{where} {self.law} [{self.clause}]: {self.sentence}\n  {quote_clause(self.clause)}"
         if self.finding is None:
             return said
         name = self.finding.partition(" ")[0]
@@ -204,7 +204,7 @@ class Broken:
 
 
 @dataclass(frozen=True, slots=True)
-class Taken:
+class StepDone:
     """The description of a step that was run, with the state changes that it made."""
 
     said: str
@@ -213,7 +213,7 @@ class Taken:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class WriteSummary:
     """A summary of a case's run: how many writes succeeded, and where writes still fail."""
 
     writes: int
@@ -231,14 +231,14 @@ class CaseResult:
     """The result of running one case."""
 
     case: Case
-    taken: tuple[Taken, ...]
-    departures: tuple[Departure, ...]
-    broken: tuple[Broken, ...]
+    taken: tuple[StepDone, ...]
+    departures: tuple[CaseMismatch, ...]
+    broken: tuple[Violated, ...]
     """The broken invariants, each with the step that first breaks it.
 
     A case that runs in a scope lists only the invariants of the earliest such step.
     """
-    outcome: Outcome | None = None
+    outcome: WriteSummary | None = None
     """The summary of the run's writes; None for a case that runs in a scope."""
 
     @property
@@ -246,7 +246,7 @@ class CaseResult:
         """The number of replies, outcomes, values and violations that the case expects."""
         found = int(self.breaks is not None)
         for step in self.case.steps:
-            if isinstance(step, WorldStep):
+            if isinstance(step, ScopeStep):
                 found += len(step.state) + (step.outcome is not None)
                 continue
             for key, value in step.expected.items():
@@ -290,6 +290,6 @@ class CaseResult:
         return "undecided" if self.doubt else "as expected"
 
 
-def quoted(clause: str) -> str:
+def quote_clause(clause: str) -> str:
     """Return a clause's id followed by its sentence from the specification."""
     return f"{clause}: {sentence_of(clause)}"

@@ -9,10 +9,10 @@ from itertools import pairwise
 
 from malachi_model.checker.model.calls.environment import Mode
 from malachi_model.checker.model.cases.case_types import Plane
-from malachi_model.checker.model.cases.renaming import brokers_like, renamer
-from malachi_model.checker.model.cases.transcripts import Played, RecordingError, Transcript
+from malachi_model.checker.model.cases.renaming import real_brokers, renamer
+from malachi_model.checker.model.cases.transcripts import RecordingError, RunStep, Transcript
 from malachi_model.checker.model.cluster import model as system
-from malachi_model.checker.model.invariants.subjects import heard_in
+from malachi_model.checker.model.invariants.subjects import commands_in
 from malachi_model.checker.model.mechanisms.stepping import events_in
 from malachi_model.checker.model.scopes.naming import is_scripted, mode_of
 from malachi_model.checker.search.model import Model, Parts
@@ -34,9 +34,9 @@ def transcript_of(
     reproduces more of the trace. Raises RecordingError if no calls can reach the trace's initial
     state.
     """
-    if not _fronts(trace.initial) or not isinstance(trace.initial.get("control"), View):
+    if not _frontends_in(trace.initial) or not isinstance(trace.initial.get("control"), View):
         raise RecordingError("this scope has no frontends that could be called")
-    first, *played = _with_real_names([*_played(model, trace)])
+    first, *played = _with_real_names([*_played_steps(model, trace)])
     modes = MODES[::-1] if mode_of(model.name) == "raft" else MODES  # the first wins a tie
     ring = first.plane.ring
     tokens = None if ring == vnodes.single().ring else tuple((each, at) for at, each in ring)
@@ -67,11 +67,11 @@ def has_new_vnode(trace: Trace, steps: int) -> bool:
     return len({each.ring for each in planes if isinstance(each, View)}) > 1
 
 
-def _fronts(state: Parts) -> dict[str, Frontend]:
+def _frontends_in(state: Parts) -> dict[str, Frontend]:
     return {name: value for name, value in state.items() if isinstance(value, Frontend)}
 
 
-def _played(model: Model, trace: Trace) -> Iterator[Played]:
+def _played_steps(model: Model, trace: Trace) -> Iterator[RunStep]:
     """Yield the trace's initial state, then each step with the calls made in it."""
     steps, states = {each.name: each for each in model.steps}, [trace.initial]
     states += [move.parts for move in trace.moves]
@@ -84,10 +84,10 @@ def _played(model: Model, trace: Trace) -> Iterator[Played]:
     for made, state in zip([(), *events], states, strict=True):
         plane = state["control"]
         assert isinstance(plane, View), "it was one at first"
-        yield Played(made, plane, _fronts(state))
+        yield RunStep(made, plane, _frontends_in(state))
 
 
-def _with_real_names(played: list[Played]) -> list[Played]:
+def _with_real_names(played: list[RunStep]) -> list[RunStep]:
     """Rename a run's keys and brokers, so that real hashing places them as the model does."""
     options = next(iter(played[0].fronts.values())).options
     topics = vnodes.merged(played[0].plane).topics.values()
@@ -95,10 +95,10 @@ def _with_real_names(played: list[Played]) -> list[Played]:
         command.segment_id
         for step in played
         for event in step.events
-        for command, _ in heard_in(event)
+        for command, _ in commands_in(event)
         if isinstance(command, RegisterSegment)
     }
     fronts = (front for step in played for front in step.fronts.values())
-    names = brokers_like(options, {it for front in fronts for it in front.options.brokers}, placed)
+    names = real_brokers(options, {it for front in fronts for it in front.options.brokers}, placed)
     keyspace_size = min((each.keyspace_size for each in topics), default=1)
     return [*map(renamer(options, keyspace_size, names), played)]

@@ -13,22 +13,12 @@ from functools import cache
 from importlib.resources import files
 from typing import Any
 
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    Term,
-    count,
-    field,
-    fields,
-    items,
-    only,
-    shown,
-    text,
-    wrong,
-)
+from malachi_model.checker.model.calls import terms
+from malachi_model.checker.model.calls.terms import count, field, fields, items, only, text, wrong
 from malachi_model.checker.model.calls.wire_values import INVALID_ARGUMENT
-from malachi_model.checker.model.cases.machine import CALLS, Run, Turn, run_with
+from malachi_model.checker.model.cases.machine import CALLS, CallContext, Run, run_with
 from malachi_model.checker.model.defects.reading import empty_seal_hides_a_loss
-from malachi_model.checker.support.inputs import STRICT, UnreadableError, value_of
+from malachi_model.checker.support.inputs import STRICT, UnreadableError, parse_line
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.vnodes import metadata_of
@@ -45,12 +35,12 @@ class Undiminished(int):
         return self
 
 
-def whole_budget(turn: Turn, args: Mapping[str, Any]) -> object:
+def whole_budget(turn: CallContext, args: Mapping[str, Any]) -> object:
     """Run `read_consume`, asking each store for as many records as the whole page may hold."""
     return CALLS["read_consume"].run(turn, {**args, "max": Undiminished(args["max"])})
 
 
-def inert_zero(turn: Turn, args: Mapping[str, Any]) -> object:
+def inert_zero(turn: CallContext, args: Mapping[str, Any]) -> object:
     """Run `read_consume` like a broker that does not wait for ancestor ranges to recover.
 
     That broker assumes that an unrecovered ancestor ends at the ancestor's offset counter.
@@ -63,7 +53,7 @@ def inert_zero(turn: Turn, args: Mapping[str, Any]) -> object:
         turn.front = front
 
 
-def no_replicas(turn: Turn, args: Mapping[str, Any]) -> object:
+def no_replicas(turn: CallContext, args: Mapping[str, Any]) -> object:
     """Run `active_roll`, but return `InvalidArgument` if the listed head has no replicas."""
     head = active_segment(metadata_of(turn.front.view, args["range"].topic), args["range"])
     if head is not None and not head[1].replica_set:
@@ -82,7 +72,7 @@ RULES: Mapping[tuple[str, str], Run] = {
 """The code that imitates each known wrong behaviour, keyed by (call, name of the rule)."""
 
 
-class DeviationsError(MalformedError):
+class DeviationsError(terms.MalformedError):
     """The bundled table of deviations cannot be read. The one-line message names the file."""
 
 
@@ -142,21 +132,21 @@ def known_deviations() -> Deviations:
     """Load the table of known deviations that ships with the checker."""
     file = files("malachi_model.checker.model.cases").joinpath("deviations.json")
     try:
-        return load(file.read_bytes())
+        return parse_deviations(file.read_bytes())
     except OSError as error:
         raise DeviationsError(printable(f"{file}: {error.strerror or error}")) from None
-    except MalformedError as error:
+    except terms.MalformedError as error:
         raise DeviationsError(printable(f"{file}: {error}")) from None
 
 
-def load(document: bytes) -> Deviations:
+def parse_deviations(document: bytes) -> Deviations:
     """Parse a table of known deviations from JSON. Raises MalformedError if it is invalid."""
     if not document.strip():
-        raise MalformedError("the table of known deviations is empty")
+        raise terms.MalformedError("the table of known deviations is empty")
     try:
-        table = fields(value_of(document, STRICT), "the table")
+        table = fields(parse_line(document, STRICT), "the table")
     except (UnicodeDecodeError, UnreadableError) as error:
-        raise MalformedError(str(error)) from None
+        raise terms.MalformedError(str(error)) from None
     only(table, frozenset({"implementation", "recordings", "deviations"}), "the table")
     return Deviations(
         implementation=text(field(table, "implementation", ""), "implementation"),
@@ -164,49 +154,51 @@ def load(document: bytes) -> Deviations:
             name: count(calls, f"recordings.{name}")
             for name, calls in fields(field(table, "recordings", ""), "recordings").items()
         },
-        kinds=kinds(field(table, "deviations", "")),
+        kinds=parse_entries(field(table, "deviations", "")),
     )
 
 
-def kinds(term: Term) -> tuple[Deviation, ...]:
+def parse_entries(term: terms.Term) -> tuple[Deviation, ...]:
     """Decode the entries of `deviations.json`. Raises MalformedError for a repeated name."""
     found: dict[str, Deviation] = {}
     for at, one in enumerate(items(term, "deviations")):
-        kind = deviation(one, f"deviations[{at}]")
+        kind = parse_deviation(one, f"deviations[{at}]")
         if kind.name in found:
-            raise MalformedError(f"deviations[{at}] repeats the name {shown(kind.name)}")
+            raise terms.MalformedError(
+                f"deviations[{at}] repeats the name {terms.describe(kind.name)}"
+            )
         found[kind.name] = kind
     return tuple(found.values())
 
 
-def deviation(term: Term, name: str) -> Deviation:
+def parse_deviation(term: terms.Term, name: str) -> Deviation:
     """Decode one entry of `deviations.json`, the table of a broker's known mismatches."""
     found = fields(term, name)
     only(found, frozenset(Deviation.__dataclass_fields__), name)
     words = {
-        key: said(found, key, name)
+        key: required_text(found, key, name)
         for key, each in Deviation.__dataclass_fields__.items()
         if key in found or each.default is MISSING
     }
     if (words["call"], words["rule"]) not in RULES:
         raise wrong(f"{name}.rule", f"a rule of {words['call']}", words["rule"])
-    return Deviation(**{**words, "clause": clause(found, name)})
+    return Deviation(**{**words, "clause": clause_field(found, name)})
 
 
-def said(found: dict[str, Term], key: str, name: str) -> str:
+def required_text(found: dict[str, terms.Term], key: str, name: str) -> str:
     """Return a string field of a known deviation. Raises MalformedError if it is blank."""
     words = text(field(found, key, name), f"{name}.{key}")
     if not words.strip():
-        raise MalformedError(f"{name}.{key} is blank")
+        raise terms.MalformedError(f"{name}.{key} is blank")
     return words
 
 
-def clause(found: dict[str, Term], name: str) -> str:
+def clause_field(found: dict[str, terms.Term], name: str) -> str:
     """Return the clause id of a known deviation.
 
     Raises MalformedError if the specification has no such clause.
     """
-    named = said(found, "clause", name)
+    named = required_text(found, "clause", name)
     try:
         return clause_of(named).id
     except KeyError:

@@ -12,9 +12,9 @@ from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.cases.call_cases import begun, run_calls
 from malachi_model.checker.model.cases.case_types import Breaks, CallCase, Case, Heading
 from malachi_model.checker.model.cases.counterexample_calls import has_new_vnode, transcript_of
-from malachi_model.checker.model.cases.machine import Called, written
-from malachi_model.checker.model.cases.recordings import Header
-from malachi_model.checker.model.cases.scope_cases import run_of
+from malachi_model.checker.model.cases.machine import MadeCall, recording_lines
+from malachi_model.checker.model.cases.recordings import Preamble
+from malachi_model.checker.model.cases.scope_cases import new_scope_run
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
@@ -40,7 +40,7 @@ def trace_in_itf(
     names = list(states[0])
     said = ["the initial state", *phrases]
     told: list[Term] = [
-        {"#meta": {"index": index, "label": said[index]}, **_written(state, names)}
+        {"#meta": {"index": index, "label": said[index]}, **_encode_state(state, names)}
         for index, state in enumerate(states)
     ]
     written: dict[str, Term] = {
@@ -57,11 +57,11 @@ def trace_in_itf(
     return written | {"states": told}
 
 
-def _written(state: State, names: Sequence[str]) -> dict[str, Term]:
-    return {name: expression(state[name]) for name in names}
+def _encode_state(state: State, names: Sequence[str]) -> dict[str, Term]:
+    return {name: encode_value(state[name]) for name in names}
 
 
-def lines(trace: Mapping[str, Term]) -> str:
+def itf_text(trace: Mapping[str, Term]) -> str:
     """Serialize a trace as JSON, with one line for each state."""
     states = trace["states"]
     assert isinstance(states, list), "a trace has states"
@@ -69,7 +69,7 @@ def lines(trace: Mapping[str, Term]) -> str:
     return head + "\n" + ",\n".join(map(dumps, states)) + "\n]}\n"
 
 
-def expression(value: object) -> Term:  # noqa: C901, PLR0911 - one case for each kind of value
+def encode_value(value: object) -> Term:  # noqa: C901, PLR0911 - one case for each kind of value
     """Encode a value in the Informal Trace Format. Equal values get the same encoding."""
     match value:
         case bool() | str():
@@ -81,30 +81,30 @@ def expression(value: object) -> Term:  # noqa: C901, PLR0911 - one case for eac
         case None:
             return {"tag": "None", "value": UNIT}
         case bytes():
-            return _bytes(value)
+            return _encode_bytes(value)
         case Mapping():
-            pairs = [[expression(key), expression(each)] for key, each in value.items()]
+            pairs = [[encode_value(key), encode_value(each)] for key, each in value.items()]
             return {"#map": sorted(pairs, key=dumps)}
         case AbstractSet():
-            return {"#set": sorted(map(expression, value), key=dumps)}
+            return {"#set": sorted(map(encode_value, value), key=dumps)}
         case tuple() if hasattr(value, "_fields"):
-            return variant(value, value._fields)
+            return encode_variant(value, value._fields)
         case tuple() | list():
-            return [expression(each) for each in value]
+            return [encode_value(each) for each in value]
         case _ if is_dataclass(value):
-            return variant(value, tuple(each.name for each in fields(value)))
+            return encode_variant(value, tuple(each.name for each in fields(value)))
         case _:
             name = getattr(value, "__qualname__", type(value).__qualname__)
             return {"#unserializable": str(name)}
 
 
-def variant(value: object, names: Sequence[str]) -> Term:
+def encode_variant(value: object, names: Sequence[str]) -> Term:
     """Encode an instance as a variant, with its class name as tag and its fields as a record."""
-    record: dict[str, Term] = {name: expression(getattr(value, name)) for name in names}
+    record: dict[str, Term] = {name: encode_value(getattr(value, name)) for name in names}
     return {"tag": type(value).__name__, "value": record}
 
 
-def _bytes(value: bytes) -> Term:
+def _encode_bytes(value: bytes) -> Term:
     """Encode bytes as a string if they are valid UTF-8, and otherwise in hexadecimal."""
     try:
         return {"tag": "Text", "value": value.decode()}
@@ -116,7 +116,7 @@ SOURCE = "malachi-model"
 
 
 @dataclass(frozen=True, slots=True)
-class Exported:
+class ExportedRun:
     """One run, exported as a trace of states, a recording and possibly a case file."""
 
     states: str
@@ -134,7 +134,7 @@ class Exported:
     """
 
 
-def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
+def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedRun:
     """Export a trace, such as a counterexample, in every format that can express it."""
     breaks = f"breaks {trace.law.name} [{trace.law.clause}]"
     said = f"{about}; {breaks}" if trace.law.verdict == "broken" else about
@@ -147,24 +147,24 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
     )
     try:
         recorded = transcript_of(model, trace, name)
-        calls = recording(recorded.caller.header, recorded.caller.called)
-        exported = Exported(lines(content), calls, departs_at=recorded.departs_at)
+        calls = as_recording(recorded.caller.header, recorded.caller.called)
+        exported = ExportedRun(itf_text(content), calls, departs_at=recorded.departs_at)
     except MalformedError as error:
-        exported = Exported(lines(content), None, str(error))
+        exported = ExportedRun(itf_text(content), None, str(error))
     if not is_scripted(model.name):
         return exported
-    with suppress(MalformedError):  # then no calls bring the run about, as `why_not` says
+    with suppress(MalformedError):  # then no calls bring the run about, as `ulimit_hint` says
         made = transcript_of(model, trace, name, has_replicas=True)
         if made.departs_at is not None:  # later steps would script answers that no longer fit
             taken = trace.moves[: made.departs_at - has_new_vnode(trace, made.departs_at)]
             made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
         return replace(
-            exported, case=case_files.written(expecting(made.case(Heading(name, about))))
+            exported, case=case_files.written(cut_at_violation(made.case(Heading(name, about))))
         )
     return exported
 
 
-def expecting(case: CallCase) -> CallCase:
+def cut_at_violation(case: CallCase) -> CallCase:
     """Cut a case after the first step that breaks an invariant, and make it expect that.
 
     A case that breaks no invariant is returned unchanged.
@@ -177,11 +177,11 @@ def expecting(case: CallCase) -> CallCase:
     )
 
 
-def export_case(case: Case) -> Exported:
+def export_case(case: Case) -> ExportedRun:
     """Run a case and export the run. Raises MalformedError if the case cannot be run."""
     heading = case.heading
     if not isinstance(case, CallCase):
-        run = run_of(case)
+        run = new_scope_run(case)
         run.result()
         return export_trace(run.model, run.trace(), heading.name, heading.about)
     made = begun(case)
@@ -190,13 +190,13 @@ def export_case(case: Case) -> Exported:
     phrases = [taken.said for taken in result.taken]
     content = trace_in_itf(states, phrases, SOURCE, f"{heading.name}: {heading.about}")
     if made.caller.unrecorded:
-        return Exported(lines(content), None, made.caller.unrecorded)
+        return ExportedRun(itf_text(content), None, made.caller.unrecorded)
     try:
-        return Exported(lines(content), recording(made.caller.header, made.caller.called))
+        return ExportedRun(itf_text(content), as_recording(made.caller.header, made.caller.called))
     except MalformedError as error:
-        return Exported(lines(content), None, str(error))
+        return ExportedRun(itf_text(content), None, str(error))
 
 
-def recording(header: Header, called: Sequence[Called]) -> str:
+def as_recording(header: Preamble, called: Sequence[MadeCall]) -> str:
     """Serialize a header and calls as a recording in JSON Lines."""
-    return "".join(dumps(line) + "\n" for line in written(header, called))
+    return "".join(dumps(line) + "\n" for line in recording_lines(header, called))

@@ -10,56 +10,46 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import Any, Literal, get_type_hints
 
+from malachi_model.checker.model.calls import recorded_calls
 from malachi_model.checker.model.calls.calls import CALLS as FUNCTIONS
-from malachi_model.checker.model.calls.calls import Answered, Call, Effects, Passing, opened_with
+from malachi_model.checker.model.calls.calls import (
+    Answered,
+    Call,
+    Effects,
+    Forwarder,
+    plain_options,
+)
 from malachi_model.checker.model.calls.environment import (
     KINDS,
+    Backend,
     Environment,
-    Exchange,
-    World,
+    RoundTrip,
     append_at,
     drop_at,
     fence_at,
+    new_backend,
     tell,
-    world_of,
 )
-from malachi_model.checker.model.calls.events import Effected, Functions
+from malachi_model.checker.model.calls.events import Callbacks, EffectDone
 from malachi_model.checker.model.calls.operations import ALIKE, OPERATIONS, with_changes
-from malachi_model.checker.model.calls.recorded_calls import (
-    ARGUMENTS,
-    Arguments,
-    answer,
-    arguments_of,
-    read_args,
-    reply_writer,
-    written_effect,
-)
+from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, answer, reply_writer
 from malachi_model.checker.model.calls.recording_codecs import PLANE, STATE, STORE, form_of
 from malachi_model.checker.model.calls.repairs import OF_PLANE, rules_with
 from malachi_model.checker.model.calls.rules import Rules
-from malachi_model.checker.model.calls.terms import MalformedError, Term, only, shown
+from malachi_model.checker.model.calls.terms import MalformedError, Term, describe, only
 from malachi_model.checker.model.calls.wire_values import without_vnodes
-from malachi_model.checker.model.cases.recordings import FORMAT, Header, footer, written_plane
-from malachi_model.checker.model.cases.request_faults import Faults, as_recorded, script_of
+from malachi_model.checker.model.cases.recordings import FORMAT, Preamble, encode_plane, footer_of
+from malachi_model.checker.model.cases.request_faults import Faults, encode_faults, with_no_quorum
 from malachi_model.reference import coordinating, frontend, placing, refreshing
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.store import Latch
 from malachi_model.reference.vnodes import View, merged
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Ok, Refusal, ReplicateReply
-from malachi_model.spec.vocabulary import (
-    Attributes,
-    Broker,
-    ByteSize,
-    Count,
-    Offset,
-    Record,
-    SegmentId,
-    TopicName,
-    VnodeId,
-)
+from malachi_model.spec.vocabulary import Attributes, Broker, Offset, Record, SegmentId, VnodeId
 
 FAULT = frozenset({"fault"})
 """The name of the extra argument that injects faults into the requests of a recorded call."""
@@ -70,10 +60,10 @@ REFUSED: Term = {"raise": "ArgumentError"}
 
 
 @dataclass(slots=True)
-class Machine:
+class Testbed:
     """The simulated cluster of one recording or case: frontends, control plane and stores."""
 
-    world: World
+    world: Backend
     repairs: frozenset[str] = frozenset()
     frontends: dict[str, Frontend] = field(default_factory=dict)
     opened: dict[str, tuple[Options, bool]] = field(default_factory=dict)
@@ -120,17 +110,17 @@ class Machine:
         )
 
 
-def machine(header: Header) -> Machine:
+def new_testbed(header: Preamble) -> Testbed:
     """Return the simulated cluster in the initial state that a recording's header describes."""
-    world = world_of(header.plane.mode, header.plane.vnodes, Map(header.plane.policies))
-    return Machine(replace(world, repairs=header.repairs & OF_PLANE), header.repairs)
+    world = new_backend(header.plane.mode, header.plane.vnodes, Map(header.plane.policies))
+    return Testbed(replace(world, repairs=header.repairs & OF_PLANE), header.repairs)
 
 
 @dataclass(slots=True)
-class Turn:
+class CallContext:
     """The context of one call: the simulated cluster, the called frontend and its environment."""
 
-    machine: Machine
+    machine: Testbed
     name: str
     environment: Environment
     args: Mapping[str, Any] = field(default_factory=dict)
@@ -171,12 +161,12 @@ class Turn:
         return view, reply
 
 
-Run = Callable[[Turn, Mapping[str, Any]], object]
+Run = Callable[[CallContext, Mapping[str, Any]], object]
 """A function that makes a call with the given arguments, and returns its reply."""
 
 
 @dataclass(frozen=True)
-class Entry:
+class CallSpec:
     """Describes one call that recordings and cases may contain.
 
     It holds the function that makes the call, the call's arguments, and the encoder of its reply.
@@ -185,7 +175,7 @@ class Entry:
     function: Callable[..., object]
     """The function that implements the call. Its docstring names the call's clause."""
     run: Run
-    arguments: Arguments
+    arguments: recorded_calls.Arguments
     write: Callable[[Any], Term]
     has_effects: bool = False
 
@@ -207,14 +197,16 @@ class Entry:
             raise MalformedError(f"args.{min(self.required - args.keys())} is missing")
 
 
-def make(turn: Turn, entry: Entry, terms: dict[str, Term], way: Run | None = None) -> Term:
+def do_call(
+    turn: CallContext, entry: CallSpec, terms: dict[str, Term], way: Run | None = None
+) -> Term:
     """Make a call with encoded arguments, and return its reply encoded as in a recording.
 
     `way`, if given, runs the call in place of the reference. The reference should never raise, so
     an exception is returned as a reply, which then shows as a mismatch.
     """
     try:
-        turn.args = read_args(entry.arguments, terms)
+        turn.args = recorded_calls.read_args(entry.arguments, terms)
         turn.reply = (way or entry.run)(turn, turn.args)
     except MalformedError:
         raise
@@ -228,7 +220,7 @@ def make(turn: Turn, entry: Entry, terms: dict[str, Term], way: Run | None = Non
 def options_of(
     brokers: Any,  # noqa: ANN401 # what is no list is refused, and not malformed
     replication_factor: int | None = None,
-    segment_max_bytes: ByteSize | None = None,
+    segment_max_bytes: vocabulary.ByteSize | None = None,
     spread_by: str | None = None,
     broker_attributes: Map[Broker, Attributes] | None = None,
     min_domains: int | None = None,
@@ -254,7 +246,7 @@ def options_of(
     ), bool(journal)
 
 
-def opened(turn: Turn, args: Mapping[str, Any]) -> Term:
+def open_call(turn: CallContext, args: Mapping[str, Any]) -> Term:
     """[PLC-2] Open a frontend on the control plane, or refuse if its options are invalid."""
     running, (asked, keeps_journal) = turn.machine, options_of(**args)
     running.opened.setdefault(turn.name, (asked, keeps_journal))
@@ -262,7 +254,7 @@ def opened(turn: Turn, args: Mapping[str, Any]) -> Term:
         return REFUSED
     try:
         view = running.empty if turn.is_alone else turn.authority
-        front = frontend.open(**opened_with(asked), view=view)
+        front = frontend.open(**plain_options(asked), view=view)
     except ValueError:
         return REFUSED
     running.opened[turn.name] = front.options, keeps_journal
@@ -270,7 +262,7 @@ def opened(turn: Turn, args: Mapping[str, Any]) -> Term:
     return "ok"
 
 
-def restart(turn: Turn) -> Ok:
+def restart(turn: CallContext) -> Ok:
     """[RFR-28] Restart a frontend, which loses everything but the options it was opened with."""
     held = turn.front
     options, keeps_journal = turn.machine.opened[turn.name]
@@ -280,7 +272,7 @@ def restart(turn: Turn) -> Ok:
 
 
 def refresh(
-    turn: Turn, snapshot: str | None = None, unreachable: tuple[VnodeId, ...] = ()
+    turn: CallContext, snapshot: str | None = None, unreachable: tuple[VnodeId, ...] = ()
 ) -> Map[str, tuple[Command, ...]]:
     """[RFR-3] Install the current control plane or a snapshot; return the replayed commands."""
     view = turn.authority if snapshot is None else turn.machine.snapshot(snapshot)
@@ -295,7 +287,7 @@ def refresh(
 
 
 def put_cache(
-    turn: Turn, blank: tuple[VnodeId, ...] = (), unreachable: tuple[VnodeId, ...] = ()
+    turn: CallContext, blank: tuple[VnodeId, ...] = (), unreachable: tuple[VnodeId, ...] = ()
 ) -> Ok:
     """[RFR-1] Install the control plane's state, with unreadable vnodes left empty."""
     turn.front = turn.machine.rules.put_cache(
@@ -304,26 +296,28 @@ def put_cache(
     return Ok()
 
 
-def snapshot(turn: Turn, name: str) -> Ok:
+def snapshot(turn: CallContext, name: str) -> Ok:
     """[RFR-3] Save a snapshot of the control plane under a name."""
     turn.machine.snapshots[name] = turn.authority
     return Ok()
 
 
-def authority_command(turn: Turn, command: Command) -> CommandReply:
+def authority_command(turn: CallContext, command: Command) -> CommandReply:
     """[RNG-4] Send a command straight to the control plane, as a third party would."""
     turn.environment.world, reply = tell(turn.environment.world, command)
     return reply
 
 
-def store_fence(turn: Turn, segment: SegmentId, start_offset: Offset = FIRST) -> Latch | Refusal:
+def store_fence(
+    turn: CallContext, segment: SegmentId, start_offset: Offset = FIRST
+) -> Latch | Refusal:
     """[ROL-1] Fence a log permanently, and return its end offset and size in bytes."""
     turn.environment.world, end, size = fence_at(turn.environment.world, segment, start_offset)
     return Latch(end, size)
 
 
 def store_append(
-    turn: Turn, segment: SegmentId, records: tuple[Record, ...], base_offset: Offset = FIRST
+    turn: CallContext, segment: SegmentId, records: tuple[Record, ...], base_offset: Offset = FIRST
 ) -> ReplicateReply:
     """[ROL-2] Append a batch, unless the log is closed."""
     world = turn.environment.world
@@ -332,7 +326,7 @@ def store_append(
 
 
 def store_force(
-    turn: Turn, segment: SegmentId, records: tuple[Record, ...], base_offset: Offset = FIRST
+    turn: CallContext, segment: SegmentId, records: tuple[Record, ...], base_offset: Offset = FIRST
 ) -> ReplicateReply:
     """[ROL-31] Append a batch even if the log is fenced. The fence keeps its old end offset."""
     world = turn.environment.world
@@ -340,15 +334,15 @@ def store_force(
     return reply
 
 
-def store_drop(turn: Turn, segment: SegmentId) -> Ok:
+def store_drop(turn: CallContext, segment: SegmentId) -> Ok:
     """[ROL-34] Delete a segment's log from the store, together with any fence on it."""
     turn.environment.world = drop_at(turn.environment.world, segment)
     return Ok()
 
 
 def domain_violations(
-    turn: Turn, over: Literal["authority"] | None = None
-) -> Map[TopicName, Count]:
+    turn: CallContext, over: Literal["authority"] | None = None
+) -> Map[vocabulary.TopicName, vocabulary.Count]:
     """[PLC-18] Count each topic's segments that span too few failure domains.
 
     Uses the frontend's own view, or the control plane if `over` is given.
@@ -356,52 +350,52 @@ def domain_violations(
     return placing.domain_violations(turn.front, None if over is None else merged(turn.authority))
 
 
-def of_frontend(call: Call) -> Entry:
+def frontend_entry(call: Call) -> CallSpec:
     """Return the table entry with which recordings and cases call a frontend's function."""
 
-    def run(turn: Turn, args: Mapping[str, Any]) -> object:
+    def run(turn: CallContext, args: Mapping[str, Any]) -> object:
         made: Callable[..., Answered]
         made = call.run if turn.other is None else partial(call.run_with, turn.other)
         effects = turn.effects or turn.environment
         if repairs := turn.machine.repairs:
             plain = replace(OPERATIONS[call.name], run=made)
             made, args = with_changes(plain, repairs).run, {**call.later, **args}
-            effects = Passing(effects, command=turn.command)
+            effects = Forwarder(effects, command=turn.command)
         after, reply = made(turn.front, args, effects)
         if not call.is_query:
             turn.front = after
         return reply
 
-    return Entry(
+    return CallSpec(
         call.function, run, ARGUMENTS[call.name], reply_writer(call.reply), bool(call.effects)
     )
 
 
-def around(function: Callable[..., object]) -> Entry:
+def outside_entry(function: Callable[..., object]) -> CallSpec:
     """Return the table entry for an outside action, such as a restart or a store's fence."""
-    return Entry(
+    return CallSpec(
         function,
         lambda turn, args: function(turn, **args),
-        arguments_of(function),
+        recorded_calls.arguments_of(function),
         reply_writer(get_type_hints(function)["return"]),
     )
 
 
-def of_coordinator(function: Callable[..., object], **said_as: str) -> Entry:
+def coordinator_entry(function: Callable[..., object], **said_as: str) -> CallSpec:
     """Return the table entry with which recordings and cases call a coordinator's function.
 
     The function is given the control plane's current metadata.
     """
     taken = {
         name: each._replace(said_as=said_as.get(name, name))
-        for name, each in arguments_of(function).items()
+        for name, each in recorded_calls.arguments_of(function).items()
     }
 
-    def run(turn: Turn, args: Mapping[str, Any]) -> object:
+    def run(turn: CallContext, args: Mapping[str, Any]) -> object:
         rule = getattr(turn.machine.rules, function.__name__, function)
         return rule(merged(turn.authority), *(args[each] for each in taken if each in args))
 
-    return Entry(function, run, taken, reply_writer(get_type_hints(function)["return"]))
+    return CallSpec(function, run, taken, reply_writer(get_type_hints(function)["return"]))
 
 
 AROUND = (
@@ -416,18 +410,20 @@ AROUND = (
     store_drop,
     domain_violations,
 )
-CALLS: Mapping[str, Entry] = {
-    name: of_frontend(call)
+CALLS: Mapping[str, CallSpec] = {
+    name: frontend_entry(call)
     for name, call in FUNCTIONS.items()
     if View not in call.arguments.values()
 } | {
-    "open": Entry(opened, opened, arguments_of(options_of, first=0), lambda reply: reply),
-    **{each.__name__: around(each) for each in AROUND},
-    "failover_candidates": of_coordinator(coordinating.failover_candidates),
-    "failover_plan": of_coordinator(coordinating.failover_plan, answers="probes"),
-    "orphaned_fence_candidates": of_coordinator(coordinating.orphaned_fence_candidates),
-    "orphaned_fence_plan": of_coordinator(coordinating.orphaned_fence_plan),
-    "retention_expired": of_coordinator(coordinating.retention_expired),
+    "open": CallSpec(
+        open_call, open_call, recorded_calls.arguments_of(options_of, first=0), lambda reply: reply
+    ),
+    **{each.__name__: outside_entry(each) for each in AROUND},
+    "failover_candidates": coordinator_entry(coordinating.failover_candidates),
+    "failover_plan": coordinator_entry(coordinating.failover_plan, answers="probes"),
+    "orphaned_fence_candidates": coordinator_entry(coordinating.orphaned_fence_candidates),
+    "orphaned_fence_plan": coordinator_entry(coordinating.orphaned_fence_plan),
+    "retention_expired": coordinator_entry(coordinating.retention_expired),
 }
 """Every call that a recording or a case may contain, by name."""
 
@@ -442,14 +438,14 @@ def run_with(name: str, other: Callable[..., Any]) -> Run:
     return lambda turn, args: CALLS[name].run(replace(turn, other=other), args)
 
 
-def entry_of(name: str) -> Entry:
-    """Return the `Entry` of the named call. Raises MalformedError for an unknown name."""
+def entry_of(name: str) -> CallSpec:
+    """Return the `CallSpec` of the named call. Raises MalformedError for an unknown name."""
     if name not in CALLS:
-        raise MalformedError(f"call is {shown(name)}, which the format does not have")
+        raise MalformedError(f"call is {describe(name)}, which the format does not have")
     return CALLS[name]
 
 
-def written_args(name: str, args: Mapping[str, Any]) -> dict[str, Term]:
+def encode_args(name: str, args: Mapping[str, Any]) -> dict[str, Term]:
     """Encode the given arguments of a call for a recording, keeping their order."""
     known = CALLS[name].arguments
     return {known[each].said_as: known[each].form.encode(value) for each, value in args.items()}
@@ -459,7 +455,7 @@ IMPLEMENTATION = "malachi-model reference"
 
 
 @dataclass(frozen=True, slots=True)
-class Called:
+class MadeCall:
     """A call that was made, with its reply, the requests it sent and the state after it."""
 
     frontend: str
@@ -476,18 +472,18 @@ class Called:
     store: Term = None
     args: Mapping[str, Any] = field(default_factory=dict)
     reply: object = None
-    exchanges: tuple[Exchange, ...] = ()
-    made: tuple[Effected, ...] = ()
+    exchanges: tuple[RoundTrip, ...] = ()
+    made: tuple[EffectDone, ...] = ()
     """The call's requests with their answers, including policy lookups, for the invariants."""
 
 
-class Caller:
+class CaseCaller:
     """Makes calls on the reference, and keeps the data needed to write a recording of them."""
 
-    def __init__(self, header: Header) -> None:
+    def __init__(self, header: Preamble) -> None:
         self.header = header
-        self.machine = machine(header)
-        self.called: list[Called] = []
+        self.machine = new_testbed(header)
+        self.called: list[MadeCall] = []
         self.unrecorded = ""
         """Why the run cannot be written as a recording; empty if it can."""
         self.is_shown = True
@@ -498,22 +494,22 @@ class Caller:
 
     def call(
         self, frontend: str, name: str, terms: Mapping[str, Term], faults: Faults = ()
-    ) -> Called:
+    ) -> MadeCall:
         """Make one call with encoded arguments. Raises MalformedError if they are invalid."""
         given, entry = dict(terms), CALLS[name]
         entry.check({**given, "fault": {}} if faults else given)
         environment = Environment(self.machine.world, faults)
-        effects = Functions({kind: getattr(environment, kind) for kind in KINDS.values()})
-        turn = Turn(self.machine, frontend, environment, effects=effects)
-        shown, exchanges = make(turn, entry, given), tuple(environment.exchanges)
-        made = Called(
+        effects = Callbacks({kind: getattr(environment, kind) for kind in KINDS.values()})
+        turn = CallContext(self.machine, frontend, environment, effects=effects)
+        shown, exchanges = do_call(turn, entry, given), tuple(environment.exchanges)
+        made = MadeCall(
             frontend,
             name,
             given,
-            as_recorded(faults, exchanges),
+            with_no_quorum(faults, exchanges),
             shown,
             [
-                written_effect(KINDS[type(each.effect)], each.effect, each.reply)
+                recorded_calls.write_effect(KINDS[type(each.effect)], each.effect, each.reply)
                 for each in exchanges
             ],
             *(self.machine.shown(frontend) if self.is_shown else (None, None, None)),
@@ -527,9 +523,9 @@ class Caller:
 
     def call_with(
         self, frontend: str, name: str, args: Mapping[str, Any], faults: Faults = ()
-    ) -> Called:
+    ) -> MadeCall:
         """Encode the arguments, and make one call with them."""
-        return self.call(frontend, name, written_args(name, args), faults)
+        return self.call(frontend, name, encode_args(name, args), faults)
 
     def note(
         self,
@@ -538,14 +534,14 @@ class Caller:
         args: Mapping[str, Any],
         reply: object,
         terms: dict[str, Term] | None = None,
-    ) -> Called:
-        """Build a `Called` for an action that was run directly, such as an append at a store."""
-        said = written_args(call, args) if terms is None else terms
+    ) -> MadeCall:
+        """Build a `MadeCall` for an action that was run directly, such as an append at a store."""
+        said = encode_args(call, args) if terms is None else terms
         shown = self.machine.shown(frontend) if self.is_shown else (None, None, None)
-        return Called(frontend, call, said, (), answer(reply), [], *shown, args, reply)
+        return MadeCall(frontend, call, said, (), answer(reply), [], *shown, args, reply)
 
 
-def written(header: Header, called: Sequence[Called]) -> list[dict[str, Term]]:
+def recording_lines(header: Preamble, called: Sequence[MadeCall]) -> list[dict[str, Term]]:
     """Return the lines of a recording of these calls.
 
     A line includes the control plane and the store only if they changed.
@@ -555,7 +551,7 @@ def written(header: Header, called: Sequence[Called]) -> list[dict[str, Term]]:
             "format": FORMAT,
             "name": header.name,
             "implementation": header.implementation,
-            "options": written_plane(header.plane),
+            "options": encode_plane(header.plane),
             "footer": True,
         }
     ]
@@ -566,7 +562,7 @@ def written(header: Header, called: Sequence[Called]) -> list[dict[str, Term]]:
             "n": n,
             "frontend": one.frontend,
             "call": one.call,
-            "args": one.terms | ({"fault": script_of(one.faults)} if one.faults else {}),
+            "args": one.terms | ({"fault": encode_faults(one.faults)} if one.faults else {}),
             "reply": one.shown,
             "effects": one.effects,
             "state": one.state,
@@ -576,4 +572,4 @@ def written(header: Header, called: Sequence[Called]) -> list[dict[str, Term]]:
         if one.store != store:
             line["store"] = store = one.store
         lines.append(line)
-    return [*lines, footer(len(called))]
+    return [*lines, footer_of(len(called))]

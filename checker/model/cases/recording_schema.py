@@ -9,14 +9,14 @@ from malachi_model.checker.model.calls.json_schemas import (
     WHOLE,
     WORD,
     array,
-    by_name,
+    fixed_array,
     line,
     one_of,
     or_null,
     record,
     ref,
-    row,
     said,
+    string_map,
 )
 from malachi_model.checker.model.calls.recording_codecs import NOUNS, STATE, STORE
 from malachi_model.checker.model.calls.wire_codecs import Schema
@@ -75,12 +75,7 @@ EFFECT = said(
             {
                 "kind": {"const": "read"},
                 "request": record(
-                    {
-                        "primary": or_null(WORD),
-                        "segment": SEGMENT,
-                        "offset": WHOLE,
-                        "max": WHOLE,
-                    }
+                    {"primary": or_null(WORD), "segment": SEGMENT, "offset": WHOLE, "max": WHOLE}
                 ),
                 "reply": one_of({"const": "eof"}, record({"ok": RECORDS}), REFUSED),
             }
@@ -103,11 +98,11 @@ HEADER = line(
             {"mode": said("How commands reach the control plane.", {"enum": list(MODES)})},
             vnodes=said(
                 "Each vnode with its token; left out where one vnode owns everything.",
-                array(row(WORD, {**COUNT, "exclusiveMaximum": 1 << RING_BITS})),
+                array(fixed_array(WORD, {**COUNT, "exclusiveMaximum": 1 << RING_BITS})),
             ),
             policies=said(
                 "Storage policies by name.",
-                by_name({"type": "object", "properties": {"spread_by": or_null(WORD)}}),
+                string_map({"type": "object", "properties": {"spread_by": or_null(WORD)}}),
             ),
             seed=WHOLE,
         ),
@@ -160,12 +155,12 @@ def recording_schema() -> Schema:
             "store": STORE.schema,
             "fault": FAULT,
             "effect": EFFECT,
-            **{f"arguments.{name}": arguments(name) for name in CALLS},
+            **{f"arguments.{name}": arguments_schema(name) for name in CALLS},
         },
     }
 
 
-def arguments(name: str) -> Schema:
+def arguments_schema(name: str) -> Schema:
     """Return the schema of the named call's arguments."""
     entry = CALLS[name]
     taken = {

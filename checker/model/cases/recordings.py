@@ -16,18 +16,18 @@ from malachi_model.checker.model.calls.terms import (
     MalformedError,
     Term,
     count,
+    describe,
     field,
     fields,
     items,
     only,
-    shown,
     text,
     whole,
     wrong,
 )
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
 from malachi_model.checker.model.cases.request_faults import KINDS
-from malachi_model.checker.support.inputs import UnreadableError, read_values
+from malachi_model.checker.support.inputs import UnreadableError, read_json_lines
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.vnodes import RING_BITS
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy, VnodeId
@@ -40,7 +40,7 @@ OPTIONS = frozenset({"mode", "vnodes", "policies", "seed"})
 
 
 @dataclass(frozen=True, slots=True)
-class Header:
+class Preamble:
     """The first line of a recording: its name, the implementation and the initial setup."""
 
     name: str
@@ -52,7 +52,7 @@ class Header:
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class CallLine:
     """One recorded call, with its reply, the requests it sent and the state after it."""
 
     line: int
@@ -74,7 +74,7 @@ class Call:
     """
 
 
-class Trace:
+class Recording:
     """A recording file that is read lazily. `line` is the number of the current line."""
 
     def __init__(self, path: Path) -> None:
@@ -83,28 +83,28 @@ class Trace:
         self.is_ended = False
         """Whether a footer was read."""
         self._has_footer = False
-        self._terms = self._read()
+        self._terms = self._parsed_lines()
 
-    def header(self) -> Header:
+    def header(self) -> Preamble:
         """Read and return the header. Raises MalformedError if the file is empty."""
         for _, term, _ in self._terms:
-            found = header(fields(term, "the header"))
+            found = parse_header(fields(term, "the header"))
             self._has_footer = found.has_footer
             return found
         raise MalformedError("the file is empty")
 
-    def calls(self) -> Iterator[Call]:
+    def calls(self) -> Iterator[CallLine]:
         """Yield each recorded call. Raises MalformedError if an announced footer is missing."""
         for calls, (number, term, flags) in enumerate(self._terms):
             found = fields(term, "the line")
             if "footer" in found:
-                self._end(found, calls)
+                self._check_footer(found, calls)
                 return
-            yield call(found, calls, number, flags)
+            yield parse_call(found, calls, number, flags)
         if self._has_footer:
             raise MalformedError("the recording was cut off: it has no footer")
 
-    def _end(self, found: dict[str, Term], calls: int) -> None:
+    def _check_footer(self, found: dict[str, Term], calls: int) -> None:
         """Check that the footer has the right number of calls, and that nothing follows it."""
         told = fields(found["footer"], "footer")
         counted = count(field(told, "calls", "footer"), "footer.calls")
@@ -114,13 +114,13 @@ class Trace:
             raise MalformedError("something follows the footer")
         self.is_ended = True
 
-    def _read(self) -> Iterator[tuple[int, Term, int]]:
+    def _parsed_lines(self) -> Iterator[tuple[int, Term, int]]:
         """Yield (line number, parsed JSON, an upper bound on its booleans) for each line.
 
         In Python 1 equals True, so a line with booleans needs a stricter comparison.
         """
         try:
-            for number, term, text in read_values(self.path):
+            for number, term, text in read_json_lines(self.path):
                 self.line = number
                 yield number, term, text.count(b"true") + text.count(b"false")
         except UnreadableError as error:
@@ -128,12 +128,12 @@ class Trace:
             raise MalformedError(str(error)) from None
 
 
-def footer(calls: int) -> dict[str, Term]:
+def footer_of(calls: int) -> dict[str, Term]:
     """Return the footer of a recording with this number of calls."""
     return {"footer": {"calls": calls}}
 
 
-def header(term: dict[str, Term]) -> Header:
+def parse_header(term: dict[str, Term]) -> Preamble:
     """Parse and validate the header of a recording."""
     named = field(term, "format", "")
     if named != FORMAT:
@@ -144,28 +144,28 @@ def header(term: dict[str, Term]) -> Header:
         whole(options["seed"], "options.seed")
     if term.get("footer", True) is not True:
         raise wrong("footer", "true", term["footer"])
-    return Header(
+    return Preamble(
         name=text(field(term, "name", ""), "name"),
         implementation=text(field(term, "implementation", ""), "implementation"),
-        plane=plane_of(options, "options"),
+        plane=parse_plane(options, "options"),
         has_footer="footer" in term,
         repairs=repairs_in(term),
     )
 
 
-def plane_of(term: dict[str, Term], name: str) -> Plane:
+def parse_plane(term: dict[str, Term], name: str) -> Plane:
     """Parse the control plane's initial setup, from a recording or a case."""
     mode = next((each for each in MODES if each == field(term, "mode", name)), None)
     if mode is None:
         raise wrong(f"{name}.mode", "memory, authoritative or raft", term["mode"])
     return Plane(
         mode=mode,
-        vnodes=vnodes(term["vnodes"]) if "vnodes" in term else None,
-        policies=policies(term.get("policies", {})),
+        vnodes=parse_vnodes(term["vnodes"]) if "vnodes" in term else None,
+        policies=parse_policies(term.get("policies", {})),
     )
 
 
-def written_plane(plane: Plane) -> dict[str, Term]:
+def encode_plane(plane: Plane) -> dict[str, Term]:
     """Encode the control plane's initial setup for a recording or a case."""
     found: dict[str, Term] = {"mode": plane.mode}
     if plane.vnodes is not None:
@@ -177,7 +177,7 @@ def written_plane(plane: Plane) -> dict[str, Term]:
     return found
 
 
-def vnodes(term: Term) -> tuple[tuple[VnodeId, int], ...]:
+def parse_vnodes(term: Term) -> tuple[tuple[VnodeId, int], ...]:
     """Parse a list of vnodes, each with its token (its position on the hash ring)."""
     found: dict[VnodeId, int] = {}
     for at, pair in enumerate(items(term, "options.vnodes")):
@@ -185,14 +185,14 @@ def vnodes(term: Term) -> tuple[tuple[VnodeId, int], ...]:
         first, token = items(pair, where, 2)
         vnode = VnodeId(text(first, where))
         if vnode in found:
-            raise MalformedError(f"{where} names {shown(vnode)} a second time")
+            raise MalformedError(f"{where} names {describe(vnode)} a second time")
         if count(token, where) >> RING_BITS:
             raise wrong(where, f"a token below 2^{RING_BITS}", token)
         found[vnode] = count(token, where)
     return tuple(found.items())
 
 
-def policies(term: Term) -> dict[PolicyName, TopicPolicy]:
+def parse_policies(term: Term) -> dict[PolicyName, TopicPolicy]:
     """Parse the storage policies by name, keeping only those that have `spread_by`."""
     found = {}
     for name, policy in fields(term, "options.policies").items():
@@ -205,7 +205,7 @@ def policies(term: Term) -> dict[PolicyName, TopicPolicy]:
     return found
 
 
-def call(term: dict[str, Term], due: int, line: int, flags: int) -> Call:
+def parse_call(term: dict[str, Term], due: int, line: int, flags: int) -> CallLine:
     """Parse the line of one call, whose sequence number must be `due`.
 
     `flags` is an upper bound on the number of booleans in the line.
@@ -214,48 +214,48 @@ def call(term: dict[str, Term], due: int, line: int, flags: int) -> Call:
         raise MalformedError(f"{min(CALL_FIELDS - term.keys())} is missing")
     n = count(term["n"], "n")
     if n != due:
-        raise MalformedError(f"n is {shown(n)}, not {due}: a line is missing or repeated")
+        raise MalformedError(f"n is {describe(n)}, not {due}: a line is missing or repeated")
     state = term["state"]
     args = fields(term["args"], "args")
-    return Call(
+    return CallLine(
         line=line,
         n=n,
         frontend=text(term["frontend"], "frontend"),
         call=text(term["call"], "call"),
         args=args,
         reply=term["reply"],
-        effects=[effect(one, at) for at, one in enumerate(items(term["effects"], "effects"))],
-        state=None if state is None else whole_object(state, frozenset(HELD), "state"),
-        authority=whole_object(term["authority"], frozenset(LISTED), "authority")
+        effects=[as_effect(one, at) for at, one in enumerate(items(term["effects"], "effects"))],
+        state=None if state is None else exact_object(state, frozenset(HELD), "state"),
+        authority=exact_object(term["authority"], frozenset(LISTED), "authority")
         if "authority" in term
         else None,
         store=items(term["store"], "store") if "store" in term else None,
-        has_flags=flags > 0 and flags > flags_in(args),
+        has_flags=flags > 0 and flags > count_booleans(args),
     )
 
 
-def flags_in(term: Term) -> int:
+def count_booleans(term: Term) -> int:
     """Count the booleans in a JSON value, at any depth."""
     match term:
         case bool():
             return 1
         case list():
-            return sum(flags_in(one) for one in term)
+            return sum(count_booleans(one) for one in term)
         case dict():
-            return sum(flags_in(one) for one in term.values())
+            return sum(count_booleans(one) for one in term.values())
         case _:
             return 0
 
 
-def effect(term: Term, at: int) -> dict[str, Term]:
+def as_effect(term: Term, at: int) -> dict[str, Term]:
     """Validate and return request number `at` (a command, append or read) of a recorded call."""
-    found = whole_object(term, EFFECT_FIELDS, f"effects[{at}]")
+    found = exact_object(term, EFFECT_FIELDS, f"effects[{at}]")
     if found["kind"] not in KINDS:
         raise wrong(f"effects[{at}].kind", "command, replicate or read", found["kind"])
     return found
 
 
-def whole_object(term: Term, names: frozenset[str], name: str) -> dict[str, Term]:
+def exact_object(term: Term, names: frozenset[str], name: str) -> dict[str, Term]:
     """Return a JSON value if it is an object with exactly these fields.
 
     Otherwise raise MalformedError.
@@ -272,7 +272,7 @@ def case_of_recording(path: Path) -> CallCase:
 
     Raises MalformedError if the file is not a recording, and OSError if it cannot be read.
     """
-    trace = Trace(path)
+    trace = Recording(path)
     header = trace.header()
     steps = (
         CallStep(
@@ -287,13 +287,13 @@ def case_of_recording(path: Path) -> CallCase:
     return CallCase(heading, header.plane, tuple(steps))
 
 
-def answers_of(call: Call) -> dict[str, Term]:
+def answers_of(call: CallLine) -> dict[str, Term]:
     """Convert the faults of a recorded call into the `answers` of a case's step."""
     script = fields(call.args.get("fault", {}), "fault")
-    return {kind: _answers(fault) for kind, fault in script.items()}
+    return {kind: _fault_answers(fault) for kind, fault in script.items()}
 
 
-def _answers(fault: Term) -> Term:
+def _fault_answers(fault: Term) -> Term:
     if not isinstance(fault, dict):
         return {"error": fault}
     answer: dict[str, Term] = {key: fault[key] for key in ("error", "reply", "tag") if key in fault}
@@ -316,7 +316,7 @@ Paths = str | Path | Iterable[str | Path]
 
 
 @dataclass(frozen=True, slots=True)
-class Complaint:
+class InputProblem:
     """A problem with an input: its file, line and reason. `line` is None for a whole file."""
 
     file: str
@@ -330,61 +330,61 @@ class Complaint:
 
 
 @dataclass(slots=True)
-class Found:
+class FoundRecordings:
     """The recording files found under the given paths, and the problems with those paths."""
 
     files: list[Path]
     """The files, without duplicates. Those of one folder are sorted."""
-    malformed: list[Complaint]
+    malformed: list[InputProblem]
     """The paths that cannot be accessed."""
-    unselected: list[Complaint]
+    unselected: list[InputProblem]
     """Folders that hold no recording."""
 
 
-def recordings(paths: Paths) -> Found:
+def find_recordings(paths: Paths) -> FoundRecordings:
     """Find the given files, and all `.jsonl` files below the given folders.
 
     Symbolic links are followed. Raises TypeError for an argument that is not a path.
     """
-    found = Found([], [], [])
+    found = FoundRecordings([], [], [])
     reached: dict[str, Path] = {}
-    for path in given(paths):
-        reason = unusable(path)
+    for path in as_path_list(paths):
+        reason = why_invalid_path(path)
         if reason is not None:
-            found.malformed.append(Complaint(path or NO_PATH, None, reason))
+            found.malformed.append(InputProblem(path or NO_PATH, None, reason))
             continue
         complaints = len(found.malformed)
-        files = list(below(Path(path), found.malformed))
+        files = list(recordings_at(Path(path), found.malformed))
         if not files and len(found.malformed) == complaints:
             reason = f"no {SUFFIX} file in this folder: nothing to replay"
-            found.unselected.append(Complaint(path, None, reason))
+            found.unselected.append(InputProblem(path, None, reason))
         for file in files:
             reached.setdefault(os.path.realpath(file), file)
     found.files = list(reached.values())
     return found
 
 
-def given(paths: Paths) -> list[str]:
+def as_path_list(paths: Paths) -> list[str]:
     """Return one path or several as a list of strings. Raises TypeError for anything else."""
     several = [paths] if isinstance(paths, str | bytes | Path) else paths
     if not isinstance(several, Iterable):
-        raise no_path(paths)
-    return [as_text(path) for path in several]
+        raise not_a_path_error(paths)
+    return [path_text(path) for path in several]
 
 
-def as_text(path: object) -> str:
+def path_text(path: object) -> str:
     """Return a path as a string. Raises TypeError if it is not a path."""
     if not isinstance(path, str | Path):
-        raise no_path(path)
+        raise not_a_path_error(path)
     return str(path)
 
 
-def no_path(what: object) -> TypeError:
+def not_a_path_error(what: object) -> TypeError:
     """Return the TypeError for an argument that is not a path."""
     return TypeError(f"a recording is given as str or Path, not as {type(what).__name__}")
 
 
-def unusable(path: str) -> str | None:
+def why_invalid_path(path: str) -> str | None:
     """Return why a string is not a valid file path, or None if it is valid."""
     if not path:
         return "an empty path names no file"
@@ -397,20 +397,20 @@ def unusable(path: str) -> str | None:
     return None
 
 
-def below(path: Path, malformed: list[Complaint]) -> Iterator[Path]:
+def recordings_at(path: Path, malformed: list[InputProblem]) -> Iterator[Path]:
     """Yield the path itself if it is not a folder, else the recordings below it, sorted."""
     try:
         is_folder = path.is_dir()
     except OSError as error:
-        malformed.append(Complaint(str(path), None, why(error)))
+        malformed.append(InputProblem(str(path), None, os_error_text(error)))
         return
     if is_folder:
-        yield from sorted(walked(path, malformed))
+        yield from sorted(walk_recordings(path, malformed))
     else:
         yield path
 
 
-def walked(top: Path, malformed: list[Complaint]) -> Iterator[Path]:
+def walk_recordings(top: Path, malformed: list[InputProblem]) -> Iterator[Path]:
     """Yield the recordings below a folder. Each folder is entered once, even through links."""
     entered: set[str] = set()
     folders = [top]
@@ -423,13 +423,13 @@ def walked(top: Path, malformed: list[Complaint]) -> Iterator[Path]:
         try:
             entries = sorted(folder.iterdir())
         except OSError as error:
-            malformed.append(Complaint(str(folder), None, why(error)))
+            malformed.append(InputProblem(str(folder), None, os_error_text(error)))
             continue
         for entry in reversed(entries):
             try:
                 is_folder = entry.is_dir()
             except OSError as error:
-                malformed.append(Complaint(str(entry), None, why(error)))
+                malformed.append(InputProblem(str(entry), None, os_error_text(error)))
                 continue
             if is_folder:
                 folders.append(entry)
@@ -437,6 +437,6 @@ def walked(top: Path, malformed: list[Complaint]) -> Iterator[Path]:
                 yield entry
 
 
-def why(error: OSError) -> str:
+def os_error_text(error: OSError) -> str:
     """Return the message of an OSError, without its number or path."""
     return error.strerror or str(error)

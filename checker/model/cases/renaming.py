@@ -24,7 +24,7 @@ RANKS = 1 << 27
 """The number of possible ranks. A rank is the hash that orders brokers for replica placement."""
 
 
-def record_like(record: Record, place: PositionFun, keyspace_size: int) -> Record:
+def with_real_key(record: Record, place: PositionFun, keyspace_size: int) -> Record:
     """Give a record a key that the real hash sends to the same position as the model does.
 
     The record keeps its size. `place` is the model's function from a key to its position. A missing
@@ -47,7 +47,7 @@ def _key_at(position: int, length: int, keyspace_size: int) -> bytes | None:
     )
 
 
-def brokers_like(
+def real_brokers(
     options: Options, brokers: Collection[Broker], segments: Collection[SegmentId]
 ) -> dict[str, str]:
     """Return a new name for each broker, so that real hashing orders them as the model does.
@@ -94,7 +94,7 @@ def renamer(options: Options, keyspace_size: int, names: Mapping[str, str]) -> C
 
     def inside(value: Any) -> Any:  # noqa: ANN401 # any value
         if isinstance(value, Record):
-            return record_like(value, options.position_fun, keyspace_size)
+            return with_real_key(value, options.position_fun, keyspace_size)
         if isinstance(value, Map | dict):
             return type(value)({renamed(key): renamed(each) for key, each in value.items()})
         if isinstance(value, tuple | list | frozenset):

@@ -13,41 +13,29 @@ from malachi_model.checker.model.calls import recorded_calls as shown
 from malachi_model.checker.model.calls.calls import Kind
 from malachi_model.checker.model.calls.environment import (
     Answer,
+    Backend,
     CommandAnswer,
     Effect,
     Environment,
-    World,
 )
-from malachi_model.checker.model.calls.recorded_calls import ANSWERS, written_effect
+from malachi_model.checker.model.calls.recorded_calls import ANSWERS, write_effect
 from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.cases import recordings, value_paths
 from malachi_model.checker.model.cases.broken_clauses import clause_of
 from malachi_model.checker.model.cases.deviations import Deviation, Deviations, known_deviations
 from malachi_model.checker.model.cases.machine import (
-    Machine,
+    CallContext,
     Run,
-    Turn,
+    Testbed,
+    do_call,
     entry_of,
-    machine,
-    make,
+    new_testbed,
     run_with,
 )
-from malachi_model.checker.model.cases.recordings import (
-    Call,
-    Complaint,
-    Header,
-    Paths,
-    Trace,
-    recordings,
-    why,
-)
+from malachi_model.checker.model.cases.recordings import CallLine, InputProblem, Preamble, Recording
 from malachi_model.checker.model.cases.request_faults import recorded_faults
-from malachi_model.checker.model.cases.value_paths import (
-    MISSING,
-    Difference,
-    differences,
-    unnumbered,
-)
-from malachi_model.checker.model.findings.freedoms import choices, together
+from malachi_model.checker.model.cases.value_paths import MISSING, Divergence, differences
+from malachi_model.checker.model.findings.freedoms import alternative_sets, combine
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.frontend import Frontend
@@ -55,7 +43,7 @@ from malachi_model.spec.clauses import sentence_of
 
 
 @dataclass(slots=True)
-class Seen:
+class LastSeen:
     """The latest state of the control plane and the store that a recording has shown."""
 
     authority: Term = None
@@ -63,7 +51,7 @@ class Seen:
     agreed: tuple[Term, Term] = (None, None)
     """The reference's control plane and store, encoded, when they last matched the recording."""
 
-    def update(self, call: Call) -> None:
+    def update(self, call: CallLine) -> None:
         """Remember the control plane and the store that a recorded call shows, if it shows them.
 
         The first call of a recording must show both.
@@ -91,19 +79,21 @@ class Seen:
 
 
 @dataclass(frozen=True, slots=True)
-class Judged:
+class Replayed:
     """The result of replaying one call."""
 
-    places: tuple[Difference, ...] = ()
+    places: tuple[Divergence, ...] = ()
     """Every difference between the recorded call and the reference."""
     known: Deviation | None = None
     """The known deviation that explains all the differences, if any."""
 
 
-AGREES = Judged()
+AGREES = Replayed()
 
 
-def judge(machine: Machine, call: Call, seen: Seen, known: Iterable[Deviation] = ()) -> Judged:
+def replay_call(
+    machine: Testbed, call: CallLine, seen: LastSeen, known: Iterable[Deviation] = ()
+) -> Replayed:
     """Replay one recorded call on the reference, and return how the two differ.
 
     After a difference, the replay continues from the recorded state.
@@ -112,16 +102,18 @@ def judge(machine: Machine, call: Call, seen: Seen, known: Iterable[Deviation] =
     entry.check(call.args)
     seen.update(call)
     world, front = machine.world, machine.frontends.get(call.frontend)
-    places = compared(machine, call, seen)
-    if not places or (front is not None and is_free(machine, call, seen, world, front)):
+    places = call_differences(machine, call, seen)
+    if not places or (front is not None and is_allowed(machine, call, seen, world, front)):
         return AGREES
     kinds = (each for each in known if explains(each, machine, call, seen, places[0]))
     explaining = next(kinds, None)
-    go_on_as_recorded(machine, call, seen)
-    return Judged(places, explaining)
+    adopt_recorded_state(machine, call, seen)
+    return Replayed(places, explaining)
 
 
-def is_free(machine: Machine, call: Call, seen: Seen, world: World, front: Frontend) -> bool:
+def is_allowed(
+    machine: Testbed, call: CallLine, seen: LastSeen, world: Backend, front: Frontend
+) -> bool:
     """Return whether a recorded call matches an allowed alternative to the reference.
 
     Malachi's documentation can be read in several ways for some calls, and each is tried. If one
@@ -129,38 +121,40 @@ def is_free(machine: Machine, call: Call, seen: Seen, world: World, front: Front
     call.
     """
     after = machine.world, machine.frontends[call.frontend]
-    for chosen in choices(
+    for chosen in alternative_sets(
         "drop_stale_active_segments" if call.call == "refresh" else call.call, front
     ):
         machine.world, machine.frontends[call.frontend] = world, front
-        if not compared(machine, call, seen, run_with(call.call, together(chosen))):
+        if not call_differences(machine, call, seen, run_with(call.call, combine(chosen))):
             return True
     machine.world, machine.frontends[call.frontend] = after
     return False
 
 
-def explains(kind: Deviation, machine: Machine, call: Call, seen: Seen, first: Difference) -> bool:
+def explains(
+    kind: Deviation, machine: Testbed, call: CallLine, seen: LastSeen, first: Divergence
+) -> bool:
     """Return whether a known deviation accounts for all the differences of a call."""
     return (
         kind.call == call.call
-        and kind.path == unnumbered(first.path)
+        and kind.path == value_paths.without_indices(first.path)
         and kind.clause == clause_of(call, first, machine.world.mode)
-        and not compared(machine, call, seen, kind.run)
+        and not call_differences(machine, call, seen, kind.run)
     )
 
 
-def compared(
-    machine: Machine, call: Call, seen: Seen, way: Run | None = None
-) -> tuple[Difference, ...]:
+def call_differences(
+    machine: Testbed, call: CallLine, seen: LastSeen, way: Run | None = None
+) -> tuple[Divergence, ...]:
     """Replay a recorded call, and return how the result differs from the recording.
 
     `way`, if given, runs the call in place of the reference's function.
     """
-    environment = Recorded(machine.world, call)
-    turn = Turn(machine, call.frontend, environment)
-    reply = make(turn, entry_of(call.call), call.args, way)
+    environment = RecordedEnvironment(machine.world, call)
+    turn = CallContext(machine, call.frontend, environment)
+    reply = do_call(turn, entry_of(call.call), call.args, way)
     state, authority, store = machine.shown(call.frontend)
-    found = [*environment.differences, *environment.left_over()]
+    found = [*environment.differences, *environment.unsent_requests()]
     if (
         not found
         and not call.has_flags
@@ -177,7 +171,7 @@ def compared(
     return tuple(found)
 
 
-class Recorded(Environment):
+class RecordedEnvironment(Environment):
     """Answers the commands, appends and reads of a replayed call as the recording does.
 
     A request that is not in the recording, or differs from the recorded one, is answered by the
@@ -185,21 +179,21 @@ class Recorded(Environment):
     that is noted as a difference, and the call continues with the recorded answer.
     """
 
-    def __init__(self, world: World, call: Call) -> None:
+    def __init__(self, world: Backend, call: CallLine) -> None:
         super().__init__(world, recorded_faults(call.args))
-        self.differences: list[Difference] = []
+        self.differences: list[Divergence] = []
         self._call = call
 
-    def heard(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
+    def answer_for_caller(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
         """Compare a request and its answer with the recorded ones, and return the answer to use."""
         at, recorded = len(self.exchanges), self._call.effects
         path, theirs = f"effects[{at}]", recorded[at] if at < len(recorded) else None
         reply = answer.reply if isinstance(answer, CommandAnswer) else answer
-        ours = written_effect(kind, effect, reply)
+        ours = write_effect(kind, effect, reply)
         if theirs == ours and not self._call.has_flags:
             return answer
         if theirs is None or theirs["kind"] != kind:
-            self.differences.append(Difference(path, ours, MISSING if theirs is None else theirs))
+            self.differences.append(Divergence(path, ours, MISSING if theirs is None else theirs))
             return answer
         self.differences.extend(differences(path, ours, theirs))
         if theirs["request"] != ours["request"]:
@@ -208,13 +202,13 @@ class Recorded(Environment):
         found: Any = ANSWERS[kind](theirs["reply"], f"{path}.reply")
         return replace(answer, reply=found) if isinstance(answer, CommandAnswer) else found
 
-    def left_over(self) -> Iterator[Difference]:
+    def unsent_requests(self) -> Iterator[Divergence]:
         """Yield a difference for each recorded request that the reference did not send."""
         for at in range(len(self.exchanges), len(self._call.effects)):
-            yield Difference(f"effects[{at}]", MISSING, dict(self._call.effects[at]))
+            yield Divergence(f"effects[{at}]", MISSING, dict(self._call.effects[at]))
 
 
-def go_on_as_recorded(machine: Machine, call: Call, seen: Seen) -> None:
+def adopt_recorded_state(machine: Testbed, call: CallLine, seen: LastSeen) -> None:
     """Overwrite the replay's state with the recorded state, wherever the two differ."""
     world = machine.world
     state, authority, store = machine.shown(call.frontend)
@@ -222,11 +216,13 @@ def go_on_as_recorded(machine: Machine, call: Call, seen: Seen) -> None:
     if call.state is not None and (state != call.state or call.has_flags):
         held = machine.frontends.get(call.frontend)
         running = held or Frontend(machine.options(call.frontend), machine.empty)
-        machine.frontends[call.frontend] = shown.frontend(call.state, running)
+        machine.frontends[call.frontend] = shown.read_frontend(call.state, running)
     if authority != seen.authority or call.has_flags:
-        world = replace(world, authority=shown.view(seen.authority, world.authority, "authority"))
+        world = replace(
+            world, authority=shown.read_view(seen.authority, world.authority, "authority")
+        )
     if store != seen.store or call.has_flags:
-        world = replace(world, logs=shown.store(seen.store, world.logs))
+        world = replace(world, logs=shown.read_logs(seen.store, world.logs))
     machine.world = world
 
 
@@ -261,11 +257,11 @@ class CallDifference:
     call: str
     clause: str
     """The clause that the first difference is about."""
-    places: tuple[Difference, ...]
+    places: tuple[Divergence, ...]
     """Every difference of the call, in order."""
 
     @property
-    def first(self) -> Difference:
+    def first(self) -> Divergence:
         """The first difference, which the report shows."""
         return self.places[0]
 
@@ -317,12 +313,12 @@ class ReplayResult:
     differences: tuple[CallDifference, ...] = ()
     """The calls whose differences no known deviation explains."""
     known: tuple[KnownDeviation, ...] = ()
-    stale: tuple[Complaint, ...] = ()
+    stale: tuple[InputProblem, ...] = ()
     """Entries of the table of known deviations that its own recordings no longer show."""
-    malformed: tuple[Complaint, ...] = ()
-    unselected: tuple[Complaint, ...] = ()
+    malformed: tuple[InputProblem, ...] = ()
+    unselected: tuple[InputProblem, ...] = ()
     """Folders that hold no recording, and recordings that hold no call."""
-    without_footer: tuple[Complaint, ...] = ()
+    without_footer: tuple[InputProblem, ...] = ()
     """Recordings that may be truncated, because they have no footer."""
     interrupted: bool = False
     """Whether the user interrupted the replay, so that the result is partial."""
@@ -355,14 +351,14 @@ class ReplayResult:
             "verdict": self.verdict,
             "interrupted": self.interrupted,
             "differences": [
-                row(one) | row(one.first) | {"places": list(map(row, one.places))}
+                as_row(one) | as_row(one.first) | {"places": list(map(as_row, one.places))}
                 for one in self.differences
             ],
-            **{name: list(map(row, getattr(self, name))) for name in ROWS},
+            **{name: list(map(as_row, getattr(self, name))) for name in ROWS},
         }
 
 
-def row(one: CallDifference | KnownDeviation | Complaint | Difference) -> dict[str, Term]:
+def as_row(one: CallDifference | KnownDeviation | InputProblem | Divergence) -> dict[str, Term]:
     """Return one listed item of a replay report, such as a mismatch, as a JSON object.
 
     All of its fields are included except `places`.
@@ -386,7 +382,7 @@ WITHOUT_FOOTER = (
 
 
 @dataclass(slots=True)
-class Tally:
+class Totals:
     """The counts and results that a replay has collected so far."""
 
     deviations: Deviations
@@ -396,10 +392,10 @@ class Tally:
     agree: int = 0
     differences: list[CallDifference] = field(default_factory=list)
     known: list[KnownDeviation] = field(default_factory=list)
-    stale: list[Complaint] = field(default_factory=list)
-    malformed: list[Complaint] = field(default_factory=list)
-    unselected: list[Complaint] = field(default_factory=list)
-    without_footer: list[Complaint] = field(default_factory=list)
+    stale: list[InputProblem] = field(default_factory=list)
+    malformed: list[InputProblem] = field(default_factory=list)
+    unselected: list[InputProblem] = field(default_factory=list)
+    without_footer: list[InputProblem] = field(default_factory=list)
     pinned: set[str] = field(default_factory=set)
     """The names of the replayed recordings that are listed in `deviations.json`."""
     interrupted: bool = False
@@ -412,7 +408,7 @@ class Tally:
 
 
 def replay_paths(
-    paths: Paths,
+    paths: recordings.Paths,
     progress: Progress | None = None,
     deviations: Deviations | None = None,
     repairs: Iterable[str] = (),
@@ -426,21 +422,21 @@ def replay_paths(
     Raises TypeError for an argument that is not a path, and DeviationsError if the table cannot be
     read.
     """
-    tally = Tally(known_deviations() if deviations is None else deviations, frozenset(repairs))
+    tally = Totals(known_deviations() if deviations is None else deviations, frozenset(repairs))
     try:
         with collector_paused():
-            found = recordings(paths)
+            found = recordings.find_recordings(paths)
             tally.malformed += found.malformed
             tally.unselected += found.unselected
             replay_all(found.files, tally, progress)
         unseen = tally.deviations.unseen(tally.pinned, {each.deviation for each in tally.known})
-        tally.stale += [Complaint(name, None, reason) for name, reason in unseen]
+        tally.stale += [InputProblem(name, None, reason) for name, reason in unseen]
     except KeyboardInterrupt:
         tally.interrupted = True
     return tally.result()
 
 
-def replay_all(found: list[Path], tally: Tally, progress: Progress | None) -> None:
+def replay_all(found: list[Path], tally: Totals, progress: Progress | None) -> None:
     """Replay each file in turn, and report progress after each."""
     for done, path in enumerate(found, 1):
         replay_file(path, tally)
@@ -448,34 +444,34 @@ def replay_all(found: list[Path], tally: Tally, progress: Progress | None) -> No
             progress(done, len(found))
 
 
-def replay_file(path: Path, tally: Tally) -> None:
+def replay_file(path: Path, tally: Totals) -> None:
     """Replay one recording, up to the first line that cannot be read."""
     tally.files += 1
-    trace = Trace(path)
+    trace = Recording(path)
     try:
         if path.exists() and not path.is_file():
-            tally.malformed.append(Complaint(str(path), None, "not a regular file"))
+            tally.malformed.append(InputProblem(str(path), None, "not a regular file"))
             return
         replay_trace(trace, tally)
     except MalformedError as error:
-        tally.malformed.append(Complaint(str(path), trace.line, str(error)))
+        tally.malformed.append(InputProblem(str(path), trace.line, str(error)))
     except OSError as error:
-        tally.malformed.append(Complaint(str(path), None, why(error)))
+        tally.malformed.append(InputProblem(str(path), None, recordings.os_error_text(error)))
 
 
-def replay_trace(trace: Trace, tally: Tally) -> None:
+def replay_trace(trace: Recording, tally: Totals) -> None:
     """Replay each call of a recording, and add the results to the tally.
 
     If the table of known deviations lists the recording, its number of calls must match.
     """
     header = trace.header()
-    running, seen = machine(replace(header, repairs=header.repairs | tally.repairs)), Seen()
+    running, seen = new_testbed(replace(header, repairs=header.repairs | tally.repairs)), LastSeen()
     stem = trace.path.stem
     is_pinned = is_covered(header, stem, tally.deviations)
     known = tally.deviations.of(header.implementation)
     calls = 0
     for call in trace.calls():
-        judged = judge(running, call, seen, known)
+        judged = replay_call(running, call, seen, known)
         calls += 1
         tally.calls += 1
         count_call(trace, call, tally, header, judged)
@@ -483,16 +479,18 @@ def replay_trace(trace: Trace, tally: Tally) -> None:
     if is_pinned:
         tally.pinned.add(stem)
     if calls != pinned:
-        tally.malformed.append(Complaint(str(trace.path), None, wrong_length(calls, pinned)))
+        tally.malformed.append(InputProblem(str(trace.path), None, length_error(calls, pinned)))
     if not calls:
         tally.unselected.append(
-            Complaint(str(trace.path), None, "holds no call: nothing to replay")
+            InputProblem(str(trace.path), None, "holds no call: nothing to replay")
         )
     elif not trace.is_ended and not is_pinned:
-        tally.without_footer.append(Complaint(str(trace.path), None, WITHOUT_FOOTER))
+        tally.without_footer.append(InputProblem(str(trace.path), None, WITHOUT_FOOTER))
 
 
-def count_call(trace: Trace, call: Call, tally: Tally, header: Header, judged: Judged) -> None:
+def count_call(
+    trace: Recording, call: CallLine, tally: Totals, header: Preamble, judged: Replayed
+) -> None:
     """Count a replayed call as matching, as a known deviation, or as unexplained."""
     if not judged.places:
         tally.agree += 1
@@ -500,23 +498,23 @@ def count_call(trace: Trace, call: Call, tally: Tally, header: Header, judged: J
         kind = judged.known
         tally.known.append(KnownDeviation(str(trace.path), call.n, kind.name, kind.clause))
     else:
-        tally.differences.append(differing(trace, header, call, judged.places))
+        tally.differences.append(call_mismatch(trace, header, call, judged.places))
 
 
-def wrong_length(calls: int, pinned: int) -> str:
+def length_error(calls: int, pinned: int) -> str:
     """Return the error for a recording whose length differs from that in the deviations table."""
     if calls < pinned:
         return f"ends after {calls} of {pinned} calls"
     return f"has {calls} calls, and the table of known deviations knows {pinned} of it"
 
 
-def is_covered(header: Header, stem: str, deviations: Deviations) -> bool:
+def is_covered(header: Preamble, stem: str, deviations: Deviations) -> bool:
     """Return whether the table of known deviations lists this recording."""
     return header.implementation == deviations.implementation and stem in deviations.recordings
 
 
-def differing(
-    trace: Trace, header: Header, call: Call, places: tuple[Difference, ...]
+def call_mismatch(
+    trace: Recording, header: Preamble, call: CallLine, places: tuple[Divergence, ...]
 ) -> CallDifference:
     """Describe a recorded call's mismatch, with the clause that its first difference breaks."""
     return CallDifference(

@@ -7,33 +7,23 @@ requests of a kind, or a list with one answer for each in turn.
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
+from malachi_model.checker.model.calls import terms
 from malachi_model.checker.model.calls.calls import Kind
-from malachi_model.checker.model.calls.environment import Exchange, Fault, ReplicateEffect
+from malachi_model.checker.model.calls.environment import Injected, ReplicateEffect, RoundTrip
 from malachi_model.checker.model.calls.recorded_calls import ANSWERS, answer
 from malachi_model.checker.model.calls.recording_codecs import form_of
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    Term,
-    count,
-    field,
-    fields,
-    flag,
-    shown,
-    text,
-    whole,
-    wrong,
-)
+from malachi_model.checker.model.calls.terms import count, field, fields, text, whole, wrong
 from malachi_model.checker.support.wording import unknown
 from malachi_model.spec.replies import Failed
 from malachi_model.spec.vocabulary import Broker
 
-Faults = tuple[Fault, ...]
+Faults = tuple[Injected, ...]
 KINDS: tuple[Kind, ...] = tuple(ANSWERS)
 RECORDED = ("error", "reply", "eof", "empty")
 """The JSON keys under which a recording gives the answer that a fault injects."""
 WHEN = ("at", "tag", "applied")
-LOST: Term = {"error": "timeout"}
-WORDS: Mapping[str, tuple[Term, bool] | None] = {
+LOST: terms.Term = {"error": "timeout"}
+WORDS: Mapping[str, tuple[terms.Term, bool] | None] = {
     "ok": None,
     "lost": (LOST, False),
     "unanswered": (LOST, True),
@@ -54,52 +44,58 @@ BESIDES = ("done", "tag")
 """
 
 
-def recorded_faults(args: Mapping[str, Term]) -> Faults:
+def recorded_faults(args: Mapping[str, terms.Term]) -> Faults:
     """Decode the faults in the `fault` argument of a recorded call."""
     script = fields(args.get("fault", {}), "args.fault")
     for key in script:
         if key not in KINDS:
-            raise MalformedError(f"args.fault names {shown(key)}, not command, replicate or read")
-    return tuple(_recorded(kind, script[kind]) for kind in KINDS if kind in script)
+            raise terms.MalformedError(
+                f"args.fault names {terms.describe(key)}, not command, replicate or read"
+            )
+    return tuple(_decode_fault(kind, script[kind]) for kind in KINDS if kind in script)
 
 
-def _recorded(kind: Kind, term: Term) -> Fault:
+def _decode_fault(kind: Kind, term: terms.Term) -> Injected:
     """Decode one fault of a recorded call.
 
     The fault is an error string, or an object that names the affected request and its answer.
     """
     name = f"args.fault.{kind}"
-    found: dict[str, Term] = {"error": term} if isinstance(term, str) else fields(term, name)
+    found: dict[str, terms.Term] = {"error": term} if isinstance(term, str) else fields(term, name)
     unknown_ones = found.keys() - {*RECORDED, *WHEN}
     if unknown_ones:
-        raise MalformedError(f"{name} has the unknown field {shown(min(unknown_ones))}")
+        raise terms.MalformedError(
+            f"{name} has the unknown field {terms.describe(min(unknown_ones))}"
+        )
     given = [key for key in RECORDED if key in found]
     if len(given) != 1:
-        raise MalformedError(f"{name} needs one of {', '.join(RECORDED)}")
+        raise terms.MalformedError(f"{name} needs one of {', '.join(RECORDED)}")
     [word] = given
     if word == "error" and not isinstance(found[word], str | list):
         raise wrong(f"{name}.error", "a reason", found[word])
     if word in {"eof", "empty"} and found[word] is not True:
         raise wrong(f"{name}.{word}", "true", found[word])
-    said: dict[str, Term] = {"eof": "eof", "empty": {"ok": []}, "reply": found.get("reply")}
-    return Fault(
+    said: dict[str, terms.Term] = {"eof": "eof", "empty": {"ok": []}, "reply": found.get("reply")}
+    return Injected(
         kind,
         count(field(found, "at", name), f"{name}.at") if "at" in found else None,
         ANSWERS[kind](said.get(word, {"error": found.get("error")}), name),
-        "applied" in found and flag(found["applied"], f"{name}.applied"),
+        "applied" in found and terms.as_boolean(found["applied"], f"{name}.applied"),
         text(field(found, "tag", name), f"{name}.tag") if "tag" in found else None,
     )
 
 
-def script_of(faults: Faults) -> dict[str, Term]:
+def encode_faults(faults: Faults) -> dict[str, terms.Term]:
     """Encode faults for a recording. Raises MalformedError for two faults of the same kind."""
-    script: dict[str, Term] = {}
+    script: dict[str, terms.Term] = {}
     for one in faults:
         if one.kind in script:
-            raise MalformedError(f"a recording can inject only one {one.kind} fault into each call")
+            raise terms.MalformedError(
+                f"a recording can inject only one {one.kind} fault into each call"
+            )
         match answer(one.answer):
             case "eof":
-                written: dict[str, Term] = {"eof": True}
+                written: dict[str, terms.Term] = {"eof": True}
             case {"error": str() | list() as reason}:
                 written = {"error": reason}
             case other:
@@ -114,7 +110,7 @@ def script_of(faults: Faults) -> dict[str, Term]:
     return script
 
 
-def as_recorded(faults: Faults, exchanges: Iterable[Exchange]) -> Faults:
+def with_no_quorum(faults: Faults, exchanges: Iterable[RoundTrip]) -> Faults:
     """Return a call's faults, adding one for each batch that did not reach its quorum.
 
     A recording has one log for each segment and no replicas. So it can only reproduce such a
@@ -124,63 +120,65 @@ def as_recorded(faults: Faults, exchanges: Iterable[Exchange]) -> Faults:
     return (
         *(each for each in faults if each.followers is None),
         *(
-            Fault("replicate", at, each.answer, is_applied=True)
+            Injected("replicate", at, each.answer, is_applied=True)
             for at, each in enumerate(batches)
             if each.is_true and isinstance(each.answer, Failed)
         ),
     )
 
 
-def faults_of(answers: Mapping[str, Term]) -> Faults:
+def faults_of(answers: Mapping[str, terms.Term]) -> Faults:
     """Decode a step's `answers` table, which overrides the answers to its requests, into faults."""
     for key in answers:
         if key not in KINDS:
-            raise MalformedError(unknown("kind of effect called", key, KINDS))
-    return tuple(each for kind in KINDS if kind in answers for each in _each(kind, answers[kind]))
+            raise terms.MalformedError(unknown("kind of effect called", key, KINDS))
+    return tuple(each for kind in KINDS if kind in answers for each in _faults(kind, answers[kind]))
 
 
-def _each(kind: Kind, term: Term) -> Iterator[Fault]:
+def _faults(kind: Kind, term: terms.Term) -> Iterator[Injected]:
     """Yield the faults that a case injects into one kind of request, such as reads.
 
     `term` is one answer for all these requests, or a list with one answer for each.
     """
     for at, one in enumerate(term if isinstance(term, list) else [term]):
-        found = _answered(kind, one)
+        found = _decode_answer(kind, one)
         if found is not None:
             yield replace(found, at=at) if isinstance(term, list) else found
 
 
-def _answered(kind: Kind, term: Term) -> Fault | None:
+def _decode_answer(kind: Kind, term: terms.Term) -> Injected | None:
     """Decode one injected answer into a fault. Return None for `ok`, the real answer."""
     name = f"answers.{kind}"
     if isinstance(term, str):
         if term not in WORDS:
-            raise MalformedError(unknown(f"answer to {kind} called", term, (*WORDS, *SHAPES)))
+            raise terms.MalformedError(unknown(f"answer to {kind} called", term, (*WORDS, *SHAPES)))
         word = WORDS[term]
-        return None if word is None else Fault(kind, None, ANSWERS[kind](word[0], name), word[1])
+        return None if word is None else Injected(kind, None, ANSWERS[kind](word[0], name), word[1])
     given = fields(term, name)
     for key in given:
         if key not in {*SHAPES, *BESIDES}:
-            raise MalformedError(unknown(f"answer to {kind} called", key, (*SHAPES, *BESIDES)))
+            raise terms.MalformedError(
+                unknown(f"answer to {kind} called", key, (*SHAPES, *BESIDES))
+            )
     shapes = [key for key in SHAPES if key in given]
     if len(shapes) != 1:
-        raise MalformedError(f"{name} needs one of {', '.join(SHAPES)}")
+        raise terms.MalformedError(f"{name} needs one of {', '.join(SHAPES)}")
     [shape] = shapes
     if shape == "reaches":
         if kind != "replicate" or len(given) > 1:
-            raise MalformedError(f"{name}.reaches must be the only key of a replicate answer")
+            raise terms.MalformedError(f"{name}.reaches must be the only key of a replicate answer")
         reached = form_of(tuple[Broker, ...]).decode(given["reaches"], f"{name}.reaches")
-        return Fault(kind, None, Failed(""), followers=frozenset(reached))
-    return Fault(
+        return Injected(kind, None, Failed(""), followers=frozenset(reached))
+    return Injected(
         kind,
         None,
-        ANSWERS[kind](_said(shape, given[shape], name), name),
-        flag(given.get("done", shape == "offset"), f"{name}.done"),
+        ANSWERS[kind](_in_recording_form(shape, given[shape], name), name),
+        terms.as_boolean(given.get("done", shape == "offset"), f"{name}.done"),
         text(given["tag"], f"{name}.tag") if "tag" in given else None,
     )
 
 
-def _said(shape: str, value: Term, name: str) -> Term:
+def _in_recording_form(shape: str, value: terms.Term, name: str) -> terms.Term:
     """Convert an injected answer from the notation of cases to that of recordings."""
     match shape:
         case "error":

@@ -6,22 +6,13 @@ from functools import lru_cache
 from typing import Any
 
 from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError
-from malachi_model.checker.model.cases.case_types import (
-    Breaks,
-    Broken,
-    CaseResult,
-    Departure,
-    Heading,
-    Taken,
-    World,
-    WorldCase,
-    WorldStep,
-)
+from malachi_model.checker.model.cases.case_types import CaseMismatch, CaseResult, ScopeStep, Setup
 from malachi_model.checker.model.cases.old_labels import is_same_value, wordings
-from malachi_model.checker.model.cases.value_paths import expected_text, said_at
+from malachi_model.checker.model.cases.value_paths import expected_text, text_at
 from malachi_model.checker.model.defects.defects import CORRECTED, DEFECTS, defect_named
-from malachi_model.checker.model.defects.seeding import judged_by, judging
+from malachi_model.checker.model.defects.seeding import all_checks, judged_by
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
 from malachi_model.checker.model.scopes.naming import findings_in, is_scripted, model_named
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -37,9 +28,9 @@ from malachi_model.checker.search.model import (
     StepLaw,
 )
 from malachi_model.checker.search.report import NO_DEAD_END, LawReport, Move, Trace
-from malachi_model.checker.search.tables import judges_step, run_rule, step_law_holds
-from malachi_model.checker.search.traces import confirm_dead_end, confirm_lasso, confirm_lost
-from malachi_model.checker.support.differences import changes, differences, shown
+from malachi_model.checker.search.tables import applies_to_step, run_rule, step_invariant_holds
+from malachi_model.checker.search.traces import confirm_dead_end, confirm_lasso, confirm_unreachable
+from malachi_model.checker.support.differences import diff_lines, differences, shown
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.wording import unknown
 from malachi_model.spec.clauses import clauses
@@ -48,7 +39,7 @@ MOST = 12
 """The maximum number of possible steps that an error message lists."""
 
 
-def possible(steps: Sequence[str]) -> str:
+def possible_steps_text(steps: Sequence[str]) -> str:
     """Return a message that lists the possible steps, shortened if there are many."""
     if not steps:
         return "no step can be taken"
@@ -58,7 +49,7 @@ def possible(steps: Sequence[str]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Stage:
+class CaseModel:
     """The model in which a case runs, and the function that displays its states."""
 
     model: Model
@@ -66,7 +57,7 @@ class Stage:
     """Converts a state to its displayed form, to which a case's paths refer."""
 
 
-def stage_of(world: World, law: str = "") -> Stage:
+def case_model(world: Setup, law: str = "") -> CaseModel:
     """Build the model that a case names. Raises MalformedError for an unknown name.
 
     `law` is the invariant that the case expects to break. If the case names a defect or a finding,
@@ -78,16 +69,18 @@ def stage_of(world: World, law: str = "") -> Stage:
         raise MalformedError(no_such_scope(world.scope))
     model, own = whole_model(world, scope)
     if law and not own and findings_in(scope.name):
-        strict = {each.name: each for each in judging(model_named(scope.name)) if each.name == law}
+        strict = {
+            each.name: each for each in all_checks(model_named(scope.name)) if each.name == law
+        }
         kinds: dict[str, Any] = {
             kind: tuple(strict.get(each.name, each) for each in getattr(model, kind))
             for kind in ("laws", "step_laws", "progress")
         }
         model = replace(model, **kinds)
-    return Stage(judged_by(model, {own, law}) if own else model, scope.show)
+    return CaseModel(judged_by(model, {own, law}) if own else model, scope.show)
 
 
-def whole_model(world: World, scope: Scope) -> tuple[Model, str]:
+def whole_model(world: Setup, scope: Scope) -> tuple[Model, str]:
     """Return a case's model with all invariants, and the name of the one that should break.
 
     That is the invariant of the case's defect or finding. The name is empty if the case has
@@ -107,7 +100,7 @@ def whole_model(world: World, scope: Scope) -> tuple[Model, str]:
     name = world.remedy if world.finding is None else world.finding
     if name is None:
         return scope.build(), ""
-    finding = found(name)
+    finding = require_finding(name)
     refuse_unfit(finding.name, finding.scope, scope.name)
     if finding.remedy is not None:
         build = finding.remedy.without if world.remedy is None else finding.remedy.build
@@ -117,7 +110,7 @@ def whole_model(world: World, scope: Scope) -> tuple[Model, str]:
     return finding.build(), finding.law
 
 
-def found(name: str) -> Finding:
+def require_finding(name: str) -> Finding:
     """Return the finding with this name, or raise MalformedError."""
     finding = finding_named(name)
     if finding is None:
@@ -127,7 +120,7 @@ def found(name: str) -> Finding:
 
 
 @lru_cache(4096)  # the explorer asks it of every defect and finding, for each screen
-def is_akin(one: str, other: str) -> bool:
+def fits(one: str, other: str) -> bool:
     """Return whether a defect or finding of the scope `one` can be used in the scope `other`.
 
     It can if the states of both scopes have the same structure, or if `other` is a scope of
@@ -141,7 +134,7 @@ def is_akin(one: str, other: str) -> bool:
 
 def refuse_unfit(name: str, own: str, scope: str) -> None:
     """Raise MalformedError if a defect or finding of the scope `own` does not fit `scope`."""
-    if not is_akin(own, scope):
+    if not fits(own, scope):
         raise MalformedError(f"{name} is searched in the scope {own!r}, and does not fit {scope!r}")
 
 
@@ -149,30 +142,30 @@ NO_LAW = LawReport("no_law_is_broken", "", "No invariant is broken.", "holds")
 """The placeholder report for a run that breaks no invariant."""
 
 
-def run_world(case: WorldCase, stage: Stage | None = None) -> CaseResult:
+def run_scope_case(case: case_types.ScopeCase, stage: CaseModel | None = None) -> CaseResult:
     """Run the steps of a case in order, and check all invariants after each.
 
     `stage` overrides the model that the case names. Raises MalformedError for an unknown name and
     for a step that cannot be taken.
     """
-    return run_of(case, stage).result()
+    return new_scope_run(case, stage).result()
 
 
-def run_of(case: WorldCase, stage: Stage | None = None) -> "Run":
+def new_scope_run(case: case_types.ScopeCase, stage: CaseModel | None = None) -> "ScopeRun":
     """Return a new run of a case. Raises MalformedError for an unknown name."""
     law = "" if case.breaks is None else case.breaks.law
-    found = stage_of(case.world, law) if stage is None else stage
-    known(case, found.model)
-    return Run(case, found)
+    found = case_model(case.world, law) if stage is None else stage
+    check_names(case, found.model)
+    return ScopeRun(case, found)
 
 
-def known(case: WorldCase, model: Model) -> None:
+def check_names(case: case_types.ScopeCase, model: Model) -> None:
     """Raise MalformedError if a case names a step or an invariant that the model lacks."""
     steps = [step.name for step in model.steps]
     for number, taken in enumerate(case.steps, 1):
         if taken.step not in steps:
             raise StepError(number, unknown(f"step of {model.name} called", taken.step, steps))
-    laws = [law.name for law in lasting(model)]
+    laws = [law.name for law in as_broken(model)]
     if case.breaks is not None and case.breaks.law not in laws:
         raise MalformedError(unknown(f"invariant of {model.name} called", case.breaks.law, laws))
     if case.breaks is not None and case.breaks.loop is not None:
@@ -192,7 +185,7 @@ def words_of(label: str) -> set[str]:
     return set(label.lower().split())
 
 
-def lasting(model: Model) -> list[LawReport]:
+def as_broken(model: Model) -> list[LawReport]:
     """Return a `LawReport`, marked `broken`, for every property that a model checks.
 
     The properties are its invariants, its liveness goals and its check for dead ends.
@@ -205,16 +198,16 @@ def lasting(model: Model) -> list[LawReport]:
     return judged
 
 
-class Run:
+class ScopeRun:
     """One execution of a case in a scope: the steps taken so far, and their results."""
 
-    def __init__(self, case: WorldCase, stage: Stage) -> None:
+    def __init__(self, case: case_types.ScopeCase, stage: CaseModel) -> None:
         self.case, self.model, self.show = case, stage.model, stage.show
         self.steps = {step.name: step for step in stage.model.steps}
         self.moves: list[Move] = []
-        self.taken: list[Taken] = []
-        self.departures: list[Departure] = []
-        self.broken: tuple[Broken, ...] = ()
+        self.taken: list[case_types.StepDone] = []
+        self.departures: list[CaseMismatch] = []
+        self.broken: tuple[case_types.Violated, ...] = ()
 
     def result(self) -> CaseResult:
         """Run the case's steps, and return its result.
@@ -223,22 +216,24 @@ class Run:
         """
         self.broken = tuple(self.broken_in(self.model.initial))
         for number, taken in enumerate(self.case.steps, 1):
-            if not self.take(number, taken):
+            if not self.run_step(number, taken):
                 break
         else:
-            self.broken = self.broken or tuple(self.never())
+            self.broken = self.broken or tuple(self.liveness_violations())
         return CaseResult(self.case, tuple(self.taken), tuple(self.departures), self.broken)
 
-    def take(self, number: int, taken: WorldStep) -> bool:
+    def run_step(self, number: int, taken: ScopeStep) -> bool:
         """Run one step, and return whether the run can continue."""
         step, before = self.steps[taken.step], self.state()
         outcomes = run_rule(step, [before[name] for name in step.reads])
-        outcome = self.chosen(number, taken, outcomes)
+        outcome = self.outcome(number, taken, outcomes)
         if outcome is None:
             return False
         after = {**before, **dict(zip(step.writes, outcome.values, strict=True))}
         self.moves.append(Move(step.name, outcome.label, after))
-        self.taken.append(Taken(outcome.label, changes(self.show(before), self.show(after))))
+        self.taken.append(
+            case_types.StepDone(outcome.label, diff_lines(self.show(before), self.show(after)))
+        )
         if not self.broken:
             self.broken = (*self.broken_by(step, before, after), *self.broken_in(after))
         self.compare(number, taken, after)
@@ -248,13 +243,13 @@ class Run:
         """Return the current state of the run."""
         return self.moves[-1].parts if self.moves else self.model.initial
 
-    def chosen(self, number: int, taken: WorldStep, outcomes: Sequence[Outcome]) -> Outcome | None:
+    def outcome(self, number: int, taken: ScopeStep, outcomes: Sequence[Outcome]) -> Outcome | None:
         """Return the outcome that the case names for a step.
 
         If the step cannot have that outcome, record a mismatch and return None.
         """
         if not outcomes:
-            can = possible([repr(name) for name in self.enabled()])
+            can = possible_steps_text([repr(name) for name in self.enabled_steps()])
             raise StepError(number, f"{taken.step!r} cannot be taken here; {can}")
         labels = [outcome.label for outcome in outcomes]
         if taken.outcome is None and len(labels) > 1:
@@ -269,10 +264,10 @@ class Run:
             said = unknown(f"outcome of {taken.step!r} called", taken.outcome, labels)
             raise StepError(number, said)
         got = " or ".join(labels)
-        self.departures.append(Departure(number, taken.step, "outcome", taken.outcome, got))
+        self.departures.append(CaseMismatch(number, taken.step, "outcome", taken.outcome, got))
         return None
 
-    def enabled(self) -> list[str]:
+    def enabled_steps(self) -> list[str]:
         """Return the names of the steps that are enabled in the current state."""
         now = self.state()
         return [
@@ -281,36 +276,36 @@ class Run:
             if run_rule(step, [now[name] for name in step.reads])
         ]
 
-    def compare(self, number: int, taken: WorldStep, after: Parts) -> None:
+    def compare(self, number: int, taken: ScopeStep, after: Parts) -> None:
         """Compare a state with the step's expected values, and record each mismatch."""
         shown = self.show(after)
         for path, value in taken.state.items():
             try:
-                got, expected = said_at(shown, path), expected_text(value)
+                got, expected = text_at(shown, path), expected_text(value)
             except MalformedError as error:
                 raise StepError(number, str(error)) from None
             if not is_same_value(path, expected, got):
                 said = self.moves[-1].label
-                self.departures.append(Departure(number, said, path, expected, got))
+                self.departures.append(CaseMismatch(number, said, path, expected, got))
 
-    def broken_in(self, state: Parts) -> Iterator[Broken]:
+    def broken_in(self, state: Parts) -> Iterator[case_types.Violated]:
         """Yield each state invariant that does not hold in a state."""
         for law in self.model.laws:
             values = (state[name] for name in law.reads)
             if not call(f"the invariant {law.name}", law.holds, *values):
-                yield self.breach(law)
+                yield self.violation_of(law)
 
-    def broken_by(self, step: Step, before: Parts, after: Parts) -> Iterator[Broken]:
+    def broken_by(self, step: Step, before: Parts, after: Parts) -> Iterator[case_types.Violated]:
         """Yield each step invariant that a transition violates."""
         read = {name: before[name] for name in step.reads}
         touched = {name: after[name] for name in (*step.reads, *step.writes)}
         for law in self.model.step_laws:
-            if judges_step(law, step) and not step_law_holds(law, step, read, touched):
-                yield self.breach(law)
+            if applies_to_step(law, step) and not step_invariant_holds(law, step, read, touched):
+                yield self.violation_of(law)
 
-    def breach(self, law: Law | StepLaw | LawReport) -> Broken:
+    def violation_of(self, law: Law | StepLaw | LawReport) -> case_types.Violated:
         """Return a violation of the invariant at the current step."""
-        return Broken(len(self.moves), law.name, law.clause, law.sentence)
+        return case_types.Violated(len(self.moves), law.name, law.clause, law.sentence)
 
     def trace(self) -> Trace:
         """Return the steps run so far as a `Trace`.
@@ -319,14 +314,11 @@ class Run:
         """
         said = self.case.breaks
         names = [said.law] if said else [each.law for each in self.broken]
-        law = next(
-            (each for each in lasting(self.model) if each.name in names),
-            NO_LAW,
-        )
+        law = next((each for each in as_broken(self.model) if each.name in names), NO_LAW)
         loop = None if said is None else said.loop
         return Trace(dict(self.model.initial), tuple(self.moves), law, loop)
 
-    def never(self) -> Iterator[Broken]:
+    def liveness_violations(self) -> Iterator[case_types.Violated]:
         """Yield the expected liveness violation or dead end, if the run really shows it."""
         trace = self.trace()
         goal = next((one for one in self.model.progress if one.name == trace.law.name), None)
@@ -339,19 +331,19 @@ class Run:
         except InternalError:
             return
         if goal is not None or rest is not None:
-            yield self.breach(trace.law)
+            yield self.violation_of(trace.law)
 
     def confirm(self, trace: Trace, goal: ProgressGoal) -> None:
         """Check that a trace really never reaches a progress goal. Raises InternalError if not."""
         if goal.kind == "inevitable":
             confirm_lasso(self.model, trace, goal)
         else:
-            confirm_lost(self.model, trace, goal)
+            confirm_unreachable(self.model, trace, goal)
 
 
 def case_of(
-    trace: Trace, world: World, show: Callable[[Parts], Parts], name: str, about: str = ""
-) -> WorldCase:
+    trace: Trace, world: Setup, show: Callable[[Parts], Parts], name: str, about: str = ""
+) -> case_types.ScopeCase:
     """Return a case that repeats the steps of a trace, and expects the same results.
 
     If the trace breaks no invariant, the case expects all of them to hold.
@@ -359,23 +351,23 @@ def case_of(
     steps, before = [], show(trace.initial)
     for move in trace.moves:
         after = show(move.parts)
-        steps.append(WorldStep(move.step, move.label, changed(before, after)))
+        steps.append(ScopeStep(move.step, move.label, new_values(before, after)))
         before = after
     is_broken = trace.law.verdict == "broken"
-    breaks = Breaks(trace.law.name, len(steps), trace.loop) if is_broken else None
+    breaks = case_types.Breaks(trace.law.name, len(steps), trace.loop) if is_broken else None
     cited = tuple(each.id for each in clauses() if each.id == trace.law.clause)
-    return WorldCase(Heading(name, about, cited), world, tuple(steps), breaks)
+    return case_types.ScopeCase(case_types.Heading(name, about, cited), world, tuple(steps), breaks)
 
 
-def changed(before: Parts, after: Parts) -> dict[str, Term]:
+def new_values(before: Parts, after: Parts) -> dict[str, Term]:
     """Return the new value at each path that a step changed."""
     return {
-        place.path: plain(place.after)
+        place.path: int_or_text(place.after)
         for name in before
         for place in differences(before[name], after[name], name)
     }
 
 
-def plain(value: object) -> Term:
+def int_or_text(value: object) -> Term:
     """Return an integer unchanged, and any other value formatted as a string."""
     return value if isinstance(value, int) and not isinstance(value, bool) else shown(value)

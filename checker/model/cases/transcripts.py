@@ -8,24 +8,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls import environment
-from malachi_model.checker.model.calls.environment import ReadEffect, World, replicating
+from malachi_model.checker.model.calls.environment import Backend, ReadEffect, as_effect
 from malachi_model.checker.model.calls.event_recorder import AnyEvent, OuterEvent
-from malachi_model.checker.model.calls.events import Effected, Event
+from malachi_model.checker.model.calls.events import EffectDone, Event
 from malachi_model.checker.model.calls.recorded_calls import answer
 from malachi_model.checker.model.calls.recording_codecs import PLANE, SEGMENT, STATE, form_of
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.calls.wire_values import without_vnodes
-from malachi_model.checker.model.cases.call_cases import Run
-from malachi_model.checker.model.cases.case_types import (
-    AnyStep,
-    CallCase,
-    CallStep,
-    Heading,
-    MessageStep,
-    Plane,
-    ReplicaStep,
-)
-from malachi_model.checker.model.cases.machine import CALLS, written_args
+from malachi_model.checker.model.cases import case_types
+from malachi_model.checker.model.cases.call_cases import CallCaseRun
+from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Plane, ReplicaStep
+from malachi_model.checker.model.cases.machine import CALLS, encode_args
 from malachi_model.checker.model.invariants.run_history import APPENDS
 from malachi_model.checker.model.invariants.subjects import is_unanswered
 from malachi_model.reference.controlplane import Metadata
@@ -45,7 +38,7 @@ class RecordingError(MalformedError):
     """Raised when no sequence of calls to a broker can reproduce a run."""
 
 
-class Played(NamedTuple):
+class RunStep(NamedTuple):
     """One step of a run: its events, and the control plane and frontends after it."""
 
     events: Sequence[AnyEvent]
@@ -65,10 +58,10 @@ class Transcript:
 
     def __init__(self, name: str, plane: Plane, *, has_replicas: bool, is_exact: bool) -> None:
         self.has_replicas, self.is_exact = has_replicas, is_exact
-        self.steps: list[AnyStep] = []
+        self.steps: list[case_types.AnyStep] = []
         self.departs_at: int | None = None
         """The first step after which the reference's state differs from the run's, if any."""
-        self._run = Run(CallCase(Heading(name), plane, ()))
+        self._run = CallCaseRun(CallCase(case_types.Heading(name), plane, ()))
         self.caller = self._run.caller
         self._clocks: dict[str, int] = {}
         self._messages: dict[object, tuple[str, int]] = {}
@@ -77,80 +70,80 @@ class Transcript:
         self._anybody = "f1"
 
     @property
-    def world(self) -> World:
+    def world(self) -> Backend:
         """The simulated control plane and stores after the steps written so far."""
         return self.caller.machine.world
 
-    def case(self, heading: Heading) -> CallCase:
+    def case(self, heading: case_types.Heading) -> CallCase:
         """Return the steps written so far as a case with this heading."""
         return CallCase(heading, self._run.case.plane, tuple(self.steps))
 
-    def write(self, first: Played, played: Sequence[Played]) -> "Transcript":
+    def write(self, first: RunStep, played: Sequence[RunStep]) -> "Transcript":
         """Convert the steps of a run into steps of the case, and return this object.
 
         `first` is the run's initial state. Raises RecordingError if no calls can reach it.
         """
         self._anybody = min(first.fronts, default=self._anybody)
-        for command in _founding(merged(first.plane)):
-            self._call("", "authority_command", {"command": command})
+        for command in _setup_commands(merged(first.plane)):
+            self._add_call("", "authority_command", {"command": command})
         if PLANE.encode(self.world.authority) != PLANE.encode(first.plane):
             raise RecordingError("the trace's initial state has more than topics and ranges")
         for name, front in sorted(first.fronts.items()):
             if front != Frontend(front.options, first.plane, journal=front.journal and ()):
                 raise RecordingError(f"{name} is not newly opened at the start of the trace")
-            self._open(name, front)
+            self._add_open(name, front)
         reads = _reads_in([first, *played])
         for number, step in enumerate([first, *played]):
             for event in step.events:
-                self._take(event, reads.get(id(event)))
+                self._add_event(event, reads.get(id(event)))
             if number in reads.values():
                 self._snapshots[number] = name = f"read {len(self._snapshots) + 1}"
-                self._call("", "snapshot", {"name": name})
-            if self.departs_at is None and step.fronts and not self._is_at(step):
+                self._add_call("", "snapshot", {"name": name})
+            if self.departs_at is None and step.fronts and not self._matches_state(step):
                 self.departs_at = number
         return self
 
-    def _is_at(self, step: Played) -> bool:
+    def _matches_state(self, step: RunStep) -> bool:
         ours = self.caller.machine.frontends
         pairs = [(PLANE.encode(step.plane), PLANE.encode(self.world.authority))]
         pairs += [(STATE.encode(it), STATE.encode(ours[name])) for name, it in step.fronts.items()]
-        return all(_timeless(one) == _timeless(other) for one, other in pairs)
+        return all(_without_times(one) == _without_times(other) for one, other in pairs)
 
-    def _add(self, step: AnyStep) -> Any:  # noqa: ANN401 # the reply of any call
-        made = self._run.take(step)
+    def _add_step(self, step: case_types.AnyStep) -> Any:  # noqa: ANN401 # the reply of any call
+        made = self._run.run_step(step)
         self.steps.append(step)
         return None if made is None else made.reply
 
-    def _call(self, name: str, call: str, args: Mapping[str, Any]) -> None:
-        self._add(CallStep(name or self._anybody, call, _written(call, args)))
+    def _add_call(self, name: str, call: str, args: Mapping[str, Any]) -> None:
+        self._add_step(CallStep(name or self._anybody, call, _encode_args(call, args)))
 
-    def _open(self, name: str, front: Frontend) -> None:
-        self._call(name, "open", _opened_with(front.options, front.journal is not None))
+    def _add_open(self, name: str, front: Frontend) -> None:
+        self._add_call(name, "open", _open_arguments(front.options, front.journal is not None))
 
-    def _take(self, event: AnyEvent, read_at: int | None) -> None:
+    def _add_event(self, event: AnyEvent, read_at: int | None) -> None:
         name, args = event.frontend, event.args
         if isinstance(event, OuterEvent):
-            self._operate(event)
+            self._add_outer_event(event)
         elif event.call == "wait":
             self._clocks[name] = self._clocks.get(name, 0) + 1
         elif event.call == "refresh":
             given = {"snapshot": None if read_at is None else self._snapshots[read_at]}
             unread = {"unreachable": tuple(sorted(args["read"].unread))}
-            self._call(name, "refresh", {key: it for key, it in (given | unread).items() if it})
+            self._add_call(name, "refresh", {key: it for key, it in (given | unread).items() if it})
         elif event.call == "restart":
             opened = self.caller.machine.opened.get(name)
-            if opened and _opened_with(opened[0], False) == _opened_with(
+            if opened and _open_arguments(opened[0], False) == _open_arguments(
                 event.after.options, False
             ):
-                self._call(name, "restart", {})
+                self._add_call(name, "restart", {})
             else:
-                self._open(name, event.after)
+                self._add_open(name, event.after)
         elif event.call == "domain_violations_over":
-            self._call(name, "domain_violations", {"over": "authority"})
+            self._add_call(name, "domain_violations", {"over": "authority"})
         elif event.call in CALLS:
-            self._make(event)
+            self._add_frontend_call(event)
 
-    def _make(self, event: Event) -> None:
+    def _add_frontend_call(self, event: Event) -> None:
         """Add a step for a frontend's call.
 
         If replicas are tracked separately, the batches and fences that the call returns are saved
@@ -164,16 +157,16 @@ class Transcript:
         for each in event.effects:
             if each.kind != "policy":
                 delivery = next(deliveries, None) if each.kind == "replicate" else None
-                said.setdefault(each.kind, []).append(self._answer(world, each, delivery))
+                said.setdefault(each.kind, []).append(self._injection(world, each, delivery))
         answers = {kind: some for kind, some in said.items() if some != ["ok"] * len(some)}
         keep = (
-            f"sent {len(self.steps) + 1}" if self.has_replicas and _messages(event.reply) else None
+            f"sent {len(self.steps) + 1}" if self.has_replicas and _sent_keys(event.reply) else None
         )
-        step = CallStep(event.frontend, event.call, _written(event.call, args), answers, keep)
-        for item, message in enumerate(_messages(self._add(step))):
+        step = CallStep(event.frontend, event.call, _encode_args(event.call, args), answers, keep)
+        for item, message in enumerate(_sent_keys(self._add_step(step))):
             self._messages[message] = keep or "", item
 
-    def _answer(self, world: World, made: Effected, reached: frozenset[str] | None) -> Term:
+    def _injection(self, world: Backend, made: EffectDone, reached: frozenset[str] | None) -> Term:
         """Return the answer to inject so that a request ends as it did in the original run.
 
         The result is an item of the step's `answers` table. `reached` holds the replicas that got a
@@ -183,70 +176,70 @@ class Transcript:
         if made.kind == "command":
             return {"reply": answer(got), "done": got == APPLIED} if is_unanswered(got) else "ok"
         if made.kind == "read":
-            own = environment.settle(world, ReadEffect(*made.asked), None, world.authority, None)
+            own = environment.perform(world, ReadEffect(*made.asked), None, world.authority, None)
             is_own = got == own.answer or not (self.is_exact or isinstance(got, Failed))
             return "ok" if is_own else {"reply": answer(got)}
         is_heard = not isinstance(got, Failed) or got.reason == "no_quorum"
         if self.has_replicas and reached is not None and is_heard:
             return {"reaches": [*sorted(reached)]}
-        own = environment.settle(world, replicating(*made.asked), None, world.authority, None)
+        own = environment.perform(world, as_effect(*made.asked), None, world.authority, None)
         is_done = isinstance(got, Appended) or (reached is not None and isinstance(got, Failed))
         return "ok" if got == own.answer else {"reply": answer(got), "done": is_done}
 
-    def _operate(self, event: OuterEvent) -> None:
+    def _add_outer_event(self, event: OuterEvent) -> None:
         call, args, world = event.call, event.args, self.world
         if call == "authority_command":
-            self._call("", call, args)
+            self._add_call("", call, args)
         if not call.startswith("store_"):
             return
-        listed = environment.listed(world, args["segment"])
+        listed = environment.listed_segment(world, args["segment"])
         is_primary = listed is not None and args.get("broker") in listed.replica_set[:1]
         if call == "store_drop" and (listed is None or "broker" not in args):
             if args["segment"] in world.logs:
-                self._call(event.frontend, call, args)
+                self._add_call(event.frontend, call, args)
         elif self.has_replicas:
-            self._operate_on_replica(event)
+            self._add_replica_event(event)
         elif call in APPENDS or (
             call == "store_fence" and (is_primary or "is_failover" not in args)
         ):
-            self._call(event.frontend, call, args)
+            self._add_call(event.frontend, call, args)
 
-    def _operate_on_replica(self, event: OuterEvent) -> None:
+    def _add_replica_event(self, event: OuterEvent) -> None:
         call, args, segment_id = event.call, event.args, event.args["segment"]
         segment, log = SEGMENT.encode(segment_id), args.get("log")
         message = self._messages.get((segment_id, args.get("records")))
         if call in APPENDS and message is not None:
-            listed = environment.listed(self.world, segment_id)
+            listed = environment.listed_segment(self.world, segment_id)
             if listed is not None and {*listed.replica_set[1:]} <= args["reached"]:
                 del self._messages[segment_id, args["records"]]  # a duplicate counts as a retry
             answers: dict[str, Term] = {"replicate": {"reaches": [*sorted(args["reached"])]}}
-            self._add(MessageStep("deliver", *message, again=True, answers=answers))
+            self._add_step(case_types.MessageStep("deliver", *message, again=True, answers=answers))
         elif call in APPENDS:
-            self._call(event.frontend, call, args)
+            self._add_call(event.frontend, call, args)
         elif call == "store_fence" and message is not None and "is_failover" not in args:
             if segment_id not in self.world.copies:  # or the fence would close all replicas
                 held = self.world.logs.get(segment_id)
-                self._add(
+                self._add_step(
                     ReplicaStep(args["broker"], segment, holds=len(held.records if held else ()))
                 )
-            self._add(MessageStep("deliver", *message, again=True))
+            self._add_step(case_types.MessageStep("deliver", *message, again=True))
         elif call == "store_fence":
-            self._add(ReplicaStep(args["broker"], segment, fenced=True))
+            self._add_step(ReplicaStep(args["broker"], segment, fenced=True))
         elif call in {"store_cut", "store_copy", "store_drop"}:
             records = form_of(tuple[Record, ...]).encode(log.records if log else ())
-            self._add(ReplicaStep(args["broker"], segment, holds=records or 0))
+            self._add_step(ReplicaStep(args["broker"], segment, holds=records or 0))
             own = environment.log_at(self.world, segment_id, args["broker"])
             if log is not None and log.fenced and not (own and own.fenced):
-                self._add(ReplicaStep(args["broker"], segment, fenced=True))
+                self._add_step(ReplicaStep(args["broker"], segment, fenced=True))
 
 
-def _written(call: str, args: Mapping[str, Any]) -> dict[str, Term]:
+def _encode_args(call: str, args: Mapping[str, Any]) -> dict[str, Term]:
     """Encode an event's arguments for a case file, dropping those that the call lacks."""
     known = CALLS[call].arguments
-    return written_args(call, {name: args[name] for name in known if name in args})
+    return encode_args(call, {name: args[name] for name in known if name in args})
 
 
-def _messages(reply: object) -> list[object]:
+def _sent_keys(reply: object) -> list[object]:
     """Return a key for each batch or fence that a reply asks the caller to send."""
     if isinstance(reply, Planned):
         return [(each.segment_id, each.records) for each in reply.dispatches]
@@ -254,7 +247,7 @@ def _messages(reply: object) -> list[object]:
     return [(each.segment_id, None) for each in rolls if isinstance(each, Roll)]
 
 
-def _reads_in(played: Sequence[Played]) -> dict[int, int]:
+def _reads_in(played: Sequence[RunStep]) -> dict[int, int]:
     """Find, for each refresh in a run, the step at which it read the control plane.
 
     Returns a map from the `id` of the refresh event to the first step that ended in the state that
@@ -274,23 +267,23 @@ def _reads_in(played: Sequence[Played]) -> dict[int, int]:
     return found
 
 
-def _timeless(term: Term) -> Term:
+def _without_times(term: Term) -> Term:
     """Return a recorded state without its timestamps, so that states can be compared."""
     match term:
         case dict():
             return {
-                key: value is not None if key in MOMENTS else _timeless(value)
+                key: value is not None if key in MOMENTS else _without_times(value)
                 for key, value in term.items()
             }
         case ["seal_segment", segment, length, size, _]:
             return ["seal_segment", segment, length, size]
         case list():
-            return [_timeless(each) for each in term]
+            return [_without_times(each) for each in term]
         case _:
             return term
 
 
-def _founding(metadata: Metadata) -> Iterator[Command]:
+def _setup_commands(metadata: Metadata) -> Iterator[Command]:
     """Yield the commands that create the topics and ranges of a control plane."""
     for name, topic in sorted(metadata.topics.items()):
         yield CreateTopic(name, topic.keyspace_size.bit_length() - 1)
@@ -306,7 +299,7 @@ def _founding(metadata: Metadata) -> Iterator[Command]:
             yield MergeRanges(*block.parents[-2:])
 
 
-def _opened_with(given: Options, keeps_journal: bool) -> Mapping[str, Any]:
+def _open_arguments(given: Options, keeps_journal: bool) -> Mapping[str, Any]:
     """Return the arguments with which a frontend is opened."""
     args = {
         "brokers": list(given.brokers),

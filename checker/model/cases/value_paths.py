@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from malachi_model.checker.model.calls.terms import MalformedError, Term
-from malachi_model.checker.support.differences import ABSENT, content_of, shown
+from malachi_model.checker.support.differences import ABSENT, as_compound, shown
 from malachi_model.checker.support.wording import unknown
 
 BRACKETS = re.compile(r"\[[^\]]*\]")
@@ -27,7 +27,7 @@ KEYED = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Difference:
+class Divergence:
     """One path at which a recording differs from the reference."""
 
     path: str
@@ -37,31 +37,31 @@ class Difference:
     """The recorded value."""
 
 
-def unnumbered(path: str) -> str:
+def without_indices(path: str) -> str:
     """Return a path without its bracketed indices, such as `effects.request.max`."""
     return BRACKETS.sub("", path)
 
 
-def differences(path: str, expected: Term, observed: Term) -> Iterator[Difference]:
+def differences(path: str, expected: Term, observed: Term) -> Iterator[Divergence]:
     """Yield each difference between two JSON values, with its path prefixed by `path`."""
     if isinstance(expected, dict) and isinstance(observed, dict):
-        yield from in_objects(path, expected, observed)
+        yield from diff_objects(path, expected, observed)
     elif isinstance(expected, list) and isinstance(observed, list):
-        yield from in_lists(path, expected, observed)
+        yield from diff_lists(path, expected, observed)
     elif expected != observed or isinstance(expected, bool) is not isinstance(observed, bool):
-        yield Difference(path, expected, observed)
+        yield Divergence(path, expected, observed)
 
 
-def in_objects(
+def diff_objects(
     path: str, expected: dict[str, Term], observed: dict[str, Term]
-) -> Iterator[Difference]:
+) -> Iterator[Divergence]:
     """Yield the differences between two objects. Fields that only `observed` has come last."""
     for key in [*expected, *sorted(observed.keys() - expected.keys())]:
         below = f"{path}.{key}" if path else key
         yield from differences(below, expected.get(key, MISSING), observed.get(key, MISSING))
 
 
-def in_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Difference]:
+def diff_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Divergence]:
     """Yield the differences between two lists.
 
     If the lists encode maps as `[key, value]` pairs, items are matched by key, and otherwise by
@@ -70,8 +70,8 @@ def in_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[
     if path.rpartition(".")[2] in KEYED:
         ours, theirs = by_key(expected), by_key(observed)
         if ours is not None and theirs is not None:
-            found = list(in_rows(path, ours, theirs))
-            yield from found or in_order(path, expected, observed)
+            found = list(diff_rows(path, ours, theirs))
+            yield from found or diff_order(path, expected, observed)
             return
     if len(expected) == len(observed):
         for at, (one, other) in enumerate(zip(expected, observed, strict=True)):
@@ -83,13 +83,13 @@ def in_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[
         yield from differences(f"{path}[{at}]", one, other)
 
 
-def in_order(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Difference]:
+def diff_order(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Divergence]:
     """Yield one difference for two whole lists that hold the same items in different order."""
     if expected != observed:
-        yield Difference(path, expected, observed)
+        yield Divergence(path, expected, observed)
 
 
-def in_rows(path: str, ours: dict[str, Term], theirs: dict[str, Term]) -> Iterator[Difference]:
+def diff_rows(path: str, ours: dict[str, Term], theirs: dict[str, Term]) -> Iterator[Divergence]:
     """Yield the differences between two maps, comparing the values that have the same key."""
     for key in [*ours, *(key for key in theirs if key not in ours)]:
         yield from differences(f"{path}[{key}]", ours.get(key, MISSING), theirs.get(key, MISSING))
@@ -104,7 +104,7 @@ def by_key(rows: Iterable[Term]) -> dict[str, Term] | None:
     for row in rows:
         if not isinstance(row, list) or len(row) not in {2, 3}:
             return None
-        names = [named(one) for one in row[:-1]]
+        names = [id_in_path(one) for one in row[:-1]]
         key = ".".join(name for name in names if name is not None)
         if None in names or key in found:
             return None
@@ -112,19 +112,19 @@ def by_key(rows: Iterable[Term]) -> dict[str, Term] | None:
     return found
 
 
-def named(term: Term) -> str | None:
+def id_in_path(term: Term) -> str | None:
     """Format an id for use in a path, such as `t.0`. Return None if the value is not an id."""
     match term:
         case str():
             return term
         case [inner, int(seq)]:
-            name = named(inner)
+            name = id_in_path(inner)
             return None if name is None else f"{name}.{seq}"
         case _:
             return None
 
 
-def said_at(parts: Mapping[str, object], path: str) -> str:
+def text_at(parts: Mapping[str, object], path: str) -> str:
     """Return the value at a path of a displayed state, formatted as a string.
 
     Raises MalformedError if the path's first name is unknown. If only a later name is missing,
@@ -140,7 +140,7 @@ def said_at(parts: Mapping[str, object], path: str) -> str:
 def value_at(value: object, path: str) -> object:
     """Return the value at a path such as `.heads[t.0].end`, or `ABSENT`."""
     while path:
-        content = content_of(value)
+        content = as_compound(value)
         names = [] if content is None else [name for name in content.members if leads(name, path)]
         if content is None or not names:
             return ABSENT
@@ -160,22 +160,22 @@ def expected_text(term: Term) -> str:
     return shown(term)
 
 
-def places(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
+def walk_paths(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
     """Yield a JSON value and each value inside it, with its path, such as `offsets[t.0]`."""
     yield path, term
     if isinstance(term, dict):
         for key, each in term.items():
-            yield from places(each, f"{path}.{key}" if path else key)
+            yield from walk_paths(each, f"{path}.{key}" if path else key)
     elif isinstance(term, list):
         rows = by_key(term) if path.rpartition(".")[2] in KEYED else None
         keyed = dict(enumerate(term)) if rows is None else rows
         for name, each in keyed.items():
-            yield from places(each, f"{path}[{name}]")
+            yield from walk_paths(each, f"{path}[{name}]")
 
 
 def term_at(term: Term, path: str) -> tuple[bool, Term]:
     """Return whether a path exists in a JSON value, and the value at that path."""
-    for name, each in places(term):
+    for name, each in walk_paths(term):
         if name == path:
             return True, each
     return False, None

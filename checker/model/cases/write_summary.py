@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from malachi_model.checker.model.cases.case_judge import moment
-from malachi_model.checker.model.cases.case_types import Outcome
-from malachi_model.checker.model.cases.machine import Called, Machine
+from malachi_model.checker.model.cases.case_judge import snapshot
+from malachi_model.checker.model.cases.case_types import WriteSummary
+from malachi_model.checker.model.cases.machine import MadeCall, Testbed
 from malachi_model.checker.model.invariants.run_history import APPENDS
 from malachi_model.checker.support.wording import counted, in_brief
 from malachi_model.reference.vnodes import merged
@@ -22,7 +22,7 @@ class Write(NamedTuple):
     """The error that the write got; None if the batch was stored."""
 
 
-def writes_in(step: int, made: Called) -> Iterator[Write]:
+def writes_in(step: int, made: MadeCall) -> Iterator[Write]:
     """Yield a `Write` if the call tries to store a batch.
 
     A `produce_plan` counts only if it fails. If it succeeds, the write is counted later, when its
@@ -35,10 +35,10 @@ def writes_in(step: int, made: Called) -> Iterator[Write]:
     yield Write(step, topic, None if is_stored else in_brief(made.shown, 120))
 
 
-def outcome_of(machine: Machine, writes: Sequence[Write]) -> Outcome:
+def summarize_writes(machine: Testbed, writes: Sequence[Write]) -> WriteSummary:
     """Summarize a finished run: how many writes succeeded, and where writes still fail."""
-    ends = [moment(machine, name) for name in ("", *machine.frontends)]
-    notes = list(failed_last(writes))
+    ends = [snapshot(machine, name) for name in ("", *machine.frontends)]
+    notes = list(failing_topics(writes))
     for end in ends:
         for segment_id, segment in sorted(merged(end.plane).segments.items()):
             log = end.log(segment_id)
@@ -49,10 +49,10 @@ def outcome_of(machine: Machine, writes: Sequence[Write]) -> Outcome:
                 )
     is_empty = not (writes or machine.world.logs or any(merged(end.plane).topics for end in ends))
     succeeded = sum(each.error is None for each in writes)
-    return Outcome(len(writes), succeeded, is_empty, tuple(dict.fromkeys(notes)))
+    return WriteSummary(len(writes), succeeded, is_empty, tuple(dict.fromkeys(notes)))
 
 
-def failed_last(writes: Sequence[Write]) -> Iterator[str]:
+def failing_topics(writes: Sequence[Write]) -> Iterator[str]:
     """Yield a line for each topic whose last writes failed."""
     failed: dict[str, list[Write]] = {}
     for each in writes:

@@ -9,14 +9,14 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
 from malachi_model.checker.model.calls.event_recorder import OK, AnyEvent, OuterEvent
-from malachi_model.checker.model.calls.events import Effected, Event, Functions, routed, run
-from malachi_model.checker.model.calls.rules import Function, Rules, exchanged
+from malachi_model.checker.model.calls.events import Callbacks, EffectDone, Event, routed, run
+from malachi_model.checker.model.calls.rules import Function, Rules, with_changes
 from malachi_model.checker.model.cluster.cluster import Cluster
 from malachi_model.checker.model.cluster.coordinating import COORDINATOR
 from malachi_model.checker.model.cluster.refreshing import ends_are_answered
 from malachi_model.checker.model.cluster.state import Setup, Task
-from malachi_model.checker.model.invariants.run_history import Moment
-from malachi_model.checker.model.invariants.subjects import heard_in, is_unanswered
+from malachi_model.checker.model.invariants.run_history import Instant
+from malachi_model.checker.model.invariants.subjects import commands_in, is_unanswered
 from malachi_model.checker.model.promises.happenings import Applied, Copied
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend
@@ -34,7 +34,7 @@ class Happened(NamedTuple):
     """One event of a run, with the control plane and the stores after it."""
 
     event: AnyEvent
-    after: Moment
+    after: Instant
     also: Sequence[AnyEvent] = ()
     """Further events, for the coordinator's decisions (a failover, say) that `event` executes."""
 
@@ -52,12 +52,12 @@ class Traced(Cluster):
             "failover_plan": self._failover_plan,
             "orphaned_fence_plan": self._orphaned_fence_plan,
         }
-        super().__init__(setup, exchanged(routed(rules, self._traced), changes), parts)
+        super().__init__(setup, with_changes(routed(rules, self._traced), changes), parts)
         self._events: list[Happened] = []
-        self._moment = Moment(self.control, self.disks)
+        self._moment = Instant(self.control, self.disks)
         self._depth = 0
         """The nesting depth of the calls and decisions that are under way."""
-        self._commands: list[Effected] = []
+        self._commands: list[EffectDone] = []
         self._inner: list[Copied] = []
         """The changes that stores made to their copies during the current call."""
         self._decided: list[tuple[str, Arguments]] = []
@@ -77,13 +77,15 @@ class Traced(Cluster):
         self._task = task.name
         super().perform(task)
 
-    def make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
+    def make_call(
+        self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
+    ) -> Answered:
         """Run one call on the acting frontend, and return the new frontend and the reply."""
         return run(self.plain, call, front, args, functions)
 
     def _add(self, event: AnyEvent, also: Sequence[AnyEvent] = ()) -> None:
         if self._moment.plane is not self.control or self._moment.copies is not self.disks:
-            self._moment = Moment(self.control, self.disks)
+            self._moment = Instant(self.control, self.disks)
         self._events.append(Happened(event, self._moment, also))
 
     def _flush(self) -> None:
@@ -94,10 +96,10 @@ class Traced(Cluster):
     # Calls
 
     def _traced(
-        self, call: Call, front: Frontend, args: Arguments, functions: Functions
+        self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
     ) -> Answered:
         return self._call(
-            call.name, front, args, functions, self.make, call, front, args, functions
+            call.name, front, args, functions, self.make_call, call, front, args, functions
         )
 
     def _call(
@@ -105,7 +107,7 @@ class Traced(Cluster):
         name: str,
         front: Frontend,
         args: Arguments,
-        functions: Functions | None,
+        functions: Callbacks | None,
         function: Function,
         *given: object,
     ) -> Answered:
@@ -131,7 +133,7 @@ class Traced(Cluster):
                     self._add(self._of_store(each))
         return after, reply
 
-    def _deliveries(self, made: Iterable[Effected]) -> Iterator[frozenset[Broker] | None]:
+    def _deliveries(self, made: Iterable[EffectDone]) -> Iterator[frozenset[Broker] | None]:
         """Yield, for each batch of a call, the followers that got it, or None if it was lost."""
         reached = {it.segment_id: it.reached for it in self._inner if it.action == "append"}
         return (reached.get(each.asked[0].segment_id) for each in made if each.kind == "replicate")
@@ -178,7 +180,7 @@ class Traced(Cluster):
         `event` is the call that has just sent the commands for these decisions.
         """
         decided, self._decided = self._decided, []
-        reply = next((it for _, it in heard_in(event) if is_unanswered(it)), OK)
+        reply = next((it for _, it in commands_in(event) if is_unanswered(it)), OK)
         return (OuterEvent(call, args, reply) for call, args in decided)
 
     # The control plane and the stores
@@ -186,7 +188,7 @@ class Traced(Cluster):
     def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
         """Send a command to the control plane, and record it as an effect of the current call."""
         answer = super().tell(held, command)
-        self._commands.append(Effected("command", (held, command), answer))
+        self._commands.append(EffectDone("command", (held, command), answer))
         return answer
 
     def enter(self, applied: Applied) -> None:

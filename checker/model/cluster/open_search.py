@@ -118,8 +118,8 @@ class OpenSpace(Space):
     def narrow(self, acts: int, is_own: Callable[[tuple[str, ...]], bool]) -> None:
         """Restrict the search to the runs of one part; call this before it begins.
 
-        A run is kept if `is_own` accepts its first script lines, sorted. `acts` is the number of
-        these lines.
+        A run is kept if `is_private` accepts its first script lines, sorted. `acts` is the number
+        of these lines.
         """
         self._deciding, self._is_own = acts, is_own
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from malachi_model.checker.model.cluster.space import Move, Space, State
 from malachi_model.checker.model.cluster.stepping import PLANE, Verdict
-from malachi_model.checker.search.evaluation import Judges, Tally, report_of
+from malachi_model.checker.search.evaluation import Evaluation, SearchSize, report_of
 from malachi_model.checker.search.model import Model, StepLaw, Verdicts
 from malachi_model.checker.search.report import (
     STATES_BETWEEN_LOOKS,
@@ -21,8 +21,8 @@ from malachi_model.checker.search.report import (
     Trace,
     progress_goals,
 )
-from malachi_model.checker.search.tables import Row, Tables, run_rule, step_law_holds
-from malachi_model.checker.search.traces import trace_along
+from malachi_model.checker.search.tables import Row, Tables, run_rule, step_invariant_holds
+from malachi_model.checker.search.traces import trace_through
 from malachi_model.checker.support.errors import InternalError
 
 WATCHED = "control"
@@ -58,7 +58,7 @@ class ClusterSearch:
     ) -> None:
         self.model, self.limits, self.space, self._weighed = model, limits, space, weighed
         self.tables = Tables(model)
-        self.judges = Judges(self.tables)
+        self.judges = Evaluation(self.tables)
         first = space.state_of(tuple(model.initial.values()))
         self.parents: dict[State, State | None] = {first: None}
         self.layer = [first]
@@ -94,16 +94,16 @@ class ClusterSearch:
             if state[1].numbers[PLANE] not in self._rows:
                 self._rows[state[1].numbers[PLANE]] = self._row(state)
                 self._planes.append(state)
-        return self.judges.judge([*self._rows.values()], start) or self._breach is not None
+        return self.judges.check_states([*self._rows.values()], start) or self._breach is not None
 
     def _expand_layer(self) -> bool:
         layer, parents, following = self.layer, self.parents, list[State]()
         before, moves_of = len(parents), self.space.moves
         for start in range(0, len(layer), STATES_BETWEEN_LOOKS):
-            self.stopped_by = self.limits.passed(len(parents))
+            self.stopped_by = self.limits.exceeded(len(parents))
             if self.stopped_by is not None:
                 return False
-            self.limits.speak(self._progress)
+            self.limits.report_progress(self._progress)
             some, cases = layer[start : start + STATES_BETWEEN_LOOKS], list[Case]()
             for state in some:
                 plane = state[1].numbers[PLANE]
@@ -160,9 +160,9 @@ class ClusterSearch:
             step,
             *({WATCHED: self.space.stepper.values[each]} for each in numbers),
         )
-        laws = [law for _, law in self.tables.step_laws_of(place) if not law.together]
+        laws = [law for _, law in self.tables.step_invariants(place) if not law.together]
         return Verdicts(
-            frozenset(law.name for law in laws if not step_law_holds(law, *given)),
+            frozenset(law.name for law in laws if not step_invariant_holds(law, *given)),
             frozenset(law.name for law in laws if law.speaks and law.speaks(*given)),
             tuple((law.name, name) for law in laws for name, shows in law.but_for if shows(*given)),
         )
@@ -181,7 +181,7 @@ class ClusterSearch:
             tables.count(step, verdicts, times)
         tables.rule_calls = self.space.stepper.runs
         depth = len(self.starts) - 1 - (not self.layer)
-        tally = Tally(len(self.parents), self._cases.total(), depth, self.starts)
+        tally = SearchSize(len(self.parents), self._cases.total(), depth, self.starts)
         return report_of(
             tables,
             self.judges,
@@ -203,13 +203,13 @@ class ClusterSearch:
                 broken = self._said[_case_of(state, move)].broken
                 law: StepLaw = next(each for each in self.model.step_laws if each.name in broken)
                 own = self.space.moves(state, move[0])
-                return trace_along(
+                return trace_through(
                     self.tables, self._way_to(state), law, (move[0], own.index(move))
                 )
         if found is None:
             return None
         way = self._way_to(self._planes[found[0]])
-        return trace_along(self.tables, way, self.model.laws[found[1]], None)
+        return trace_through(self.tables, way, self.model.laws[found[1]], None)
 
     def _arrival(self, state: State) -> tuple[int, int]:
         parent = self.parents[state]

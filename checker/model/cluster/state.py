@@ -189,7 +189,7 @@ class Setup:
     is_today: bool = False
     """Whether frontends are called as in today's Malachi, and not as documented.
 
-    The rules for that are `today.as_today`.
+    The rules for that are `today.with_todays_behaviour`.
     """
 
     @property

@@ -47,7 +47,7 @@ Commanded = tuple[Frontend, CommandReply]
 EQUAL = "a_seal_that_comes_second_moves_nothing"
 
 
-def listing(view: View, topic: TopicName, metadata: Metadata) -> View:
+def with_listing(view: View, topic: TopicName, metadata: Metadata) -> View:
     """Return the view with the metadata of the vnode that owns `topic` replaced."""
     vnode = vnodes.route(view, topic)
     assert vnode is not None, "somebody owns the topic"
@@ -60,10 +60,10 @@ def with_segment(view: View, segment_id: SegmentId, segment: Segment | None) -> 
     metadata = metadata_of(view, topic)
     listed = metadata.segments
     listed = listed.delete(segment_id) if segment is None else listed.set(segment_id, segment)
-    return listing(view, topic, replace(metadata, segments=listed))
+    return with_listing(view, topic, replace(metadata, segments=listed))
 
 
-def registered(view: View, request: RegisterSegment) -> Answered:
+def register_unchecked(view: View, request: RegisterSegment) -> Answered:
     """Add the requested segment to the view without any checks, and answer ok."""
     segment = Segment(request.range_id, request.replica_set, request.start_offset)
     return with_segment(view, request.segment_id, segment), Ok()
@@ -82,7 +82,7 @@ def conflict_overwrites(original: Answering, view: View, request: Command) -> An
     return with_segment(answered, request.segment_id, sealed), Ok()
 
 
-def sealed_anew(
+def on_second_seal(
     original: Answering, view: View, request: Command, move: Callable[[Segment], Segment]
 ) -> Answered:
     """Run a command; if it repeats an earlier seal, change the segment's entry with `move`."""
@@ -96,19 +96,19 @@ def sealed_anew(
 @change("command", "roll", EQUAL)
 def equal_seal_moves_the_bytes(original: Answering, view: View, request: Command) -> Answered:
     """Repeating a seal with the same length changes the segment's recorded byte size."""
-    return sealed_anew(original, view, request, lambda one: replace(one, byte_size=ByteSize(1)))
+    return on_second_seal(original, view, request, lambda one: replace(one, byte_size=ByteSize(1)))
 
 
 @change("command", "roll", EQUAL)
 def equal_seal_moves_the_time(original: Answering, view: View, request: Command) -> Answered:
     """Repeating a seal with the same length changes the recorded time of the seal."""
-    return sealed_anew(original, view, request, lambda one: replace(one, sealed_at=Millis(7)))
+    return on_second_seal(original, view, request, lambda one: replace(one, sealed_at=Millis(7)))
 
 
 @change("command", "roll", EQUAL)
 def equal_seal_moves_the_replicas(original: Answering, view: View, request: Command) -> Answered:
     """Repeating a seal with the same length removes the segment's first replica."""
-    return sealed_anew(
+    return on_second_seal(
         original, view, request, lambda one: replace(one, replica_set=one.replica_set[1:])
     )
 
@@ -118,7 +118,7 @@ def second_head_registered(original: Answering, view: View, request: Command) ->
     """[RNG-17] The control plane registers a new segment for a range that already has a head."""
     answered, reply = original(view, request)
     if isinstance(reply, ActiveSegmentExists) and isinstance(request, RegisterSegment):
-        return registered(view, request)
+        return register_unchecked(view, request)
     return answered, reply
 
 
@@ -127,7 +127,7 @@ def registers_anywhere(original: Answering, view: View, request: Command) -> Ans
     """The control plane registers a segment that does not start where the previous one ends."""
     answered, reply = original(view, request)
     if isinstance(reply, SegmentOverlap) and isinstance(request, RegisterSegment):
-        return registered(view, request)
+        return register_unchecked(view, request)
     return answered, reply
 
 
@@ -199,9 +199,9 @@ def split_under_a_head(original: Answering, view: View, request: Command) -> Ans
         return answered, reply
     topic = (request.range_id if isinstance(request, SplitRange) else request.first).topic
     metadata = metadata_of(view, topic)
-    retired, reply = original(listing(view, topic, replace(metadata, segments=Map())), request)
+    retired, reply = original(with_listing(view, topic, replace(metadata, segments=Map())), request)
     after = replace(metadata_of(retired, topic), segments=metadata.segments)
-    return listing(view, topic, after), reply
+    return with_listing(view, topic, after), reply
 
 
 @defect("D50", "command", "split", 4, "a_retired_range_takes_no_record", is_due=always_due)
@@ -210,14 +210,7 @@ def split_before_fence(original: Answering, view: View, request: Command) -> Ans
     return split_under_a_head(original, view, request)
 
 
-@defect(
-    "D51",
-    "command",
-    "merge",
-    6,
-    "a_queue_grows_at_its_back_alone",
-    is_due=due_after_the_first,
-)
+@defect("D51", "command", "merge", 6, "a_queue_grows_at_its_back_alone", is_due=due_after_the_first)
 def merge_fences_one(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-9, RNG-11] The control plane lets a merge fence only one of its two parent ranges."""
     return split_under_a_head(original, view, request)
@@ -235,10 +228,10 @@ def shared_ancestor_twice(original: Answering, view: View, request: Command) -> 
     parents = (*first.parents, request.first, *second.parents, request.second)
     joined = replace(metadata.ranges[child], parents=parents)
     ranges = metadata.ranges.set(child, joined)
-    return listing(answered, topic, replace(metadata, ranges=ranges)), reply
+    return with_listing(answered, topic, replace(metadata, ranges=ranges)), reply
 
 
-def split_so(
+def alter_split(
     original: Answering,
     view: View,
     request: Command,
@@ -253,7 +246,7 @@ def split_so(
         return answered, reply
     topic = request.range_id.topic
     metadata = change(metadata_of(answered, topic), request.range_id, *reply.range_ids)
-    return listing(answered, topic, metadata), reply
+    return with_listing(answered, topic, metadata), reply
 
 
 @defect("D76", "command", "split", 2, "the_active_ranges_tile_the_keyspace")
@@ -265,7 +258,7 @@ def children_overlap(original: Answering, view: View, request: Command) -> Answe
         whole = replace(ranges[left], key_end=ranges[right].key_end)
         return replace(metadata, ranges=ranges.set(left, whole))
 
-    return split_so(original, view, request, overlapping)
+    return alter_split(original, view, request, overlapping)
 
 
 @defect("D77", "command", "split", 2, "a_range_that_was_listed_keeps_its_block")
@@ -277,7 +270,7 @@ def id_taken_again(original: Answering, view: View, request: Command) -> Answere
         lower = replace(ranges[left], parents=ranges[parent].parents)
         return replace(metadata, ranges=ranges.delete(left).set(parent, lower))
 
-    return split_so(original, view, request, going_on)
+    return alter_split(original, view, request, going_on)
 
 
 @defect("D78", "command", "split", 5, "a_reshape_moves_no_segment")
@@ -290,7 +283,7 @@ def segments_carried(original: Answering, view: View, request: Command) -> Answe
         }
         return replace(metadata, segments=metadata.segments.update(moved))
 
-    return split_so(original, view, request, carrying)
+    return alter_split(original, view, request, carrying)
 
 
 @defect("D72", "split_range", "split", 3, "a_refused_reshape_changes_nothing")

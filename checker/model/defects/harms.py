@@ -7,7 +7,7 @@ from functools import cache
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import Defect, judged_by
 from malachi_model.checker.model.invariants.bindings import all_invariants
-from malachi_model.checker.model.scopes.naming import is_written
+from malachi_model.checker.model.scopes.naming import is_fixed_script
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import search
@@ -20,28 +20,28 @@ HARMS = frozenset(name for name, law in all_invariants().items() if law.__module
 """The names of the invariants of harm, which state what users are promised."""
 
 CLIENT_SCOPES = tuple(
-    each.name for each in SCOPES if each.level is Level.QUICK and is_written(each.name)
+    each.name for each in SCOPES if each.level is Level.QUICK and is_fixed_script(each.name)
 )
 """The names of the default scopes in which clients follow a fixed script."""
 
 
 @cache
-def _listed() -> Mapping[str, Mapping[str, str]]:
+def _harm_entries() -> Mapping[str, Mapping[str, str]]:
     return shipped_toml("malachi_model.checker.model.defects", "harms.toml")
 
 
 def why_harmless(defect: Defect) -> str:
     """Return the reason in `harms.toml` why a defect harms no user, or an empty string."""
-    return _listed()["harmless"].get(defect.name, "")
+    return _harm_entries()["harmless"].get(defect.name, "")
 
 
 def witness_of(law: str) -> tuple[str, str]:
     """Return (defect name, scope name) of the example in `harms.toml` that breaks an invariant."""
-    fault, _, scope = _listed()["witness"][law].partition(" in ")
+    fault, _, scope = _harm_entries()["witness"][law].partition(" in ")
     return fault, scope
 
 
-def witness_for(law: str) -> Iterator[Defect]:
+def witness_defects(law: str) -> Iterator[Defect]:
     """Yield the defect that `harms.toml` lists as an example of breaking the invariant `law`.
 
     The yielded copy has the scope that `harms.toml` names, and the length of the counterexample
@@ -53,7 +53,7 @@ def witness_for(law: str) -> Iterator[Defect]:
         yield replace(fault, steps=len(trace.moves))
 
 
-def harmed(defect: Defect, scope: str) -> Model:
+def model_for_harm(defect: Defect, scope: str) -> Model:
     """Return a scope's model with a defect in it, checking only the promises to clients."""
     return judged_by(defect.put_into(scope), HARMS)
 
@@ -61,7 +61,7 @@ def harmed(defect: Defect, scope: str) -> Model:
 def harm_of(defect: Defect) -> tuple[str, Trace] | None:
     """Return a scope in which a defect harms users, with the shortest trace; None if no scope."""
     for scope in dict.fromkeys(_likeliest_first(defect)):
-        report = search(harmed(defect, scope))
+        report = search(model_for_harm(defect, scope))
         if report.stopped_by is not None:
             raise KeyboardInterrupt
         if report.trace is not None:
@@ -71,6 +71,6 @@ def harm_of(defect: Defect) -> tuple[str, Trace] | None:
 
 def _likeliest_first(defect: Defect) -> Iterator[str]:
     yield from (
-        scope for scope, names in _listed()["shown"].items() if defect.name in names.split()
+        scope for scope, names in _harm_entries()["shown"].items() if defect.name in names.split()
     )
     yield from CLIENT_SCOPES

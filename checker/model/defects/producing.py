@@ -165,7 +165,7 @@ def unopened_is_unknown(
     return original(front, topic, *given)
 
 
-def by_options(change: Callable[[Options], Options]) -> Planning:
+def options_defect(change: Callable[[Options], Options]) -> Planning:
     """Turn a function that changes a frontend's options into a defect of `produce_plan`.
 
     The defect plans a batch with the changed options, and then restores the old ones.
@@ -180,7 +180,7 @@ def by_options(change: Callable[[Options], Options]) -> Planning:
 
 
 @defect("D70", "produce_plan", "merge", 3, "a_record_lies_in_the_range_that_owns_its_key")
-@by_options
+@options_defect
 def key_hashed_elsewhere(options: Options) -> Options:
     """[PRD-3] A frontend maps keys to ranges with a different hash function than the others."""
 
@@ -191,41 +191,37 @@ def key_hashed_elsewhere(options: Options) -> Options:
 
 
 @defect("D82", "produce_plan", "policy", 2, "a_new_segment_is_placed_on_brokers_that_are_there")
-@by_options
+@options_defect
 def brokers_as_opened(options: Options) -> Options:
     """[PLC-15] A frontend places new segments on the brokers that it knew at its start."""
     return replace(options, brokers=COMMANDED["policy"].options.brokers)
 
 
 @defect("D83", "produce_plan", "policy", 2, "a_new_segment_spans_as_many_domains_as_it_can")
-@by_options
+@options_defect
 def racks_as_opened(options: Options) -> Options:
     """[PLC-15] A frontend spreads replicas by the broker attributes that it knew at its start."""
     return replace(options, broker_attributes=COMMANDED["policy"].options.broker_attributes)
 
 
 @defect(
-    "D85",
-    "produce_plan",
-    "policy",
-    1,
-    "a_new_segment_has_the_replicas_asked_for_or_all_there_are",
+    "D85", "produce_plan", "policy", 1, "a_new_segment_has_the_replicas_asked_for_or_all_there_are"
 )
-@by_options
+@options_defect
 def one_replica_more(options: Options) -> Options:
     """[PLC-6] A new segment gets one replica more than the replication factor."""
     return replace(options, replication_factor=options.replication_factor + 1)
 
 
 @defect("D86", "produce_plan", "policy", 3, "a_hard_policy_places_nothing_thinly")
-@by_options
+@options_defect
 def hard_is_soft(options: Options) -> Options:
     """[PLC-10] A hard placement policy accepts replicas that span too few failure domains."""
     return replace(options, placement_policy="soft")
 
 
 @defect("D87", "produce_plan", "policy", 1, "a_placement_is_refused_only_where_domains_are_missing")
-@by_options
+@options_defect
 def one_domain_more(options: Options) -> Options:
     """[PLC-10] A segment is refused although it spans exactly the required failure domains."""
     return replace(options, min_domains=(options.min_domains or 0) + 1)

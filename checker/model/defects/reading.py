@@ -4,7 +4,7 @@ from collections.abc import Callable
 from functools import wraps
 from typing import NamedTuple
 
-from malachi_model.checker.model.defects.controlplane import listing
+from malachi_model.checker.model.defects.controlplane import with_listing
 from malachi_model.checker.model.defects.rolling import with_counter
 from malachi_model.checker.model.defects.seeding import change, defect
 from malachi_model.reference.controlplane import Metadata, segments_of
@@ -39,7 +39,7 @@ READ_TO_THE_END = "a_page_with_room_has_read_to_the_known_end"
 BETWEEN = "a_page_delivers_what_is_stored_between_its_cursors"
 
 
-def place_of(cursor: ConsumeCursor) -> Cursor:
+def start_position(cursor: ConsumeCursor) -> Cursor:
     """Return the position at which a page begins; `START` is offset 0 of the first range read."""
     return Cursor(0, Offset(0)) if cursor == START else cursor
 
@@ -50,13 +50,15 @@ def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
     return () if block is None else (*block.parents, range_id)
 
 
-def seeing(front: Frontend, range_id: RangeId, change: Callable[[Metadata], Metadata]) -> Frontend:
+def with_view(
+    front: Frontend, range_id: RangeId, change: Callable[[Metadata], Metadata]
+) -> Frontend:
     """Return a copy of the frontend, with `change` applied to its view of a range's topic."""
     metadata = change(metadata_of(front.view, range_id.topic))
-    return replace(front, view=listing(front.view, range_id.topic, metadata))
+    return replace(front, view=with_listing(front.view, range_id.topic, metadata))
 
 
-def keeping(front: Frontend, range_id: RangeId, kept: set[SegmentId]) -> Frontend:
+def with_only_segments(front: Frontend, range_id: RangeId, kept: set[SegmentId]) -> Frontend:
     """Return a copy of the frontend whose view lists only the `kept` segments of a range."""
 
     def without_others(metadata: Metadata) -> Metadata:
@@ -65,7 +67,7 @@ def keeping(front: Frontend, range_id: RangeId, kept: set[SegmentId]) -> Fronten
             segments = segments if each in kept else segments.delete(each)
         return replace(metadata, segments=segments)
 
-    return seeing(front, range_id, without_others)
+    return with_view(front, range_id, without_others)
 
 
 @defect("D30", "read_consume", "read-holes", 3, "a_range_whose_end_is_unknown_serves_no_page")
@@ -85,13 +87,13 @@ def hole_wedges(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Answer:
     """[RDG-4] A page finds no records after a gap between two segments."""
-    at, narrow = place_of(cursor), front
+    at, narrow = start_position(cursor), front
     for place, source in enumerate(sources_of(front, range_id)):
-        narrow = up_to_a_hole(narrow, source, at.offset if place == at.source else Offset(0))
+        narrow = up_to_a_gap(narrow, source, at.offset if place == at.source else Offset(0))
     return original(narrow, range_id, cursor, *given)
 
 
-def up_to_a_hole(front: Frontend, range_id: RangeId, offset: Offset) -> Frontend:
+def up_to_a_gap(front: Frontend, range_id: RangeId, offset: Offset) -> Frontend:
     """Return a copy of the frontend whose view of a range ends at the first gap after `offset`."""
     kept: set[SegmentId] = set()
     at = offset
@@ -102,7 +104,7 @@ def up_to_a_hole(front: Frontend, range_id: RangeId, offset: Offset) -> Frontend
             at = at if edge is None else edge
         elif edge is not None and edge <= offset:
             kept.add(each)
-    return keeping(front, range_id, kept)
+    return with_only_segments(front, range_id, kept)
 
 
 @defect("D54", "read", "read-holes", 4, "a_read_answers_the_next_listed_record")
@@ -118,7 +120,7 @@ def zero_length_wedges(
         for place, (each, segment) in enumerate(listed)
         if all(start != segment.start_offset for start in starts[:place])
     }
-    return original(keeping(front, range_id, firsts), range_id, *given)
+    return original(with_only_segments(front, range_id, firsts), range_id, *given)
 
 
 @change("read_consume", "read-overrun", "a_page_never_goes_back")
@@ -135,7 +137,7 @@ def count_from_request(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Answer:
     """[RDG-11] The next cursor is the requested offset plus the record count, ignoring gaps."""
-    page, at = original(front, range_id, cursor, *given), place_of(cursor)
+    page, at = original(front, range_id, cursor, *given), start_position(cursor)
     if isinstance(page, Refusal) or not isinstance(page.cursor, Cursor) or not page.records:
         return page
     if page.cursor.source != at.source:
@@ -296,7 +298,7 @@ def history_unfiltered(
         every = replace(block, key_start=Position(0), key_end=Position(block.keyspace_size))
         return replace(metadata, ranges=metadata.ranges.set(range_id, every))
 
-    return original(seeing(front, range_id, whole), range_id, *given)
+    return original(with_view(front, range_id, whole), range_id, *given)
 
 
 @defect(

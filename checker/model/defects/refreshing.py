@@ -188,11 +188,7 @@ def older_read_installed(
 
 
 @defect(
-    "D38",
-    "create_topic commit_offset",
-    "journal",
-    1,
-    "the_journal_takes_what_changed_the_view",
+    "D38", "create_topic commit_offset", "journal", 1, "the_journal_takes_what_changed_the_view"
 )
 def journal_keeps_failed(original: Commanding, front: Frontend, *given: object) -> Commanded:
     """[RFR-6] The frontend's journal keeps a command that was refused or not answered."""

@@ -90,7 +90,7 @@ def sealed_below_the_reader(
 def seal_keeps_max(original: Recording, front: Frontend, roll: Roll, *given: object) -> Recorded:
     """[ROL-6] A seal only raises the offset counter, instead of setting it to the sealed end."""
     recorded, reply = original(front, roll, *given)
-    return keeping_max(front, recorded, roll.range_id), reply
+    return with_higher_counter(front, recorded, roll.range_id), reply
 
 
 @change("record_fence", "roll", TILE, command=registers_anywhere)
@@ -112,10 +112,10 @@ def refusal_keeps_max(
     original: Moving, front: Frontend, range_id: RangeId, *given: object
 ) -> Frontend:
     """[ROL-29] When a fenced segment refuses a batch, the offset counter is never lowered."""
-    return keeping_max(front, original(front, range_id, *given), range_id)
+    return with_higher_counter(front, original(front, range_id, *given), range_id)
 
 
-def keeping_max(before: Frontend, after: Frontend, range_id: RangeId) -> Frontend:
+def with_higher_counter(before: Frontend, after: Frontend, range_id: RangeId) -> Frontend:
     """Return `after`, but with the range's offset counter from `before` if that is higher."""
     if range_id not in after.offsets:
         return after
@@ -288,17 +288,17 @@ def fence_per_produce(original: Sending, front: Frontend, *given: object) -> Fen
 def fence_needs_a_produce(original: Sending, front: Frontend, *given: object) -> Fenced:
     """[ROL-47] A frontend sends fences only for ranges that it writes to itself."""
     unwritten = {each: roll for each, roll in front.rolling.items() if each not in front.heads}
-    return leaving_out(original, front, unwritten, *given)
+    return send_fences_except(original, front, unwritten, *given)
 
 
 @defect("D44", "fences_to_send", "roll", 4, RESENT)
 def fence_never_resent(original: Sending, front: Frontend, *given: object) -> Fenced:
     """[ROL-17, ROL-38] A frontend never resends a fence, even if no answer comes."""
     sent = {each: roll for each, roll in front.rolling.items() if roll.fence_sent_at is not None}
-    return leaving_out(original, front, sent, *given)
+    return send_fences_except(original, front, sent, *given)
 
 
-def leaving_out(
+def send_fences_except(
     original: Sending, front: Frontend, rolls: dict[RangeId, Roll], *given: object
 ) -> Fenced:
     """Call `original` to send the fences of all pending rolls except those in `rolls`."""

@@ -10,9 +10,9 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
-from malachi_model.checker.model.calls.rules import Changes, Function, exchanged, in_raft
+from malachi_model.checker.model.calls.rules import Changes, Function, in_raft, with_changes
 from malachi_model.checker.model.scopes.building import model_of
-from malachi_model.checker.model.scopes.naming import findings_in, rules_of, world_named
+from malachi_model.checker.model.scopes.naming import findings_in, rules_of, settings_named
 from malachi_model.checker.search.model import Law, Model, ProgressGoal, StepLaw
 
 Fault = TypeVar("Fault", bound=Function)
@@ -35,10 +35,10 @@ def world_with(
     an invariant that is plausible but false. Violations are tolerated only if one of `findings`
     explains them.
     """
-    world = world_named(scope)
+    world = settings_named(scope)
     assert world is not None, f"{scope} names a world"
     chosen = replace(world, **settings)
-    rules = exchanged(in_raft(rules_of(scope)) if is_raft else rules_of(scope), changes)
+    rules = with_changes(in_raft(rules_of(scope)) if is_raft else rules_of(scope), changes)
     return model_of(scope, chosen, rules, findings, [tempting])
 
 
@@ -57,7 +57,7 @@ def judged_by(model: Model, laws: Collection[str]) -> Model:
     )
 
 
-def built_without(build: Callable[[], Model], laws: Collection[str]) -> Model:
+def build_without(build: Callable[[], Model], laws: Collection[str]) -> Model:
     """Build a model, and remove the named invariants from it."""
     model = build()
     return replace(
@@ -65,14 +65,14 @@ def built_without(build: Callable[[], Model], laws: Collection[str]) -> Model:
     )
 
 
-def judging(model: Model) -> tuple[Law | StepLaw | ProgressGoal, ...]:
+def all_checks(model: Model) -> tuple[Law | StepLaw | ProgressGoal, ...]:
     """Return a model's state invariants, step invariants and progress goals."""
     return (*model.laws, *model.step_laws, *model.progress)
 
 
 def names_of(model: Model) -> frozenset[str]:
     """Return the names of a model's invariants and progress goals."""
-    return frozenset(law.name for law in judging(model))
+    return frozenset(law.name for law in all_checks(model))
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -129,12 +129,7 @@ SEEDED: list[Defect] = []
 
 
 def defect(  # each is named in the docstring
-    number: str,
-    rule: str,
-    scope: str,
-    steps: int,
-    law: str,
-    **beside: object,
+    number: str, rule: str, scope: str, steps: int, law: str, **beside: object
 ) -> Callable[[Fault], Fault]:
     """Register the decorated function as a numbered defect.
 

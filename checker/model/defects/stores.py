@@ -153,7 +153,7 @@ def minority_fenced(*_: object) -> bool:
     return True
 
 
-def planned(
+def failover_commands(
     metadata: Metadata,
     answers: Answers,
     now: Millis,
@@ -185,7 +185,7 @@ def seal_below_a_majority(
     _: object, metadata: Metadata, _live: object, answers: Answers, now: Millis, failed: Failed
 ) -> Plan:
     """[HEA-9] A failover seals a segment after one replica's answer, without a majority."""
-    return planned(metadata, answers, now, failed, fewest=1)
+    return failover_commands(metadata, answers, now, failed, fewest=1)
 
 
 def failed_copy_is_asked(
@@ -203,7 +203,7 @@ def failed_copy_counts(
     _: object, metadata: Metadata, _live: object, answers: Answers, now: Millis, _failed: object
 ) -> Plan:
     """[HEA-12] A failover also fences a copy that is reported as failed, and counts its answer."""
-    return planned(metadata, answers, now, (), fewest=2)
+    return failover_commands(metadata, answers, now, (), fewest=2)
 
 
 @defect("D93", "failover_plan", "doubts", 6, "a_failover_seals_at_the_highest_end")
@@ -218,7 +218,7 @@ def seal_at_the_lowest_end(
     """[HEA-10] A failover seals at the lowest end that the replicas answer, not the highest."""
     if not original(metadata, live, answers, now, failed):
         return ()
-    return planned(metadata, answers, now, failed, fewest=2, pick=min)
+    return failover_commands(metadata, answers, now, failed, fewest=2, pick=min)
 
 
 @defect("D99", "failover_plan", "failover", 6, "a_failover_puts_the_holder_first")

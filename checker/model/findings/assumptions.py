@@ -14,7 +14,7 @@ from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import judged_by, world_with
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.invariants.bindings import all_invariants
-from malachi_model.checker.model.mechanisms.stepping import carried
+from malachi_model.checker.model.mechanisms.stepping import relabel
 from malachi_model.checker.model.mechanisms.variables import Sent
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.support.inputs import shipped_toml
@@ -123,7 +123,7 @@ def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1")
             name=f"the other: {step.name}",
             reads=renamed(step.reads),
             writes=renamed(step.writes),
-            rule=_by_the_other(step),
+            rule=_second_coordinator_rule(step),
             guard=step.guard and replace(step.guard, reads=renamed(step.guard.reads)),
         )
         for step in model.steps
@@ -137,10 +137,10 @@ def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1")
     )
 
 
-def _by_the_other(step: Step) -> Callable[..., Outcomes]:
+def _second_coordinator_rule(step: Step) -> Callable[..., Outcomes]:
     def rule(*values: Hashable) -> Outcomes:
         found = step.rule(*values)
-        return [carried(each, f"{each.label}, says the other", each.values) for each in found]
+        return [relabel(each, f"{each.label}, says the other", each.values) for each in found]
 
     return rule
 
@@ -159,37 +159,40 @@ def with_duplicates(model: Model) -> Model:
     later time; or it gets only the answer to the second delivery.
     """
     appending = [step for step in model.steps if step.rule_name == "append"]
-    doubled = {step.name: _doubled(step) for step in appending}
+    doubled = {step.name: _duplicating_step(step) for step in appending}
     return replace(
         model,
-        initial={**model.initial, **{_copy_of(step): None for step in appending}},
-        steps=(*(doubled.get(step.name, step) for step in model.steps), *map(_later, appending)),
+        initial={**model.initial, **{_copy_name(step): None for step in appending}},
+        steps=(
+            *(doubled.get(step.name, step) for step in model.steps),
+            *map(_redeliver, appending),
+        ),
     )
 
 
-def _copy_of(step: Step) -> str:
+def _copy_name(step: Step) -> str:
     """Return the name of the state variable that holds a batch's duplicate while in transit."""
     return f"{step.reads[0]} once more"
 
 
-def _doubled(step: Step) -> Step:
+def _duplicating_step(step: Step) -> Step:
     """Return the step that delivers a batch, changed so that it may also create a duplicate."""
 
     def rule(slot: Hashable, *values: Hashable) -> Outcomes:
         *read, copy = values
         found = step.rule(slot, *read)
-        alone = [carried(each, each.label, (*each.values, copy)) for each in found]
+        alone = [relabel(each, each.label, (*each.values, copy)) for each in found]
         if not isinstance(slot, Sent) or slot.is_again or copy is not None:
             return alone
         unheard = replace(slot, is_again=True)
         return [
             *alone,
             *(
-                carried(each, f"{each.label}; it will arrive once more", (*each.values, slot))
+                relabel(each, f"{each.label}; it will arrive once more", (*each.values, slot))
                 for each in found
             ),
             *(
-                carried(
+                relabel(
                     each,
                     f"{each.label}, unheard; it will arrive once more",
                     (unheard, *each.values[1:], copy),
@@ -198,11 +201,11 @@ def _doubled(step: Step) -> Step:
             ),
         ]
 
-    copy = _copy_of(step)
+    copy = _copy_name(step)
     return replace(step, reads=(*step.reads, copy), writes=(*step.writes, copy), rule=rule)
 
 
-def _later(step: Step) -> Step:
+def _redeliver(step: Step) -> Step:
     """Return the step that delivers a batch's duplicate, whose answer nobody waits for."""
 
     def rule(copy: Hashable, *values: Hashable) -> Outcomes:
@@ -210,10 +213,10 @@ def _later(step: Step) -> Step:
             return []
         found = step.rule(copy, *values)
         return [
-            carried(each, f"{each.label}, once more", (None, *each.values[1:])) for each in found
+            relabel(each, f"{each.label}, once more", (None, *each.values[1:])) for each in found
         ]
 
-    reads, writes = (_copy_of(step), *step.reads[1:]), (_copy_of(step), *step.writes[1:])
+    reads, writes = (_copy_name(step), *step.reads[1:]), (_copy_name(step), *step.writes[1:])
     return replace(
         step, name=f"{step.name} once more", reads=reads, writes=writes, rule=rule, guard=None
     )
@@ -234,7 +237,7 @@ FUNCTIONS: Mapping[str, Callable[..., Any]] = {
 } | {each.function.__name__: each.function for each in FAULTS.values()}
 
 
-def world_without(entry: Mapping[str, Any]) -> Model:
+def model_without(entry: Mapping[str, Any]) -> Model:
     """Build the model in which an assumption does not hold, from its `assumptions.toml` entry."""
     finding = finding_named(entry.get("finding", ""))
     if finding is not None:
@@ -250,7 +253,7 @@ def world_without(entry: Mapping[str, Any]) -> Model:
 def assumption_of(entry: dict[str, Any]) -> Assumption:
     """Build an `Assumption` from its entry in `assumptions.toml`."""
     told = {name: entry[name] for name in entry.keys() & Assumption.__dataclass_fields__.keys()}
-    return Assumption(**told, build=lambda: world_without(entry))
+    return Assumption(**told, build=lambda: model_without(entry))
 
 
 ASSUMPTIONS: tuple[Assumption, ...] = tuple(

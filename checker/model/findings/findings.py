@@ -29,7 +29,7 @@ the control plane's newest state.
 
 
 @dataclass(frozen=True, slots=True)
-class Fallen:
+class StillFails:
     """An invariant that is known to fail with a remedy in place."""
 
     law: str
@@ -62,9 +62,9 @@ class Remedy:
     """The ids of the clauses of the specification that the remedy contradicts."""
     elsewhere: tuple[str, ...] = ()
     """The other scopes in which the remedy was tried and broke no invariant."""
-    gives_up: tuple[Fallen, ...] = ()
+    gives_up: tuple[StillFails, ...] = ()
     """The invariants that hold without the remedy and fail with it."""
-    leaves: tuple[Fallen, ...] = ()
+    leaves: tuple[StillFails, ...] = ()
     """The invariants that fail without the remedy too, and that it does not fix."""
     functions: Changes = field(default_factory=dict)
     """The functions that the remedy substitutes, by the name of the `Rules` field they replace.
@@ -74,7 +74,7 @@ class Remedy:
     is_of_any_call: bool = False
     """Whether the remedy covers all calls that have the same kind of effect, or only one call."""
 
-    def falling_in(self, scope: str, own: str) -> frozenset[str]:
+    def failing_in(self, scope: str, own: str) -> frozenset[str]:
         """Return the invariants known to fail in `scope` with this remedy.
 
         `own` is the name of the finding's own scope.
@@ -84,7 +84,7 @@ class Remedy:
 
 
 @dataclass(frozen=True, slots=True)
-class Ground:
+class StepGrounds:
     """The clauses and assumptions that permit one step of a finding's trace."""
 
     clauses: tuple[str, ...]
@@ -124,10 +124,10 @@ class Finding:
     """The assumptions of the finding's steps that no clause states."""
     remedy: Remedy | None = None
 
-    def grounds(self) -> tuple[Ground, ...]:
+    def grounds(self) -> tuple[StepGrounds, ...]:
         """For each step of the trace, the clauses and assumptions that permit it."""
         return tuple(
-            Ground(
+            StepGrounds(
                 tuple(each for each in said.split() if not each.startswith("#")),
                 tuple(
                     self.assumes[int(each[1:]) - 1] for each in said.split() if each.startswith("#")
@@ -137,7 +137,7 @@ class Finding:
         )
 
 
-def whole(
+def model_with_invariant(
     law: str, mode: Mode, changes: Changes, bounds: Mapping[str, Any], scope: str, **also: object
 ) -> Model:
     """Return a scope's model with some rules replaced, and with the extra invariant `law`."""
@@ -147,10 +147,12 @@ def whole(
 
 def functions_of(names: Mapping[str, str | bool]) -> Changes:
     """Return the mapping with each string value replaced by the remedy function of that name."""
-    return {rule: named(name) if isinstance(name, str) else name for rule, name in names.items()}
+    return {
+        rule: remedy_of(name) if isinstance(name, str) else name for rule, name in names.items()
+    }
 
 
-def named(name: str) -> Callable[..., Any]:
+def remedy_of(name: str) -> Callable[..., Any]:
     """Return the function of this name in `remedies`, or else in `behaviours.rules`.
 
     A function of `behaviours.rules` is wrapped so that it can be called like a remedy.
@@ -158,11 +160,11 @@ def named(name: str) -> Callable[..., Any]:
     if hasattr(remedies, name):
         remedy: Callable[..., Any] = getattr(remedies, name)
         return remedy
-    return called_alone(getattr(rule_variants, name))
+    return as_remedy(getattr(rule_variants, name))
 
 
 @cache
-def called_alone(rule: Callable[..., Any]) -> Callable[..., Any]:
+def as_remedy(rule: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap a rule as a remedy that ignores its first argument, the function that it replaces."""
 
     @wraps(rule)
@@ -176,28 +178,29 @@ def finding_of(entry: dict[str, Any]) -> Finding:
     """Build a `Finding` from its entry in `findings.toml`."""
     remedy, law = entry.pop("remedy", None), entry["law"]
     mode = entry.setdefault("mode", mode_of(entry["scope"]))
-    without = partial(whole, law, mode, functions_of(entry.pop("with", {})), {})
-    finding = Finding(**listed(entry), build=lambda: judged_by(without(entry["scope"]), {law}))
+    without = partial(model_with_invariant, law, mode, functions_of(entry.pop("with", {})), {})
+    finding = Finding(**with_tuples(entry), build=lambda: judged_by(without(entry["scope"]), {law}))
     if remedy is None:
         return finding
     functions, bounds = functions_of(remedy.pop("functions", {})), remedy.pop("bounds", {})
     gives_up, leaves = (
-        tuple(Fallen(**each) for each in remedy.pop(name, ())) for name in ("gives_up", "leaves")
+        tuple(StillFails(**each) for each in remedy.pop(name, ()))
+        for name in ("gives_up", "leaves")
     )
     return replace(
         finding,
         remedy=Remedy(
-            **listed(remedy),
+            **with_tuples(remedy),
             gives_up=gives_up,
             leaves=leaves,
             functions=functions,
-            build=partial(whole, law, mode, functions, bounds),
+            build=partial(model_with_invariant, law, mode, functions, bounds),
             without=without,
         ),
     )
 
 
-def listed(entry: Mapping[str, Any]) -> dict[str, Any]:
+def with_tuples(entry: Mapping[str, Any]) -> dict[str, Any]:
     """Return a copy of a TOML entry with its lists converted to tuples."""
     return {
         name: tuple(value) if isinstance(value, list) else value for name, value in entry.items()
@@ -216,7 +219,7 @@ def finding_named(name: str) -> Finding | None:
 
 
 @dataclass(frozen=True, slots=True)
-class Closed:
+class RemedyResult:
     """The result of trying one remedy in one scope."""
 
     scope: str
@@ -226,7 +229,7 @@ class Closed:
     """One sentence for each result that differs from what `findings.toml` says of the remedy."""
 
 
-def worlds_of(finding: Finding) -> tuple[str, ...]:
+def remedy_scopes(finding: Finding) -> tuple[str, ...]:
     """Return the scopes in which a finding's remedy is tried, the finding's own scope first."""
     return () if finding.remedy is None else (finding.scope, *finding.remedy.elsewhere)
 
@@ -237,15 +240,15 @@ def closing(finding: Finding) -> Model:
     return judged_by(finding.remedy.build(finding.scope), {finding.law})
 
 
-def try_remedy(finding: Finding, scope: str) -> Closed | None:
+def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
     """Search a scope with a finding's remedy in it; return the result, or None if interrupted."""
     remedy = finding.remedy
     assert remedy is not None, f"{finding.name} has a remedy"
-    model, known = remedy.build(scope), remedy.falling_in(scope, finding.scope)
+    model, known = remedy.build(scope), remedy.failing_in(scope, finding.scope)
     kept = search(judged_by(model, names_of(model) - known))
     if kept.stopped_by is not None:
         return None
-    problems = list(unexpected(finding, scope, kept))
+    problems = list(unexpected_results(finding, scope, kept))
     for law in sorted(known):
         report = search(judged_by(model, {law}))
         if report.stopped_by is not None:
@@ -258,10 +261,10 @@ def try_remedy(finding: Finding, scope: str) -> Closed | None:
         if (each.scope or finding.scope) == scope
         and not broken_in(search(judged_by(remedy.without(scope), {each.law})))
     )
-    return Closed(scope, kept.states, tuple(problems))
+    return RemedyResult(scope, kept.states, tuple(problems))
 
 
-def unexpected(finding: Finding, scope: str, report: Report) -> Iterator[str]:
+def unexpected_results(finding: Finding, scope: str, report: Report) -> Iterator[str]:
     """Yield a sentence for each unexpected result of searching a scope with a finding's remedy.
 
     The expected results are those that `findings.toml` records for the remedy.

@@ -52,7 +52,7 @@ Moving = Callable[..., Frontend]
 Paging = Callable[..., Page | Refusal]
 
 
-def listed(front: Frontend, segment_id: SegmentId) -> Segment | None:
+def entry_of(front: Frontend, segment_id: SegmentId) -> Segment | None:
     """Return a segment's entry in the frontend's view, or None."""
     return metadata_of(front.view, segment_id.range_id.topic).segments.get(segment_id)
 
@@ -108,7 +108,7 @@ def counter_healed_under_a_head(
         owed = front.rolling
         front, reply = original(front, (command,), tell)
         answer = reply if isinstance(answer, Ok) else answer
-        segment = listed(front, command.segment_id) if isinstance(command, SealSegment) else None
+        segment = entry_of(front, command.segment_id) if isinstance(command, SealSegment) else None
         if segment and front.rolling != owed and (edge := edge_of(segment)) is not None:
             front = replace(front, offsets=front.offsets.set(segment.range_id, edge))
     return front, answer
@@ -130,7 +130,7 @@ def refusal_left_to_the_caller(
     return after, reply
 
 
-def keeping_heads(original: Moving, front: Frontend, *, where: State) -> Frontend:
+def call_keeping_heads(original: Moving, front: Frontend, *, where: State) -> Frontend:
     """Call `original`, but keep the unsealed cached heads of ranges in the state `where`."""
     kept = {
         range_id: head
@@ -146,15 +146,15 @@ def keeping_heads(original: Moving, front: Frontend, *, where: State) -> Fronten
 
 def retired_head_kept(original: Moving, front: Frontend) -> Frontend:
     """[RFR-13] Keep a split or merged range's cached head until the view lists it as sealed."""
-    return keeping_heads(original, front, where=State.SEALED)
+    return call_keeping_heads(original, front, where=State.SEALED)
 
 
 def unlisted_head_kept(original: Moving, front: Frontend) -> Frontend:
     """[RFR-36] Keep a cached head that the view lacks, even if the view has a later segment."""
-    return keeping_heads(original, front, where=State.ACTIVE)
+    return call_keeping_heads(original, front, where=State.ACTIVE)
 
 
-def owing_again(after: Frontend, before: Frontend, roll: Roll) -> Frontend:
+def with_roll_pending(after: Frontend, before: Frontend, roll: Roll) -> Frontend:
     """Return `after` with `roll` pending again, and its fence awaited as in `before`."""
     waits = {each: one for each, one in before.fencing.items() if each == roll.range_id}
     return replace(rolling.owe_roll(after, roll), fencing=after.fencing.update(waits))
@@ -165,7 +165,7 @@ def cached_roll_kept(original: Moving, front: Frontend) -> Frontend:
     after = original(front)
     for roll in rolling.due_rolls(front):
         if any(head.id == roll.segment_id for head in after.heads.values()):
-            after = owing_again(after, front, roll)
+            after = with_roll_pending(after, front, roll)
     return after
 
 
@@ -175,7 +175,7 @@ def no_head_without_replicas(original: Moving, front: Frontend) -> Frontend:
     for roll in rolling.due_rolls(front):
         head = active_segment(metadata_of(front.view, roll.range_id.topic), roll.range_id)
         if head and not head[1].replica_set and not rolling.is_sealed(front, roll.segment_id):
-            after = owing_again(after, front, roll)
+            after = with_roll_pending(after, front, roll)
     return after
 
 
@@ -183,7 +183,7 @@ def heads_follow_the_listing(original: Moving, front: Frontend) -> Frontend:
     """[HEA-2] Give each cached head the replicas that the view lists for it, as Malachi does."""
     after = original(front)
     for range_id, head in after.heads.items():
-        segment = listed(after, head.id)
+        segment = entry_of(after, head.id)
         if segment and segment.replica_set and segment.replica_set != head.replica_set:
             moved = replace(head, replica_set=segment.replica_set)
             after = replace(after, heads=after.heads.set(range_id, moved))
@@ -218,7 +218,7 @@ def whole_pages_asked(
     rest: dict[SegmentId, tuple[Record, ...]] = {}
 
     def read(broker: Broker, segment_id: SegmentId, offset: Offset, budget: Count) -> ReadReply:
-        segment, held = listed(front, segment_id), rest.pop(segment_id, ())
+        segment, held = entry_of(front, segment_id), rest.pop(segment_id, ())
         edge = None if segment is None else edge_of(segment)
         rest.clear()
         if segment_id.range_id == range_id or edge is None:
@@ -295,7 +295,7 @@ def waiting_for_ancestors(
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class Alternative:
     """One allowed behaviour that differs from the reference, and the calls that it affects."""
 
     freedom: freedoms.Freedom
@@ -316,34 +316,36 @@ class Reading:
 HEALS = ("apply_heal", "apply_heal_reply")
 DROP = ("drop_stale_active_segments",)
 READINGS = (
-    Reading(freedoms.PLANS, ("seed_unrecovered_range", "read_consume"), guess_is_an_end, "guessed"),
-    Reading(freedoms.LATE, ("forget_sealed",), counter_set_under_a_head, "rolling"),
-    Reading(freedoms.LATE, HEALS, counter_healed_under_a_head, "rolling"),
-    Reading(freedoms.REFUSED, HEALS, heal_leaving_what_was_refused),
-    Reading(freedoms.FENCES, ("request_rolls",), sweep_believed),
-    Reading(freedoms.FENCES, ("active_roll",), sealed_head_named, "heads"),
-    Reading(freedoms.SEATING, ("produce",), refusal_left_to_the_caller, "heads"),
-    Reading(freedoms.STALE, DROP, retired_head_kept, "heads"),
-    Reading(freedoms.STALE, DROP, unlisted_head_kept, "heads"),
-    Reading(freedoms.STALE, DROP, cached_roll_kept, "rolling"),
-    Reading(freedoms.STALE, DROP, no_head_without_replicas, "rolling"),
-    Reading(freedoms.STALE, DROP, heads_follow_the_listing, "heads"),
-    Reading(freedoms.READS, ("read_consume",), whole_pages_asked),
-    Reading(freedoms.EXPIRED, ("read_consume",), expired_start_listed, has_expired_starts),
-    Reading(freedoms.WAITING, ("read_consume",), cursor_left),
-    Reading(freedoms.WAITING, ("read_consume",), waiting_for_ancestors, "unrecovered"),
+    Alternative(
+        freedoms.PLANS, ("seed_unrecovered_range", "read_consume"), guess_is_an_end, "guessed"
+    ),
+    Alternative(freedoms.LATE, ("forget_sealed",), counter_set_under_a_head, "rolling"),
+    Alternative(freedoms.LATE, HEALS, counter_healed_under_a_head, "rolling"),
+    Alternative(freedoms.REFUSED, HEALS, heal_leaving_what_was_refused),
+    Alternative(freedoms.FENCES, ("request_rolls",), sweep_believed),
+    Alternative(freedoms.FENCES, ("active_roll",), sealed_head_named, "heads"),
+    Alternative(freedoms.SEATING, ("produce",), refusal_left_to_the_caller, "heads"),
+    Alternative(freedoms.STALE, DROP, retired_head_kept, "heads"),
+    Alternative(freedoms.STALE, DROP, unlisted_head_kept, "heads"),
+    Alternative(freedoms.STALE, DROP, cached_roll_kept, "rolling"),
+    Alternative(freedoms.STALE, DROP, no_head_without_replicas, "rolling"),
+    Alternative(freedoms.STALE, DROP, heads_follow_the_listing, "heads"),
+    Alternative(freedoms.READS, ("read_consume",), whole_pages_asked),
+    Alternative(freedoms.EXPIRED, ("read_consume",), expired_start_listed, has_expired_starts),
+    Alternative(freedoms.WAITING, ("read_consume",), cursor_left),
+    Alternative(freedoms.WAITING, ("read_consume",), waiting_for_ancestors, "unrecovered"),
 )
 """All allowed alternatives to the reference. If several apply, later ones wrap earlier ones."""
 
 
-def choices(call: str, front: Frontend) -> Iterator[tuple[Function, ...]]:
+def alternative_sets(call: str, front: Frontend) -> Iterator[tuple[Function, ...]]:
     """Yield every combination of allowed alternatives that may affect a call on this frontend."""
     found = [each.function for each in READINGS if each.may_affect(call, front)]
     for count in range(len(found)):
         yield from combinations(found, count + 1)
 
 
-def together(chosen: tuple[Function, ...]) -> Function:
+def combine(chosen: tuple[Function, ...]) -> Function:
     """Combine several alternative behaviours into one function; later ones wrap earlier ones."""
     return lambda original, *given: reduce(
         lambda inner, outer: partial(outer, inner), chosen, original

@@ -18,7 +18,7 @@ CAVEAT = (
 
 
 @dataclass(frozen=True, slots=True)
-class Cause:
+class Hole:
     """One hole of the protocol, with the findings that show it."""
 
     name: str
@@ -55,23 +55,23 @@ def repair_in_words(name: str) -> str:
     return f"{said} Adopt it only with {needs}." if needs else said
 
 
-def _cause(entry: dict[str, Any]) -> Cause:
+def _hole_from(entry: dict[str, Any]) -> Hole:
     lists = {key: tuple(entry[key]) for key in ("repairs", "breaks")}
-    return Cause(closed_by=" ".join(map(repair_in_words, entry["repairs"])), **(entry | lists))
+    return Hole(closed_by=" ".join(map(repair_in_words, entry["repairs"])), **(entry | lists))
 
 
 _LISTED = shipped_toml("malachi_model.checker.model.findings", "holes.toml")
-CAUSES: tuple[Cause, ...] = tuple(map(_cause, _LISTED["cause"]))
+CAUSES: tuple[Hole, ...] = tuple(map(_hole_from, _LISTED["cause"]))
 """All known holes of the protocol, the most important first."""
 ASSUMED: Mapping[str, str] = _LISTED["assumed"]
 """For each finding that needs a broken assumption, the name of that assumption."""
 
 
-def cause_of(finding: str) -> Cause | None:
+def hole_of(finding: str) -> Hole | None:
     """Return the hole that causes a finding, or None if a broken assumption causes it."""
     return next((cause for cause in CAUSES if finding in cause.variants), None)
 
 
-def breaches_of(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+def broken_by_holes(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Return each known hole named in `holes`, with the invariants that it breaks."""
     return tuple((each.name, each.breaks) for each in CAUSES if each.name in holes)

@@ -266,10 +266,7 @@ def ageless_heads_skipped(
 
 
 def head_moved_by_what_took(
-    original: Callable[..., Called],
-    front: Frontend,
-    commands: Iterable[Command],
-    tell: CommandFun,
+    original: Callable[..., Called], front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> Called:
     """[HEA-2] Give the cached head new replicas only if the command that sets them succeeded."""
     answer: CommandReply = Ok()

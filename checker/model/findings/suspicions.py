@@ -6,7 +6,7 @@ from malachi_model.checker.support.inputs import shipped_toml
 
 
 @dataclass(frozen=True, slots=True)
-class Sound:
+class CleanScope:
     """A scope that tests an area of the protocol where a flaw was suspected, and finds none."""
 
     scope: str
@@ -19,7 +19,7 @@ class Sound:
 
 
 @dataclass(frozen=True, slots=True)
-class Searched:
+class SuspectedArea:
     """An area of the protocol where a flaw was suspected, with the results of searching it."""
 
     name: str
@@ -29,16 +29,16 @@ class Searched:
     """The names of the findings in this area."""
     assumptions: tuple[str, ...] = ()
     """The names of the assumptions that this area depends on."""
-    sound: tuple[Sound, ...] = ()
+    sound: tuple[CleanScope, ...] = ()
 
 
-PLACES: tuple[Searched, ...] = tuple(
-    Searched(
+PLACES: tuple[SuspectedArea, ...] = tuple(
+    SuspectedArea(
         each["name"],
         each["sentence"],
         tuple(each["findings"]),
         tuple(each["assumptions"]),
-        tuple(Sound(**sound) for sound in each["sound"]),
+        tuple(CleanScope(**sound) for sound in each["sound"]),
     )
     for each in shipped_toml("malachi_model.checker.model.findings", "suspicions.toml")["places"]
 )

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, get_args
 
-from malachi_model.checker.model.findings.holes import CAUSES, Cause, Likelihood, breaches_of
+from malachi_model.checker.model.findings.holes import CAUSES, Hole, Likelihood, broken_by_holes
 from malachi_model.checker.support.inputs import shipped_toml
 
 Verdict = Literal["reachable", "fixed", "impossible"]
@@ -62,7 +62,7 @@ class Status:
         return f"{said}: {self.note}" if self.note else said
 
 
-def _status(cause: Cause, finding: str, entry: Mapping[str, Any]) -> Status:
+def _status_from(cause: Hole, finding: str, entry: Mapping[str, Any]) -> Status:
     scope = f"{entry['scope']}:callers=today" if "scope" in entry else ""
     repairs = tuple(entry.get("repairs", cause.repairs))
     return Status(finding, **{**entry, "scope": scope, "repairs": repairs})
@@ -72,14 +72,14 @@ _LISTED = shipped_toml("malachi_model.checker.model.findings", "today.toml")
 VERSION: str = _LISTED["version"]
 COMMITS: str = _LISTED["commits"]
 STATUSES: Mapping[str, Status] = {
-    finding: _status(cause, finding, _LISTED["findings"][finding])
+    finding: _status_from(cause, finding, _LISTED["findings"][finding])
     for cause in CAUSES
     for finding in cause.variants
 }
 """The status in today's Malachi of each finding that belongs to a hole, by the finding's name."""
 
 
-def status_of(hole: Cause) -> Status:
+def status_of(hole: Hole) -> Status:
     """Return a hole's status in today's Malachi, which is the status of one of its findings.
 
     If some findings can happen today, the one with the strongest evidence is chosen. Otherwise the
@@ -90,7 +90,7 @@ def status_of(hole: Cause) -> Status:
     return choose(variants, key=lambda each: each.rank)
 
 
-HOLES: tuple[Cause, ...] = tuple(
+HOLES: tuple[Hole, ...] = tuple(
     sorted(CAUSES, key=lambda it: (status_of(it).rank, get_args(Likelihood).index(it.likelihood)))
 )
 """All holes, with those that can happen in today's Malachi first.
@@ -99,10 +99,10 @@ Within each group, holes are sorted by strength of evidence and then by likeliho
 """
 
 
-def breaches_today(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+def holes_open_today(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Return each of the named holes that can happen today, with the invariants that it breaks."""
     reachable = {each.name for each in CAUSES if status_of(each).is_reachable}
     return tuple(
         (hole, (*breaks, *_LISTED["also_breaks"].get(hole, ())))
-        for hole, breaks in breaches_of(reachable.intersection(holes))
+        for hole, breaks in broken_by_holes(reachable.intersection(holes))
     )

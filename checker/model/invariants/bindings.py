@@ -10,8 +10,8 @@ from typing import Any, Literal, get_type_hints
 
 from malachi_model.checker.model.calls.event_recorder import AnyEvent
 from malachi_model.checker.model.invariants import subjects
-from malachi_model.checker.model.invariants.queries import Need, NotShownError, State
-from malachi_model.checker.model.invariants.subjects import Selection, Subject, Transition
+from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries
+from malachi_model.checker.model.invariants.subjects import Selection, StepEvents, Subject
 from malachi_model.checker.model.invariants.table import (
     EXCEPTIONS,
     SUBJECTS,
@@ -19,7 +19,7 @@ from malachi_model.checker.model.invariants.table import (
     TYPES,
     VALUES,
     Each,
-    Instead,
+    Overrides,
     Trigger,
 )
 from malachi_model.spec.premises import Judgement, events_of, laws_read
@@ -52,7 +52,7 @@ class Binding:
     calls: frozenset[str] = frozenset()
     """The kinds of events on which the invariant is checked."""
 
-    def test(self, function: Judgement, *, otherwise: bool) -> Test:
+    def as_predicate(self, function: Judgement, *, otherwise: bool) -> Test:
         """Wrap `function`, the invariant or its precondition, as a predicate of one `Subject`.
 
         A subject is the item that is checked, such as a range or a batch. It supplies the
@@ -66,7 +66,7 @@ class Binding:
         def ask(subject: Subject) -> bool:
             try:
                 found = values(subject)
-            except NotShownError:
+            except NoValueError:
                 return otherwise
             if named:
                 return function(*found[:placed], **dict(zip(named, found[placed:], strict=False)))
@@ -74,10 +74,10 @@ class Binding:
 
         return ask
 
-    def holds_in(self, events: Iterable[AnyEvent], state: State) -> bool:
+    def holds_in(self, events: Iterable[AnyEvent], state: Queries) -> bool:
         """Return whether the invariant holds for `events`, with `state` both before and after."""
-        holds = self.test(self.invariant, otherwise=True)
-        return all(map(holds, self.select(Transition(events, state, state))))
+        holds = self.as_predicate(self.invariant, otherwise=True)
+        return all(map(holds, self.select(StepEvents(events, state, state))))
 
 
 @cache
@@ -86,39 +86,39 @@ def bindings_of(invariant: Judgement) -> tuple[Binding, ...]:
 
     The result is empty if `table` cannot compute one of the invariant's parameters.
     """
-    return tuple(each for each in _bindings(invariant) if each is not None)
+    return tuple(each for each in _derive_bindings(invariant) if each is not None)
 
 
-def _bindings(invariant: Judgement) -> Iterator[Binding | None]:
-    instead, words = EXCEPTIONS.get(invariant.__name__, Instead()), events_of(invariant)
-    keys = tuple(instead.values.get(each, each) for each in _keys_of(invariant))
+def _derive_bindings(invariant: Judgement) -> Iterator[Binding | None]:
+    instead, words = EXCEPTIONS.get(invariant.__name__, Overrides()), events_of(invariant)
+    keys = tuple(instead.values.get(each, each) for each in _parameter_keys(invariant))
     triggers = [TRIGGERS[each] for each in words if each in TRIGGERS]
     triggers += [instead.trigger] if instead.trigger else []
 
     if instead.only is not None:
-        triggers = [_narrowed(each, instead.only) for each in triggers]
+        triggers = [_narrow_trigger(each, instead.only) for each in triggers]
 
     def each_of(judges: Judges) -> Each | None:
         return instead.each or next((v for k, v in SUBJECTS[judges].items() if k in keys), None)
 
     if instead.asks is not None:
-        yield _bound(invariant, "question", keys, instead.asks)
+        yield _make_binding(invariant, "question", keys, instead.asks)
     if triggers:
         is_of_range = any(key in VALUES and VALUES[key].is_of_range for key in keys)
         each = each_of("event") or Each(subjects.each_named if is_of_range else subjects.once, ())
-        yield _bound(invariant, "event", keys, each, tuple(dict.fromkeys(triggers)))
+        yield _make_binding(invariant, "event", keys, each, tuple(dict.fromkeys(triggers)))
     if "any change" in words:
-        yield _bound(invariant, "change", keys, each_of("change"))
+        yield _make_binding(invariant, "change", keys, each_of("change"))
     if not (words or triggers or instead.asks):
-        yield _bound(invariant, "state", keys, each_of("state"))
+        yield _make_binding(invariant, "state", keys, each_of("state"))
 
 
-def _narrowed(trigger: Trigger, only: Test) -> Trigger:
+def _narrow_trigger(trigger: Trigger, only: Test) -> Trigger:
     when = trigger.when
     return trigger._replace(when=only if when is None else lambda it: when(it) and only(it))
 
 
-def _keys_of(invariant: Judgement) -> Iterator[str]:
+def _parameter_keys(invariant: Judgement) -> Iterator[str]:
     """Yield, for each parameter of an invariant, the key in `table` that says how to compute it.
 
     The key is `name: Type` if the table has that, and otherwise `name`.
@@ -130,7 +130,7 @@ def _keys_of(invariant: Judgement) -> Iterator[str]:
             yield typed if typed in VALUES or typed in given else name
 
 
-def _bound(
+def _make_binding(
     invariant: Judgement,
     judges: Judges,
     keys: tuple[str, ...],
@@ -141,18 +141,18 @@ def _bound(
     if each is None or not all(key in VALUES for key in computed):
         return None
     needs = (*each.needs, *(need for key in computed for need in VALUES[key].needs))
-    select = _on_events(each.subjects, triggers) if triggers else _in_states(each.subjects)
+    select = _event_items(each.subjects, triggers) if triggers else _state_items(each.subjects)
     calls = frozenset[str]().union(*(one.calls for one in triggers))
     return Binding(invariant, judges, keys, tuple(dict.fromkeys(needs)), select, calls)
 
 
 @cache
-def _in_states(each: Callable[..., Any]) -> Selection:
+def _state_items(each: Callable[..., Any]) -> Selection:
     return lambda step: [*each(step)]
 
 
 @cache
-def _on_events(each: Callable[..., Any], triggers: tuple[Trigger, ...]) -> Selection:
+def _event_items(each: Callable[..., Any], triggers: tuple[Trigger, ...]) -> Selection:
     """Return a function that lists the items on which to check an invariant in one step.
 
     The function takes the step's events that match one of `triggers`, and calls `each` to get their
@@ -163,7 +163,7 @@ def _on_events(each: Callable[..., Any], triggers: tuple[Trigger, ...]) -> Selec
         for call in trigger.calls:
             conditions.setdefault(call, []).append(trigger.when)
 
-    def select(step: Transition) -> Sequence[Subject]:
+    def select(step: StepEvents) -> Sequence[Subject]:
         found: list[Subject] = []
         for place, (kind, event) in enumerate(step.events):
             tests = conditions.get(kind)

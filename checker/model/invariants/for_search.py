@@ -8,15 +8,15 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.calls.event_recorder import AnyEvent
 from malachi_model.checker.model.invariants.bindings import Binding, Test, bindings_of
 from malachi_model.checker.model.invariants.known_findings import RECOGNISERS, findings_in
-from malachi_model.checker.model.invariants.projection import Remembering
-from malachi_model.checker.model.invariants.queries import Need, State
-from malachi_model.checker.model.invariants.subjects import Selection, Subject, Transition
+from malachi_model.checker.model.invariants.projection import IdentityCached
+from malachi_model.checker.model.invariants.queries import Need, Queries
+from malachi_model.checker.model.invariants.subjects import Selection, StepEvents, Subject
 from malachi_model.checker.model.invariants.table import REMOVING
 from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
 from malachi_model.spec.premises import Judgement, clause_cited, in_words, premise_of
 
 
-class Ability(NamedTuple):
+class Footprint(NamedTuple):
     """The events that the steps of one rule can emit, and the data that they read and write."""
 
     calls: frozenset[str]
@@ -26,14 +26,14 @@ class Ability(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Source:
+class ModelView:
     """An adapter that exposes a model's states and events to the invariants."""
 
     steps: Sequence[Step]
     parts: Mapping[Need, tuple[str, ...]]
     """For each kind of data (`Need`) in the model, the state variables that hold it."""
-    state: Callable[[Parts, Parts | None], State]
-    """Builds the `State` that invariants query from the values of state variables.
+    state: Callable[[Parts, Parts | None], Queries]
+    """Builds the `Queries` that invariants query from the values of state variables.
 
     After a step, it also takes their values from before that step.
     """
@@ -41,57 +41,57 @@ class Source:
     events: Callable[[Step, Parts, Parts], Iterable[AnyEvent]]
 
     @cached_property
-    def abilities(self) -> Mapping[str, Ability]:
+    def footprints(self) -> Mapping[str, Footprint]:
         """For each rule name, the events that its steps emit, and the data they read and write.
 
         Data counts as read if all steps of the rule read it, and as written if any step writes it.
         An event counts if any step emits it.
         """
-        found: dict[str, Ability] = {}
+        found: dict[str, Footprint] = {}
         for step in self.steps:
-            new = Ability(self.calls(step), self._met(step.reads), self._met(step.writes))
+            new = Footprint(self.calls(step), self._needs(step.reads), self._needs(step.writes))
             old = found.get(step.rule_name, new)
-            found[step.rule_name] = Ability(
+            found[step.rule_name] = Footprint(
                 old.calls | new.calls, old.reads & new.reads, old.writes | new.writes
             )
         return found
 
-    def _met(self, names: Collection[str]) -> frozenset[Need]:
+    def _needs(self, names: Collection[str]) -> frozenset[Need]:
         return frozenset(
             need for need, parts in self.parts.items() if not parts or {*parts} & {*names}
         )
 
 
-def transition(source: Source, step: Step, before: Parts, after: Parts) -> Transition:
+def step_events(source: ModelView, step: Step, before: Parts, after: Parts) -> StepEvents:
     """Return the events of one outcome of a step, with the states before and after it.
 
     Events of a kind that the step's rule does not declare are left out.
     """
-    calls = source.abilities[step.rule_name].calls
+    calls = source.footprints[step.rule_name].calls
     events = source.events(step, before, after) if calls else ()
-    made = Transition(events, source.state(before, None), source.state(after, before))
+    made = StepEvents(events, source.state(before, None), source.state(after, before))
     made.events = [each for each in made.events if each[0] in calls]
     return made
 
 
-class _Last(Remembering[[Source, Step, Parts, Parts], Transition]):
+class _LastTransition(IdentityCached[[ModelView, Step, Parts, Parts], StepEvents]):
     """Caches the latest transition, because all invariants check it one after another."""
 
     _last: tuple[Any, ...] = (None, None, None, None, None)
 
-    def of(self, source: Source, step: Step, before: Parts, after: Parts) -> Transition:
-        """Return the `Transition` of a step's outcome, reusing the last one if it is the same."""
+    def of(self, source: ModelView, step: Step, before: Parts, after: Parts) -> StepEvents:
+        """Return the `StepEvents` of a step's outcome, reusing the last one if it is the same."""
         last = self._last
         if last[0] is not after or last[1] is not before or last[2] is not step:
             last = self._last = after, before, step, self.__wrapped__(source, step, before, after)
         return last[3]  # type: ignore[no-any-return] # hot
 
 
-transition_of = _Last(transition).of
+transition_of = _LastTransition(step_events).of
 
 
-def connected(
-    source: Source, invariant: Judgement, findings: Collection[str] = ()
+def as_search_invariant(
+    source: ModelView, invariant: Judgement, findings: Collection[str] = ()
 ) -> Law | StepLaw | None:
     """Convert an invariant to the `Law` or `StepLaw` object that a search checks.
 
@@ -109,16 +109,16 @@ def connected(
         needs = (*binding.needs, *(recogniser.needs if recogniser and known else ()))
         reads = tuple(dict.fromkeys(part for it in needs for part in source.parts.get(it, ())))
         is_of_each = needs == ("frontends",)
-        ask = partial(_of_states, source, binding.select, reads, is_of_each)
-        return Law(*said, reads, *_questions(binding, known, ask), is_of_each=is_of_each)
-    rules = frozenset(rule for rule, able in source.abilities.items() if _is_for(binding, able))
+        ask = partial(_state_predicate, source, binding.select, reads, is_of_each)
+        return Law(*said, reads, *_search_predicates(binding, known, ask), is_of_each=is_of_each)
+    rules = frozenset(rule for rule, able in source.footprints.items() if _applies(binding, able))
     if not rules:
         return None
-    ask_steps = partial(_of_steps, source, binding.select)
-    return StepLaw(*said, rules, *_questions(binding, known, ask_steps))
+    ask_steps = partial(_step_predicate, source, binding.select)
+    return StepLaw(*said, rules, *_search_predicates(binding, known, ask_steps))
 
 
-def _is_for(binding: Binding, able: Ability) -> bool:
+def _applies(binding: Binding, able: Footprint) -> bool:
     """Return whether an invariant must be checked on the steps of one rule.
 
     `able` says what these steps emit, read and write. Some models keep no batches in their states.
@@ -138,7 +138,7 @@ def _is_for(binding: Binding, able: Ability) -> bool:
             )
 
 
-def _questions(
+def _search_predicates(
     binding: Binding, known: Sequence[str], ask: Callable[[Test, bool], Judgement]
 ) -> tuple[Judgement, Judgement, tuple[tuple[str, Judgement], ...]]:
     """Return the predicates that a search needs for one invariant.
@@ -147,8 +147,8 @@ def _questions(
     whether each finding in `known` occurs.
     """
     invariant, name = binding.invariant, binding.invariant.__name__
-    holds = binding.test(invariant, otherwise=True)
-    is_met = binding.test(premise_of(invariant).is_met, otherwise=False)
+    holds = binding.as_predicate(invariant, otherwise=True)
+    is_met = binding.as_predicate(premise_of(invariant).is_met, otherwise=False)
 
     def passes(subject: Subject) -> bool:
         return holds(subject) or any(each in known for each in findings_in(name, subject))
@@ -163,8 +163,8 @@ def _questions(
     )
 
 
-def _of_states(
-    source: Source,
+def _state_predicate(
+    source: ModelView,
     select: Selection,
     reads: tuple[str, ...],
     is_of_each: bool,
@@ -179,12 +179,12 @@ def _of_states(
 
     def question(*values: Hashable) -> bool:
         shown = state(dict(zip(reads, values)), None)  # noqa: B905 # one value of many frontends
-        return together(map(test, select(Transition((), shown, shown))))
+        return together(map(test, select(StepEvents((), shown, shown))))
 
     return (lambda *fronts: together(map(question, fronts))) if is_of_each else question
 
 
-def _of_steps(source: Source, select: Selection, test: Test, of_all: bool) -> Judgement:
+def _step_predicate(source: ModelView, select: Selection, test: Test, of_all: bool) -> Judgement:
     """Return a step predicate that applies `test` to each item that `select` lists.
 
     With `of_all` every item has to pass, and otherwise at least one.

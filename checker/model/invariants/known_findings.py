@@ -14,7 +14,7 @@ from itertools import combinations
 from typing import NamedTuple
 
 from malachi_model.checker.model.invariants.projection import block_in, listing_in
-from malachi_model.checker.model.invariants.queries import Need, NotShownError, State, place_of
+from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, place_of
 from malachi_model.checker.model.invariants.subjects import Subject, effects_of
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.laws.producing import acknowledged_records_lie_below_the_edge
@@ -46,7 +46,7 @@ def findings_in(invariant: str, subject: Subject) -> tuple[str, ...]:
     recogniser = RECOGNISERS.get(invariant)
     try:
         found = None if recogniser is None else recogniser.find(subject)
-    except NotShownError:
+    except NoValueError:
         return ()
     return (found,) if isinstance(found, str) else found or ()
 
@@ -82,7 +82,7 @@ def _edge_in(view: View, segment_id: SegmentId) -> Offset | None:
 # Acknowledged records
 
 
-def _refused_registration(state: State, segment_id: SegmentId) -> str | None:
+def _explain_refused_log(state: Queries, segment_id: SegmentId) -> str | None:
     """Return the finding that explains why a segment has a log although it was refused, or None.
 
     A recorded run shows that the control plane refused to register the segment. A search infers
@@ -108,7 +108,7 @@ def _refused_registration(state: State, segment_id: SegmentId) -> str | None:
     return "F7" if closed > 1 and edge not in {None, start} else "F6"
 
 
-def _hiding(state: State, segment_id: SegmentId) -> str | None:
+def _explain_hidden(state: Queries, segment_id: SegmentId) -> str | None:
     """Return the finding that explains why consumers cannot see a segment's records, or None."""
     marks = state.marks
     if marks is not None and state.is_listed(segment_id):
@@ -118,10 +118,10 @@ def _hiding(state: State, segment_id: SegmentId) -> str | None:
         return "F46"
     elif marks is not None and segment_id.range_id.topic in marks.made_again:
         return "F40"
-    return _refused_registration(state, segment_id)
+    return _explain_refused_log(state, segment_id)
 
 
-def _hiding_either(state: State, *pair: Acknowledged | Expired) -> set[str]:
+def _explain_either_hidden(state: Queries, *pair: Acknowledged | Expired) -> set[str]:
     """Return the findings that explain why consumers cannot see one of two batches.
 
     The result is empty if both batches are in the same segment.
@@ -130,28 +130,28 @@ def _hiding_either(state: State, *pair: Acknowledged | Expired) -> set[str]:
     is_expired = state.marks is not None and any(isinstance(each, Expired) for each in pair)
     if len(segments) < len(pair) and not is_expired:
         return set()
-    return {found for each in segments if (found := _hiding(state, each)) is not None}
+    return {found for each in segments if (found := _explain_hidden(state, each)) is not None}
 
 
-def _is_hidden(state: State, batch: Acknowledged) -> bool:
+def _is_hidden(state: Queries, batch: Acknowledged) -> bool:
     listing = listing_in(state.plane, batch.segment_id.range_id)
     return not acknowledged_records_lie_below_the_edge(listing, batch)
 
 
-def hidden_batch(it: Subject) -> Found:
+def explain_hidden_batch(it: Subject) -> Found:
     """Return the finding that explains why an acknowledged batch is in no listed segment.
 
     The control plane does not list the batch's segment, or has sealed it before the batch's end.
     """
-    return _hiding(it.after, it.segment_id)
+    return _explain_hidden(it.after, it.segment_id)
 
 
-def other_owner(it: Subject) -> Found:
+def explain_wrong_range(it: Subject) -> Found:
     """Return the finding that explains why a record is in a range that does not own its key."""
     return "F11" if it.after.is_raft else "F10"
 
 
-def missing_from_queue(it: Subject) -> Found:
+def explain_missing_record(it: Subject) -> Found:
     """Return the finding that explains why an acknowledged record is missing from its key's log.
 
     Either the record is outside every listed segment, or it is in a range that does not own its
@@ -159,33 +159,33 @@ def missing_from_queue(it: Subject) -> Found:
     """
     state, batch = it.after, it["batch"]
     if _is_hidden(state, batch):
-        return hidden_batch(it)
+        return explain_hidden_batch(it)
     block = block_in(state.plane, it.range_id)
     if block is None:
         return None
     positions = (state.position(each.key, block.keyspace_size) for each in batch.records)
     is_owned = all(block.key_start <= each < block.key_end for each in positions)
-    return None if is_owned else other_owner(it)
+    return None if is_owned else explain_wrong_range(it)
 
 
-def shared_offsets(it: Subject) -> Found:
+def explain_overlap(it: Subject) -> Found:
     """Return the findings that explain why acknowledged batches share an offset.
 
     Either consumers cannot see one batch of each overlapping pair, or the range reuses the offsets
     of expired records.
     """
     causes = [
-        _hiding_either(it.after, one, other)
+        _explain_either_hidden(it.after, one, other)
         for one, other in combinations(it["batches"], 2)
         if one.first <= other.last and other.first <= one.last
     ]
     if all(causes):
         return tuple(sorted({each for some in causes for each in some}))
-    found = None if it.after.marks is None else used_ids(it)
+    found = None if it.after.marks is None else explain_reused_ids(it)
     return "F15" if found == "F47" else found
 
 
-def used_ids(it: Subject) -> Found:
+def explain_reused_ids(it: Subject) -> Found:
     """Return the finding that explains why a range reuses ids or offsets that have expired."""
     listing = listing_in(it.after.plane, it.range_id)
     again = [each for each, _ in listing if each in it.after.gone]
@@ -197,7 +197,7 @@ def used_ids(it: Subject) -> Found:
 # Seals
 
 
-def own_length(it: Subject) -> Found:
+def explain_second_seal(it: Subject) -> Found:
     """Return the finding that explains a frontend's wrong state after it seals a segment again.
 
     In that state its offset counter is at the end that the first seal recorded, but its view has
@@ -212,7 +212,7 @@ def own_length(it: Subject) -> Found:
     return "F8" if is_own and is_at_edge else None
 
 
-def cut_at_own_length(it: Subject) -> Found:
+def explain_cut_copy(it: Subject) -> Found:
     """Return the finding F39 if a copy was truncated to the end in the coordinator's view.
 
     The copy must also be fenced, and the segment already sealed at the control plane. Otherwise
@@ -223,7 +223,7 @@ def cut_at_own_length(it: Subject) -> Found:
     return "F39" if is_sealed and copy and copy.is_fenced and copy.end == believed else None
 
 
-def cut_to_the_failovers_length(it: Subject) -> Found:
+def explain_short_copies(it: Subject) -> Found:
     """Return the finding F39 if all fenced copies of a segment end below its sealed end.
 
     In F39 a roll fences the primary and a failover both followers. The primary is then truncated to
@@ -235,7 +235,7 @@ def cut_to_the_failovers_length(it: Subject) -> Found:
     return "F39" if is_cut else None
 
 
-def short_leader(it: Subject) -> Found:
+def explain_short_leader(it: Subject) -> Found:
     """Return the finding F30 if some segment was sealed twice, and otherwise None.
 
     F30 explains why a primary's copy ends too early.
@@ -246,11 +246,11 @@ def short_leader(it: Subject) -> Found:
 # Pages
 
 
-def _has_found_nothing(it: Subject) -> bool:
+def _has_empty_read(it: Subject) -> bool:
     return any(each.answer in {Eof(), Records(())} for each in effects_of(it.event, "read"))
 
 
-def _is_unlearned(it: Subject, source: RangeId) -> bool:
+def _is_end_unknown(it: Subject, source: RangeId) -> bool:
     """Return whether a frontend has not yet learned where the range `source` ends.
 
     That is so if its offset counter is below a sealed end that the control plane lists.
@@ -260,31 +260,31 @@ def _is_unlearned(it: Subject, source: RangeId) -> bool:
     return counter < max(edges, default=0)
 
 
-def passed_records(it: Subject) -> Found:
+def explain_skipped_records(it: Subject) -> Found:
     """Return the finding that explains why a page skipped stored records.
 
     Either a store returned nothing, or the frontend had not learned where a range ends.
     """
-    if _has_found_nothing(it):
+    if _has_empty_read(it):
         return "F14"
     passage, marks = it["passage"], it.after.marks
     passed = passage.sources[place_of(passage.asked).source : place_of(passage.page.cursor).source]
-    if marks is None or not any(_is_unlearned(it, each) for each in passed):
+    if marks is None or not any(_is_end_unknown(it, each) for each in passed):
         return None
     if marks.viewed.get(it.event.frontend) not in {"split_range", "merge_ranges"}:
         return "F42"
     return "F41" if it.after.is_raft else "F12"
 
 
-def untold_loss(it: Subject) -> Found:
+def explain_unreported_loss(it: Subject) -> Found:
     """Return the finding that explains why a page skipped expired records without saying so."""
-    if _has_found_nothing(it):
+    if _has_empty_read(it):
         return "F14"
     view = it.event.before.view
     return None if all(listing_in(view, each) for each in it["passage"].sources[:-1]) else "F19"
 
 
-def lost_after_delivery(it: Subject) -> Found:
+def explain_lost_delivery(it: Subject) -> Found:
     """Return the finding that explains why a delivered record is not in the log."""
     state = it.after
     if state.marks is not None and it.range_id.topic in state.marks.made_again:
@@ -297,7 +297,7 @@ def lost_after_delivery(it: Subject) -> Found:
     return None
 
 
-def dropped_commit(it: Subject) -> Found:
+def explain_dropped_commit(it: Subject) -> Found:
     """Return the finding that explains why a frontend's view lacks a confirmed commit.
 
     Either the view marks the topic as migrating, or it lacks the range.
@@ -308,7 +308,7 @@ def dropped_commit(it: Subject) -> Found:
     return "F78" if block_in(view, it.range_id) is None else None
 
 
-def short_page(it: Subject) -> Found:
+def explain_short_page(it: Subject) -> Found:
     """Return the finding F14 if a page ends early because a store has deleted an expired copy."""
     empty = (each for each in effects_of(it.event, "read") if each.answer == Eof())
     return "F14" if any(each.asked[1] in it.before.gone for each in empty) else None
@@ -316,22 +316,22 @@ def short_page(it: Subject) -> Found:
 
 OF_REGISTRATIONS: tuple[tuple[str, ...], tuple[Need, ...]] = ("F6", "F7"), ("control", "copies")
 RECOGNISERS: Mapping[str, Recogniser] = {
-    "acknowledged_records_lie_below_the_edge": Recogniser(hidden_batch, *OF_REGISTRATIONS),
-    "no_two_acknowledged_batches_share_an_offset": Recogniser(shared_offsets, *OF_REGISTRATIONS),
-    "a_recorded_seal_sets_the_counter_to_the_edge": Recogniser(own_length, ("F8",)),
-    "a_cut_copy_ends_at_the_edge": Recogniser(cut_at_own_length, ("F39",)),
-    "a_sealed_length_is_what_closing_answered": Recogniser(cut_to_the_failovers_length, ("F39",)),
-    "an_acknowledged_record_stands_in_the_queue_of_its_key": Recogniser(missing_from_queue),
-    "an_expired_id_is_not_given_again": Recogniser(used_ids),
-    "a_record_lies_in_the_range_that_owns_its_key": Recogniser(other_owner),
-    "a_sealed_segment_is_led_by_a_copy_that_holds_it": Recogniser(short_leader),
-    "a_page_delivers_what_is_stored_between_its_cursors": Recogniser(passed_records),
-    "a_page_with_room_has_read_to_the_known_end": Recogniser(short_page),
-    "a_page_lists_what_it_passed_and_is_no_longer_stored": Recogniser(untold_loss),
-    "a_page_lists_every_loss_that_it_passed": Recogniser(untold_loss),
-    "a_group_resumes_where_it_committed": Recogniser(dropped_commit),
-    "a_consumer_stands_within_the_log": Recogniser(lost_after_delivery),
-    "a_delivered_record_lies_below_the_edge": Recogniser(lost_after_delivery),
-    "a_queue_grows_at_its_back_alone": Recogniser(lost_after_delivery),
+    "acknowledged_records_lie_below_the_edge": Recogniser(explain_hidden_batch, *OF_REGISTRATIONS),
+    "no_two_acknowledged_batches_share_an_offset": Recogniser(explain_overlap, *OF_REGISTRATIONS),
+    "a_recorded_seal_sets_the_counter_to_the_edge": Recogniser(explain_second_seal, ("F8",)),
+    "a_cut_copy_ends_at_the_edge": Recogniser(explain_cut_copy, ("F39",)),
+    "a_sealed_length_is_what_closing_answered": Recogniser(explain_short_copies, ("F39",)),
+    "an_acknowledged_record_stands_in_the_queue_of_its_key": Recogniser(explain_missing_record),
+    "an_expired_id_is_not_given_again": Recogniser(explain_reused_ids),
+    "a_record_lies_in_the_range_that_owns_its_key": Recogniser(explain_wrong_range),
+    "a_sealed_segment_is_led_by_a_copy_that_holds_it": Recogniser(explain_short_leader),
+    "a_page_delivers_what_is_stored_between_its_cursors": Recogniser(explain_skipped_records),
+    "a_page_with_room_has_read_to_the_known_end": Recogniser(explain_short_page),
+    "a_page_lists_what_it_passed_and_is_no_longer_stored": Recogniser(explain_unreported_loss),
+    "a_page_lists_every_loss_that_it_passed": Recogniser(explain_unreported_loss),
+    "a_group_resumes_where_it_committed": Recogniser(explain_dropped_commit),
+    "a_consumer_stands_within_the_log": Recogniser(explain_lost_delivery),
+    "a_delivered_record_lies_below_the_edge": Recogniser(explain_lost_delivery),
+    "a_queue_grows_at_its_back_alone": Recogniser(explain_lost_delivery),
 }
 """For each invariant's name, the `Recogniser` that finds which known findings broke it."""

@@ -30,7 +30,7 @@ Given = ParamSpec("Given")
 Answer = TypeVar("Answer")
 
 
-class Remembering(Generic[Given, Answer]):
+class IdentityCached(Generic[Given, Answer]):
     """Caches a function of immutable values by the identity of its first argument.
 
     Hashing a frontend costs more than most of these functions, and a search passes the same
@@ -45,7 +45,7 @@ class Remembering(Generic[Given, Answer]):
         Each keeps its first argument alive, so that its `id` is not reused.
         """
 
-    def _answer(self, first: object, *rest: Hashable) -> Answer:
+    def _compute(self, first: object, *rest: Hashable) -> Answer:
         key = (id(first), rest) if rest else id(first)
         known = self._known.get(key)
         if known is not None:
@@ -62,26 +62,26 @@ class Remembering(Generic[Given, Answer]):
             """Call the wrapped function, or return its cached result."""
 
     else:
-        __call__ = _answer
+        __call__ = _compute
 
     def cache_clear(self) -> None:
         """Empty the cache of results."""
         self._known.clear()
 
 
-@Remembering
+@IdentityCached
 def topics_in(view: View) -> tuple[TopicName, ...]:
     """Return the topics that a view lists, sorted."""
     return tuple(sorted({topic for shard in view.vnodes.values() for topic in shard.topics}))
 
 
-@Remembering
+@IdentityCached
 def blocks_in(view: View, topic: TopicName) -> Blocks:
     """Return the ranges that a view lists for a topic."""
     return ranges_of(metadata_of(view, topic), topic)
 
 
-@Remembering
+@IdentityCached
 def ranges_in(view: View) -> tuple[RangeId, ...]:
     """Return the ids of all ranges that a view lists."""
     return tuple(each for topic in topics_in(view) for each, _ in blocks_in(view, topic))
@@ -92,13 +92,13 @@ def block_in(view: View, range_id: RangeId) -> Range | None:
     return metadata_of(view, range_id.topic).ranges.get(range_id)
 
 
-@Remembering
+@IdentityCached
 def listing_in(view: View, range_id: RangeId) -> Listing:
     """Return the segments that a view lists for a range."""
     return segments_of(metadata_of(view, range_id.topic), range_id)
 
 
-@Remembering
+@IdentityCached
 def segments_in(view: View, topic: TopicName) -> Listing:
     """Return the segments that a view lists for all ranges of a topic."""
     listed = metadata_of(view, topic).segments.items()
@@ -111,7 +111,7 @@ def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
     return () if block is None else (*block.parents, range_id)
 
 
-@Remembering
+@IdentityCached
 def seen_by(front: Frontend, range_id: RangeId) -> Seen:
     """Return a frontend's state for one range, as the `Seen` value that invariants take."""
     return Seen(
@@ -133,14 +133,14 @@ def _is_about(command: Command, range_id: RangeId) -> bool:
     return segment_id is None or segment_id.range_id == range_id
 
 
-@Remembering
+@IdentityCached
 def copy_of(log: Log) -> Copy:
     """Convert one replica's log to `Copy`, the type that invariants take as an argument."""
     latch = log.latch
     return Copy(log.start, log.records, None if latch is None else (latch.end, latch.byte_size))
 
 
-@Remembering
+@IdentityCached
 def catalog_of(view: View) -> Catalog:
     """Convert a view to a `Catalog`: each vnode's topics, ranges, segments and commits."""
     return Map(

@@ -1,4 +1,4 @@
-"""`State`: the interface through which invariants query one moment of a run.
+"""`Queries`: the interface through which invariants query one moment of a run.
 
 It has two implementations: for a state of a searched scope (`model/mechanisms/state_access.py`),
 and for a moment of a stream of events (`run_state.py`). Each supplies the basic queries; the rest
@@ -71,12 +71,12 @@ ENDLESS = 1 << 4096
 """An integer larger than every offset."""
 
 
-class NotShownError(Exception):
+class NoValueError(Exception):
     """Raised when a run lacks a value that an invariant needs; that check is then skipped."""
 
 
 @dataclass(slots=True)
-class Marks:
+class PastFacts:
     """Facts about a run's past that distinguish one known finding from another."""
 
     refused: set[SegmentId] = field(default_factory=set)
@@ -91,7 +91,7 @@ class Marks:
     """For each frontend, the call that last changed its view."""
 
 
-class State:
+class Queries:
     """One moment of a run, as invariants query it.
 
     A method is called only if the run provides the kind of data that it returns. Methods that list
@@ -104,7 +104,7 @@ class State:
     is_raft: bool
     rules: Rules | None = None
     """The rules with which a search makes read-only calls of frontends; None in a recorded run."""
-    marks: Marks | None = None
+    marks: PastFacts | None = None
     """Facts about the run's past; None in a search, whose states have no history."""
     policies: Mapping[PolicyName, TopicPolicy] = Map()
     gone: Container[SegmentId] = frozenset()
@@ -117,8 +117,8 @@ class State:
         """Return a broker's copy of a segment; by default the primary's."""
         raise NotImplementedError
 
-    def held(self, segment_id: SegmentId) -> Mapping[Broker, Log]:
-        """Return a segment's copies by broker. Raises NotShownError if the run has a single log."""
+    def copies_by_broker(self, segment_id: SegmentId) -> Mapping[Broker, Log]:
+        """Return a segment's copies by broker. Raises NoValueError if the run has a single log."""
         raise NotImplementedError
 
     def copies(self, segment_id: SegmentId) -> Iterable[Copy]:
@@ -145,7 +145,7 @@ class State:
 
     def replicas(self, segment_id: SegmentId) -> Replicas:
         """Return each broker's copy of a segment, as (broker, `Copy`) pairs."""
-        held = self.held(segment_id).items()
+        held = self.copies_by_broker(segment_id).items()
         return tuple([(broker, projection.copy_of(log)) for broker, log in held])
 
     # Subjects
@@ -162,7 +162,7 @@ class State:
         """Return the segments that the control plane lists."""
         return [each for one in self.ranges() for each, _ in listing_in(self.plane, one)]
 
-    def rows(self, range_id: RangeId) -> Iterable[Listing]:
+    def segment_groups(self, range_id: RangeId) -> Iterable[Listing]:
         """Return a range's segments, in groups within which the offsets must have no gaps."""
         return (listing_in(self.plane, range_id),)
 
@@ -187,11 +187,11 @@ class State:
         """
         return self.batches()
 
-    def spans(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
+    def batches_by_range(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
         """Return, for each range, all batches that were ever acknowledged, even expired ones."""
         raise NotImplementedError
 
-    def written(self) -> Iterable[RangeId]:
+    def written_ranges(self) -> Iterable[RangeId]:
         """Return the ranges in which at least one record was ever acknowledged."""
         raise NotImplementedError
 
@@ -203,7 +203,7 @@ class State:
         """Return the offset after a range's last acknowledged record that has expired."""
         raise NotImplementedError
 
-    def queued(self) -> Iterable[tuple[Acknowledged, Queue]]:
+    def batches_with_queues(self) -> Iterable[tuple[Acknowledged, Queue]]:
         """Return each acknowledged batch, with all stored records of its key, oldest first."""
         raise NotImplementedError
 
@@ -248,7 +248,7 @@ class State:
         Expired records count. Records beyond a sealed end or in an unlisted segment do not.
         """
         listing = listing_in(self.plane, range_id)
-        ends = (log.start + size for log, size in self._visible(listing) if size)
+        ends = (log.start + size for log, size in self._visible_logs(listing) if size)
         starts = (segment.start_offset for _, segment in listing)
         return Offset(max([self.expired_end(range_id), *starts, *ends]))
 
@@ -265,7 +265,7 @@ class State:
             )
             stored = [
                 record
-                for log, size in self._visible(listing_in(self.plane, source))
+                for log, size in self._visible_logs(listing_in(self.plane, source))
                 for record in log.records[
                     max(0, offsets.start - log.start) : min(size, max(0, offsets.stop - log.start))
                 ]
@@ -281,17 +281,17 @@ class State:
                     is_known=(record.offset or 0) < counter,
                 )
 
-    def stretch(self, front: Frontend, range_id: RangeId, source: RangeId) -> tuple[Passed, ...]:
+    def records_in(self, front: Frontend, range_id: RangeId, source: RangeId) -> tuple[Passed, ...]:
         """Return the stored records of the range `source`, in the segments that a frontend lists.
 
-        `source` is the range itself or one of its ancestors. Raises NotShownError if a store has
+        `source` is the range itself or one of its ancestors. Raises NoValueError if a store has
         lost one of the segments.
         """
         counter, found = front.offsets.get(source, 0), list[Passed]()
         for segment_id, segment in listing_in(front.view, source):
             log, edge = self.log(segment_id, *segment.replica_set[:1]), edge_of(segment)
             if log is None or not segment.replica_set:
-                raise NotShownError
+                raise NoValueError
             for record in log.records[: None if edge is None else max(0, edge - log.start)]:
                 is_known = (record.offset or 0) < counter
                 is_in_slice = self._is_in_slice(front, range_id, source, record)
@@ -302,7 +302,7 @@ class State:
         """Return whether the control plane lists a segment."""
         return entry_of(listing_in(self.plane, segment_id.range_id), segment_id) is not None
 
-    def _visible(self, listing: Listing) -> Iterator[tuple[Log, int]]:
+    def _visible_logs(self, listing: Listing) -> Iterator[tuple[Log, int]]:
         """Yield each listed segment's log, with the number of its records before the sealed end.
 
         For a segment that is not sealed, all records count.

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from malachi_model.checker.model.calls.event_recorder import AnyEvent
 from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.invariants.projection import blocks_in, listing_in, segments_in
-from malachi_model.checker.model.invariants.queries import Marks, place_of
-from malachi_model.checker.model.invariants.subjects import effects_of, heard_in
+from malachi_model.checker.model.invariants.queries import PastFacts, place_of
+from malachi_model.checker.model.invariants.subjects import commands_in, effects_of
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of
@@ -58,7 +58,7 @@ APPENDS = frozenset({"store_append", "store_force"})
 READS = frozenset({"read_consume", "read", "stream_history"})
 
 
-class Moment(NamedTuple):
+class Instant(NamedTuple):
     """A snapshot of the control plane and the stores between two events."""
 
     plane: View
@@ -79,7 +79,7 @@ class Moment(NamedTuple):
         return self.logs.get(segment_id, longest)
 
 
-class Batch(NamedTuple):
+class AckedBatch(NamedTuple):
     """A batch that a client was told is stored."""
 
     said: Acknowledged
@@ -97,15 +97,15 @@ class Batch(NamedTuple):
 class TopicHistory:
     """What was sent, acknowledged and delivered in one topic since it was created."""
 
-    batches: dict[RangeId, list[Batch]] = field(default_factory=dict)
+    batches: dict[RangeId, list[AckedBatch]] = field(default_factory=dict)
     """The acknowledged batches that have not expired."""
-    expired: dict[RangeId, list[Batch]] = field(default_factory=dict)
+    expired: dict[RangeId, list[AckedBatch]] = field(default_factory=dict)
     expired_edges: dict[RangeId, int] = field(default_factory=dict)
     """For each range, the offset at which its expired segments end.
 
     Records that were never acknowledged count too.
     """
-    by_offset: dict[RangeId, dict[int, list[Batch]]] = field(default_factory=dict)
+    by_offset: dict[RangeId, dict[int, list[AckedBatch]]] = field(default_factory=dict)
     """The live and the expired batches of each range, indexed by every offset that they cover."""
     delivered: dict[RangeId, dict[Delivered, None]] = field(default_factory=dict)
     cursors: dict[RangeId, set[Cursor]] = field(default_factory=dict)
@@ -129,17 +129,17 @@ class TopicHistory:
     No log holds the pair more often than this.
     """
 
-    def all_batches(self) -> list[Batch]:
+    def all_batches(self) -> list[AckedBatch]:
         """Return the batches of all ranges that have not expired."""
         return [each for some in self.batches.values() for each in some]
 
-    def is_overlapping(self, one: Batch) -> bool:
+    def is_overlapping(self, one: AckedBatch) -> bool:
         """Return whether another acknowledged batch shares an offset with a batch."""
         index = self.by_offset[one.said.segment_id.range_id]
         return any(len(index[at]) > 1 for at in range(one.said.first, one.said.last + 1))
 
 
-class Topics(dict[TopicName, TopicHistory]):
+class TopicHistories(dict[TopicName, TopicHistory]):
     """Maps each topic to its history, and creates an empty history on first access."""
 
     def __missing__(self, topic: TopicName) -> TopicHistory:
@@ -148,16 +148,16 @@ class Topics(dict[TopicName, TopicHistory]):
 
 
 @dataclass(slots=True)
-class History:
+class RunLog:
     """The record of a run so far: each topic's history, and the batches under way."""
 
     is_raft: bool
     policies: Mapping[PolicyName, TopicPolicy]
-    topics: Topics = field(default_factory=Topics)
+    topics: TopicHistories = field(default_factory=TopicHistories)
     count: int = 0
     """The number of events so far."""
-    marks: Marks = field(default_factory=Marks)
-    latest: list[Batch] = field(default_factory=list)
+    marks: PastFacts = field(default_factory=PastFacts)
+    latest: list[AckedBatch] = field(default_factory=list)
     """The batches that the last event has acknowledged."""
     read_last: list[Delivered] = field(default_factory=list)
     """The records that the last event has delivered."""
@@ -186,12 +186,12 @@ class History:
     def follow_commands(self, event: AnyEvent, before: View, after: View) -> None:
         """Update the run's history from the commands that an event sent to the control plane.
 
-        This includes the facts by which known findings are recognised (`Marks`).
+        This includes the facts by which known findings are recognised (`PastFacts`).
         """
-        for command, reply in heard_in(event):
+        for command, reply in commands_in(event):
             match command:
                 case CreateTopic(topic) if _is_listed(after, topic) > _is_listed(before, topic):
-                    self._begin(topic)
+                    self._begin_topic(topic)
                 case CommitOffset(group, topic, positions):
                     promised = self.topics[topic].promised
                     for range_id, position in positions.items():
@@ -209,7 +209,7 @@ class History:
             if event.call == "open" or (old is not new and old != new):
                 self.marks.viewed[event.frontend] = event.call
 
-    def _begin(self, topic: TopicName) -> None:
+    def _begin_topic(self, topic: TopicName) -> None:
         """Start a new history for a created topic, forgetting any earlier topic of that name."""
         if topic in self.created:
             self.marks.made_again.add(topic)
@@ -225,7 +225,7 @@ class History:
             new = now.get(segment_id)
             if new is None:
                 self.gone.add(segment_id)
-                self._expire(topic, segment_id)
+                self._expire_segment(topic, segment_id)
                 edges = topic.expired_edges
                 edges[range_id] = max(edges.get(range_id, 0), edge_of(old) or 0)
             elif new.replica_set != old.replica_set and new.state is State.ACTIVE:
@@ -234,7 +234,7 @@ class History:
                 added = {*new.replica_set} - {*old.replica_set}
                 self.spares.setdefault(segment_id, set()).update(added)
 
-    def _expire(self, topic: TopicHistory, segment_id: SegmentId) -> None:
+    def _expire_segment(self, topic: TopicHistory, segment_id: SegmentId) -> None:
         range_id = segment_id.range_id
         batches, delivered = topic.batches.get(range_id, []), topic.delivered.get(range_id, {})
         topic.expired.setdefault(range_id, []).extend(
@@ -246,8 +246,8 @@ class History:
     def follow_records(self, event: AnyEvent, made_up: Collection[int]) -> None:
         """Add the records that an event sends, stores, acknowledges or delivers to the history."""
         self.count += 1
-        self._send(event)
-        self.latest = [*map(self._dated, self._acknowledged_by(event, made_up))]
+        self._note_sent(event)
+        self.latest = [*map(self._with_times, self._acknowledged_by(event, made_up))]
         for one in self.latest:
             range_id = one.said.segment_id.range_id
             topic = self.of(range_id)
@@ -258,14 +258,14 @@ class History:
                 topic.by_offset.setdefault(range_id, {}).setdefault(offset, []).append(one)
         self.read_last = []
         if event.call in READS:
-            self._consume(event)
+            self._note_consumed(event)
 
-    def _dated(self, one: Batch) -> Batch:
+    def _with_times(self, one: AckedBatch) -> AckedBatch:
         first_sent = self.of(one.said.segment_id.range_id).first_sent
         sent_at = min((first_sent.get((it.key, it.value), 0) for it in one.said.records), default=0)
         return one._replace(sent_at=sent_at, acknowledged_at=self.count)
 
-    def _send(self, event: AnyEvent) -> None:
+    def _note_sent(self, event: AnyEvent) -> None:
         args, reply = event.args, event.reply
         if event.call in {"produce", "produce_plan"}:
             topic = args["topic"]
@@ -285,7 +285,7 @@ class History:
                 self.topics[topic].sent[each.key, each.value] += 1
                 self.topics[topic].first_sent.setdefault((each.key, each.value), self.count)
 
-    def _acknowledged_by(self, event: AnyEvent, made_up: Collection[int]) -> Iterator[Batch]:
+    def _acknowledged_by(self, event: AnyEvent, made_up: Collection[int]) -> Iterator[AckedBatch]:
         """Yield the batches that a call acknowledges to a client.
 
         A failed `produce` yields none, since it does not say which of its batches are stored. For
@@ -295,8 +295,8 @@ class History:
         if isinstance(event, Event) and isinstance(event.reply, Produced):
             for at, (kind, (sent, *_), answer) in enumerate(event.effects):
                 if kind == "replicate" and isinstance(answer, Appended):
-                    yield Batch(
-                        _placed(sent.segment_id, answer.last, sent.records), at not in made_up
+                    yield AckedBatch(
+                        _as_acked(sent.segment_id, answer.last, sent.records), at not in made_up
                     )
         elif event.call == "adopt_offsets":
             segment_id, last = event.args["segment"], event.args["last"]
@@ -305,11 +305,11 @@ class History:
                 self.planned.get(segment_id),
             )
             if landed is not None:
-                yield Batch(_placed(segment_id, last, landed), is_stored=True)
+                yield AckedBatch(_as_acked(segment_id, last, landed), is_stored=True)
             elif planned:
-                yield Batch(_placed(segment_id, last, planned.pop(0)), is_stored=False)
+                yield AckedBatch(_as_acked(segment_id, last, planned.pop(0)), is_stored=False)
 
-    def _consume(self, event: AnyEvent) -> None:
+    def _note_consumed(self, event: AnyEvent) -> None:
         for _, (_, segment_id, *_), answer in effects_of(event, "read"):
             if isinstance(answer, Records):
                 found = [Delivered(segment_id, each) for each in answer.records]
@@ -331,7 +331,7 @@ def _is_listed(view: View, topic: TopicName) -> bool:
     return topic in metadata_of(view, topic).topics
 
 
-def _placed(segment_id: SegmentId, last: Offset, records: tuple[Record, ...]) -> Acknowledged:
+def _as_acked(segment_id: SegmentId, last: Offset, records: tuple[Record, ...]) -> Acknowledged:
     first = Offset(last - len(records) + 1)
     placed = tuple(replace(one, offset=Offset(at)) for at, one in enumerate(records, first))
     return Acknowledged(segment_id, first, last, placed)
@@ -352,14 +352,14 @@ def record_at(log: Log | None, offset: int) -> Record | None:
     return log.records[offset - log.start]
 
 
-class Queues:
+class KeyQueues:
     """The records of each key of a topic at one moment, oldest first. Such a list is a queue.
 
     Each record's value is replaced by a unique id. The invariants identify a record by its value,
     but the clients of a run may send a value twice.
     """
 
-    def __init__(self, now: Moment, topic: TopicName) -> None:
+    def __init__(self, now: Instant, topic: TopicName) -> None:
         self.now, self.topic = now, topic
         self.ids: dict[Place, bytes] = {}
         """The id of each record that the queues include. Fill this before the first query."""
@@ -397,16 +397,21 @@ class Queues:
         return self._queues[owners]
 
 
-def queued(
-    now: Moment, name: TopicName, topic: TopicHistory, batches: Iterable[Batch], *, is_whole: bool
+def acknowledged_in_queues(
+    now: Instant,
+    name: TopicName,
+    topic: TopicHistory,
+    batches: Iterable[AckedBatch],
+    *,
+    is_whole: bool,
 ) -> Iterator[tuple[Acknowledged, Queue]]:
     """Yield each acknowledged record of `batches`, with its occurrences in the logs.
 
-    Values are replaced by unique ids. If `is_whole` is False, only the offsets of `batches` are
+    Values are replaced by unique ids. If `is_integer` is False, only the offsets of `batches` are
     read. If it is True, all stored records are read, to find duplicates. A record that was stored
     more often than it was sent then gets the id of the acknowledged original.
     """
-    queues, first, found = Queues(now, name), dict[Content, bytes](), list[Acknowledged]()
+    queues, first, found = KeyQueues(now, name), dict[Content, bytes](), list[Acknowledged]()
     for number, (said, is_stored, *_) in enumerate(batches):
         for record in said.records if is_stored else ():
             place, own = (said.segment_id, record.offset or Offset(0)), f"{number}.{record.offset}"
@@ -434,7 +439,7 @@ def queued(
 
 
 def queues_around(
-    before: Moment, after: Moment, name: TopicName, topic: TopicHistory
+    before: Instant, after: Instant, name: TopicName, topic: TopicHistory
 ) -> Iterator[tuple[Queue, Queue]]:
     """Yield two lists for each key: its records before a step and after it, oldest first.
 
@@ -444,7 +449,7 @@ def queues_around(
     heard = [(it.said.segment_id, each) for it in topic.all_batches() for each in it.said.records]
     heard += [(it.segment_id, it.record) for some in topic.delivered.values() for it in some]
     known = {(segment_id, record.offset, record.value) for segment_id, record in heard}
-    old, new, ids = Queues(before, name), Queues(after, name), dict[object, bytes]()
+    old, new, ids = KeyQueues(before, name), KeyQueues(after, name), dict[object, bytes]()
     for place, record in old.places():
         ids[*place, record.value] = str(len(ids)).encode()
         if (*place, record.value) in known:

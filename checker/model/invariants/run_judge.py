@@ -24,11 +24,11 @@ from malachi_model.checker.model.invariants.bindings import (
 )
 from malachi_model.checker.model.invariants.known_findings import findings_in
 from malachi_model.checker.model.invariants.queries import Need
-from malachi_model.checker.model.invariants.run_history import History, Moment
+from malachi_model.checker.model.invariants.run_history import Instant, RunLog
 from malachi_model.checker.model.invariants.run_state import RunState
-from malachi_model.checker.model.invariants.subjects import Transition
+from malachi_model.checker.model.invariants.subjects import StepEvents
 from malachi_model.checker.model.promises import harm
-from malachi_model.checker.model.promises.answering import UNANSWERED, Answers
+from malachi_model.checker.model.promises.answering import UNANSWERED, ClientAnswers
 from malachi_model.spec.maps import Map
 from malachi_model.spec.premises import Judgement, is_tempting
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy
@@ -69,7 +69,7 @@ Violations of invariants with such a parameter are reported first.
 """
 
 
-class Violation(NamedTuple):
+class RunViolation(NamedTuple):
     """An invariant that an event breaks."""
 
     invariant: Judgement
@@ -90,7 +90,7 @@ def why_not_judged(name: str) -> str | None:
 
 
 @cache
-def _plan(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], ...]:
+def _run_invariants(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], ...]:
     """Return the invariants to check on a run, each with its predicate.
 
     Those about what clients were told come first. `tempting` names further invariants to check,
@@ -104,12 +104,12 @@ def _plan(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], .
         for each in bindings_of(invariant)
         if each.judges != "question"
     ]
-    chosen.sort(key=_rank)
-    return tuple((each, each.test(each.invariant, otherwise=True)) for each in chosen)
+    chosen.sort(key=_check_order)
+    return tuple((each, each.as_predicate(each.invariant, otherwise=True)) for each in chosen)
 
 
 @cache
-def _asked(
+def _invariants_due(
     mode: Mode, tempting: frozenset[str], news: tuple[Need, ...], *kinds: str
 ) -> tuple[tuple[Binding, Test], ...]:
     """Return the invariants that have to be checked after one step, each with its predicate.
@@ -119,12 +119,12 @@ def _asked(
     """
     return tuple(
         (each, holds)
-        for each, holds in _plan(mode, tempting)
+        for each, holds in _run_invariants(mode, tempting)
         if not (each.calls.isdisjoint(kinds) if each.calls else {*news}.isdisjoint(each.needs))
     )
 
 
-def _rank(binding: Binding) -> tuple[bool, bool, int]:
+def _check_order(binding: Binding) -> tuple[bool, bool, int]:
     told = (TOLD.index(key) for key in binding.keys if key in TOLD)
     return binding.judges == "event", "replicas" in binding.needs, max(told, default=len(TOLD))
 
@@ -146,21 +146,21 @@ class RunJudge:
         `judges_harm` is False, the invariants of harm are skipped, because the caller's observer
         checks them with more information.
         """
-        self.history = History(mode == "raft", policies)
-        self._answers = Answers(self.history) if judges_harm else None
+        self.history = RunLog(mode == "raft", policies)
+        self._answers = ClientAnswers(self.history) if judges_harm else None
         self.broken: set[Judgement] = set()
-        self._asked = partial(_asked, mode, frozenset(tempting))
+        self._asked = partial(_invariants_due, mode, frozenset(tempting))
 
     def take(
         self,
         event: AnyEvent,
-        before: Moment,
-        after: Moment,
+        before: Instant,
+        after: Instant,
         also: Iterable[AnyEvent] = (),
         made_up: Collection[int] = (),
         *,
         is_opaque: bool = False,
-    ) -> list[Violation]:
+    ) -> list[RunViolation]:
         """Check one event, and return the invariants that it breaks for the first time.
 
         `also` has further events of stores or coordinators in the same step, such as the end of a
@@ -177,17 +177,17 @@ class RunJudge:
         is_judged = not is_opaque and (not made_up or event.call == "read_consume")
         events = [event, *also] if is_judged else [*also]
         earlier = RunState(self.history, before, event, before, is_made_up=bool(made_up))
-        step, found = Transition(events, earlier, state), list[Violation]()
-        for binding, holds in self._asked(state.news, *[kind for kind, _ in step.events]):
+        step, found = StepEvents(events, earlier, state), list[RunViolation]()
+        for binding, holds in self._asked(state.changed_kinds, *[kind for kind, _ in step.events]):
             for subject in step[binding.select]:
                 if not holds(subject) and binding.invariant not in self.broken:
                     self.broken.add(binding.invariant)
                     name = binding.invariant.__name__
-                    found.append(Violation(binding.invariant, findings_in(name, subject)))
+                    found.append(RunViolation(binding.invariant, findings_in(name, subject)))
         harmed = () if self._answers is None else harm.broken_by(self._answers.of(earlier, state))
         findings = next((each.findings for each in found if each.findings), ())
         for name in filter(harmed.__contains__, harm.INVARIANTS if harmed else ()):
             if harm.INVARIANTS[name] not in self.broken:
                 self.broken.add(harm.INVARIANTS[name])
-                found.append(Violation(harm.INVARIANTS[name], findings))
+                found.append(RunViolation(harm.INVARIANTS[name], findings))
         return found

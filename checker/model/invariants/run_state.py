@@ -1,5 +1,5 @@
-"""`RunState`: the `State` that invariants see after each event of a recorded run."""
-# ruff: noqa: D102 # `State` describes the methods that `RunState` overrides
+"""`RunState`: the `Queries` that invariants see after each event of a recorded run."""
+# ruff: noqa: D102 # `Queries` describes the methods that `RunState` overrides
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
@@ -13,16 +13,16 @@ from malachi_model.checker.model.invariants.projection import (
     listing_in,
     topics_in,
 )
-from malachi_model.checker.model.invariants.queries import Need, NotShownError, State, place_of
+from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, place_of
 from malachi_model.checker.model.invariants.run_history import (
-    History,
-    Moment,
-    queued,
+    Instant,
+    RunLog,
+    acknowledged_in_queues,
     queues_around,
     record_at,
     shared,
 )
-from malachi_model.checker.model.invariants.subjects import heard_in
+from malachi_model.checker.model.invariants.subjects import commands_in
 from malachi_model.checker.model.invariants.table import REMOVING
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
@@ -46,14 +46,14 @@ from malachi_model.spec.vocabulary import (
 ACTIVE = vocabulary.State.ACTIVE
 
 
-class RunState(State):
+class RunState(Queries):
     """The state after one event of a run, as invariants query it.
 
     Its methods list only the ranges, segments and batches that the event may have affected.
     """
 
     def __init__(
-        self, history: History, now: Moment, event: AnyEvent, before: Moment, *, is_made_up: bool
+        self, history: RunLog, now: Instant, event: AnyEvent, before: Instant, *, is_made_up: bool
     ) -> None:
         self.now, self.event, self.before, self.history = now, event, before, history
         self.plane, self.is_raft, self.policies = now.plane, history.is_raft, history.policies
@@ -71,7 +71,7 @@ class RunState(State):
         """The topics that have stored some (key, value) pair more often than it was sent."""
 
     @property
-    def news(self) -> tuple[Need, ...]:
+    def changed_kinds(self) -> tuple[Need, ...]:
         """The kinds of data that the event changed, such as `copies` or `batches`.
 
         A state invariant that reads none of them need not be checked again.
@@ -94,10 +94,10 @@ class RunState(State):
             moves = DeleteTopic | ExtractTopic | InsertTopic
             self.replaced = (
                 (*topics_in(old), *topics_in(new))
-                if any(isinstance(it, moves) for it, _ in heard_in(self.event))
+                if any(isinstance(it, moves) for it, _ in commands_in(self.event))
                 else ()
             )
-            self.relisted = [*self._relisted()]
+            self.relisted = [*self._changed_ranges()]
             for range_id in self.relisted:
                 history.follow_listing(range_id, old, new)
                 if block_in(old, range_id) is None and history.of(range_id).batches.get(range_id):
@@ -106,23 +106,23 @@ class RunState(State):
         if self.before is self.now:
             return
         touched = (
-            *_differing(self.before.logs, self.now.logs),
-            *_differing(self.before.copies, self.now.copies),
+            *_changed_keys(self.before.logs, self.now.logs),
+            *_changed_keys(self.before.copies, self.now.copies),
         )
         self.touched = sorted({*touched})
-        for segment_id in {*touched, *self._relisted_segments(old), *self._relisted_segments(new)}:
+        for segment_id in {*touched, *self._changed_segments(old), *self._changed_segments(new)}:
             self._follow_records(segment_id)
 
-    def _relisted(self) -> Iterator[RangeId]:
+    def _changed_ranges(self) -> Iterator[RangeId]:
         old, new = self.before.plane, self.plane
         for topic in topics_in(new):
             was, now = metadata_of(old, topic), metadata_of(new, topic)
             if was.segments is not now.segments or was.ranges is not now.ranges:
-                changed = {each.range_id for each in _differing(was.segments, now.segments)}
-                changed.update(_differing(was.ranges, now.ranges))
+                changed = {each.range_id for each in _changed_keys(was.segments, now.segments)}
+                changed.update(_changed_keys(was.ranges, now.ranges))
                 yield from (each for each, _ in blocks_in(new, topic) if each in changed)
 
-    def _relisted_segments(self, view: View) -> Iterator[SegmentId]:
+    def _changed_segments(self, view: View) -> Iterator[SegmentId]:
         for range_id in self.relisted:
             old, new = (
                 metadata_of(it, range_id.topic).segments for it in (self.before.plane, self.plane)
@@ -143,24 +143,24 @@ class RunState(State):
             topic.stored[each.key, each.value] += 1
             if topic.stored[each.key, each.value] > topic.sent[each.key, each.value]:
                 self.doubled.add(range_id.topic)
-        old, new = _readable(self.before, segment_id), _readable(self.now, segment_id)
+        old, new = _visible_records(self.before, segment_id), _visible_records(self.now, segment_id)
         if old != new and (block := block_in(self.plane, range_id)) is not None:
             listing = listing_in(self.plane, range_id)
             is_back = bool(listing) and listing[-1][0] == segment_id and block.state is ACTIVE
             if not is_back or new[: len(old)] != old:
                 self.shaken.setdefault(range_id.topic, range_id)
 
-    def _is_there(self, topic: TopicName) -> bool:
+    def _has_topic(self, topic: TopicName) -> bool:
         return topic in metadata_of(self.plane, topic).topics
 
-    # The methods of `State`
+    # The methods of `Queries`
 
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
         return self.now.log(segment_id, broker)
 
-    def held(self, segment_id: SegmentId) -> Mapping[Broker, Log]:
+    def copies_by_broker(self, segment_id: SegmentId) -> Mapping[Broker, Log]:
         if segment_id not in self.now.copies:
-            raise NotShownError
+            raise NoValueError
         return self.now.copies[segment_id]
 
     def copies(self, segment_id: SegmentId) -> Iterable[Copy]:
@@ -172,8 +172,8 @@ class RunState(State):
         segment = metadata_of(self.plane, segment_id.range_id.topic).segments.get(segment_id)
         is_alone = segment is not None and len(segment.replica_set) == 1
         if segment_id not in self.now.copies and log is not None and is_alone:
-            return [_as_closed(log)]
-        return [*map(_as_closed, self.held(segment_id).values())]
+            return [_as_fenced_copy(log)]
+        return [*map(_as_fenced_copy, self.copies_by_broker(segment_id).values())]
 
     def changed_logs(self) -> Iterator[tuple[Log, Log]]:
         for each in () if self.event.call in REMOVING else self.touched:
@@ -188,7 +188,7 @@ class RunState(State):
     def topics(self) -> Iterable[TopicName]:
         if self.plane is self.before.plane:
             return ()
-        vanished = (each for each in topics_in(self.before.plane) if not self._is_there(each))
+        vanished = (each for each in topics_in(self.before.plane) if not self._has_topic(each))
         return dict.fromkeys((*(each.topic for each in self.relisted), *vanished))
 
     def ranges(self) -> Iterable[RangeId]:
@@ -199,9 +199,9 @@ class RunState(State):
 
     @cached_property
     def _segments(self) -> list[SegmentId]:
-        return sorted({*self._relisted_segments(self.plane), *filter(self.is_listed, self.touched)})
+        return sorted({*self._changed_segments(self.plane), *filter(self.is_listed, self.touched)})
 
-    def rows(self, range_id: RangeId) -> Iterable[Listing]:
+    def segment_groups(self, range_id: RangeId) -> Iterable[Listing]:
         """Return a range's listed segments, in groups with consecutive segment numbers.
 
         A new group begins where a segment is missing, because it was removed or never registered.
@@ -224,7 +224,7 @@ class RunState(State):
             if it.said.segment_id in changed or not self.is_listed(it.said.segment_id)
         ]
         return found + [
-            it.said for it in history.latest if self._is_there(it.said.segment_id.range_id.topic)
+            it.said for it in history.latest if self._has_topic(it.said.segment_id.range_id.topic)
         ]
 
     def stored_batches(self) -> Iterable[Acknowledged]:
@@ -245,12 +245,12 @@ class RunState(State):
         """Return whether the control plane listed a segment before the event."""
         return segment_id in metadata_of(self.before.plane, segment_id.range_id.topic).segments
 
-    def spans(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
+    def batches_by_range(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
         found: dict[RangeId, tuple[Acknowledged | Expired, ...]] = {}
         for one in self.history.latest:
             range_id = one.said.segment_id.range_id
             topic = self.history.of(range_id)
-            if topic.is_overlapping(one) and self._is_there(range_id.topic):
+            if topic.is_overlapping(one) and self._has_topic(range_id.topic):
                 expired = (Expired(it.first, it.last) for it, *_ in topic.expired.get(range_id, ()))
                 found[range_id] = (*(each.said for each in topic.batches[range_id]), *expired)
         return found
@@ -271,10 +271,10 @@ class RunState(State):
         expired = self.history.of(range_id).expired_edges.get(range_id, 0)
         return Offset(max(super().end(range_id), expired))
 
-    def queued(self) -> Iterator[tuple[Acknowledged, Queue]]:
+    def batches_with_queues(self) -> Iterator[tuple[Acknowledged, Queue]]:
         latest = self.history.latest
         acknowledged = (each.said.segment_id.range_id.topic for each in latest)
-        for name in filter(self._is_there, sorted({*self.shaken, *self.doubled, *acknowledged})):
+        for name in filter(self._has_topic, sorted({*self.shaken, *self.doubled, *acknowledged})):
             topic = self.history.topics[name]
             is_whole = (
                 name in self.shaken
@@ -288,7 +288,7 @@ class RunState(State):
                 )
             )
             batches = topic.all_batches() if is_whole else latest
-            yield from queued(self.now, name, topic, batches, is_whole=is_whole)
+            yield from acknowledged_in_queues(self.now, name, topic, batches, is_whole=is_whole)
 
     def changed_queues(self) -> Iterator[tuple[RangeId, Queue, Queue]]:
         for name, range_id in sorted(self.shaken.items()):
@@ -336,13 +336,13 @@ class RunState(State):
         """
         counter = front.offsets.get(range_id)
         if self.is_made_up or counter is None:
-            raise NotShownError
+            raise NoValueError
         heads = (each for each, it in listing_in(front.view, range_id) if edge_of(it) is None)
         logs = (self.log(each) for each in heads if self.history.planned.get(each))
         return min(counter, self.end(range_id), *(each.end for each in logs if each is not None))
 
 
-def _differing(old: Mapping[Any, object], new: Mapping[Any, object]) -> list[Any]:
+def _changed_keys(old: Mapping[Any, object], new: Mapping[Any, object]) -> list[Any]:
     """Return the keys whose values in the two maps are not the same object."""
     if old is new:
         return []
@@ -350,7 +350,7 @@ def _differing(old: Mapping[Any, object], new: Mapping[Any, object]) -> list[Any
     return found + [key for key in old if key not in new]
 
 
-def _readable(now: Moment, segment_id: SegmentId) -> tuple[Record, ...]:
+def _visible_records(now: Instant, segment_id: SegmentId) -> tuple[Record, ...]:
     """Return the primary's records below a segment's sealed end; empty if it is not listed."""
     segment = metadata_of(now.plane, segment_id.range_id.topic).segments.get(segment_id)
     log = None if segment is None else now.log(segment_id)
@@ -360,7 +360,7 @@ def _readable(now: Moment, segment_id: SegmentId) -> tuple[Record, ...]:
     return log.records if edge is None else log.records[: max(0, edge - log.start)]
 
 
-def _as_closed(log: Log) -> Copy:
+def _as_fenced_copy(log: Log) -> Copy:
     """Convert a log to a fenced `Copy`: as it was at its fence, or as if it were fenced now."""
     if log.latch is None:
         return Copy(log.start, log.records, (log.end, ByteSize(0)))

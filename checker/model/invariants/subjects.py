@@ -10,7 +10,7 @@ from itertools import combinations
 from typing import Any, ClassVar
 
 from malachi_model.checker.model.calls.event_recorder import AnyEvent
-from malachi_model.checker.model.calls.events import Effected, Event
+from malachi_model.checker.model.calls.events import EffectDone, Event
 from malachi_model.checker.model.calls.rules import NOW, WINDOW
 from malachi_model.checker.model.invariants import projection
 from malachi_model.checker.model.invariants.projection import (
@@ -19,7 +19,7 @@ from malachi_model.checker.model.invariants.projection import (
     ranges_in,
     sources_of,
 )
-from malachi_model.checker.model.invariants.queries import ENDLESS, NotShownError, State
+from malachi_model.checker.model.invariants.queries import ENDLESS, NoValueError, Queries
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import metadata_of
@@ -68,7 +68,7 @@ class Subject(dict[str, Any]):
 
     def __init__(
         self,
-        step: "Transition",
+        step: "StepEvents",
         event: Any = None,  # noqa: ANN401 # of any call
         range_id: Any = None,  # noqa: ANN401 # None only where no parameter needs it
         segment_id: Any = None,  # noqa: ANN401 # the same
@@ -86,10 +86,10 @@ class Subject(dict[str, Any]):
         return self
 
 
-Selection = Callable[["Transition"], Sequence[Subject]]
+Selection = Callable[["StepEvents"], Sequence[Subject]]
 
 
-class Transition(dict[Selection, Sequence[Subject]]):
+class StepEvents(dict[Selection, Sequence[Subject]]):
     """A step's events, with the states before and after it.
 
     It also caches the lists of items, such as ranges or batches, on which invariants are checked in
@@ -98,7 +98,7 @@ class Transition(dict[Selection, Sequence[Subject]]):
 
     __slots__ = ("after", "before", "events")
 
-    def __init__(self, events: Iterable[AnyEvent], before: State, after: State) -> None:
+    def __init__(self, events: Iterable[AnyEvent], before: Queries, after: Queries) -> None:
         self.events = [(kind_of(each), each) for each in events]
         self.before, self.after = before, after
 
@@ -110,12 +110,12 @@ class Transition(dict[Selection, Sequence[Subject]]):
 # Events
 
 
-def effects_of(event: AnyEvent, kind: str) -> list[Effected]:
+def effects_of(event: AnyEvent, kind: str) -> list[EffectDone]:
     """Return an event's side effects of one kind, such as its commands or its reads."""
     return [each for each in getattr(event, "effects", ()) if each.kind == kind]
 
 
-def heard_in(event: AnyEvent) -> tuple[tuple[Command, CommandReply], ...]:
+def commands_in(event: AnyEvent) -> tuple[tuple[Command, CommandReply], ...]:
     """Return the commands that an event sent, each with its reply."""
     if event.call == "authority_command":
         return ((event.args["command"], event.reply),)
@@ -138,12 +138,12 @@ def kind_of(event: AnyEvent) -> str:
     return event.call
 
 
-def once(step: Transition, event: AnyEvent) -> Iterable[Subject]:
+def once(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
     """Return the event as the only item to check, for invariants that concern no one range."""
     return (Subject(step, event),)
 
 
-def each_named(step: Transition, event: AnyEvent) -> Iterable[Subject]:
+def each_named(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
     """Return the segments or ranges that an event names, as items for an invariant to check.
 
     If the event names none, return every range in its frontend's view.
@@ -172,25 +172,25 @@ def each_named(step: Transition, event: AnyEvent) -> Iterable[Subject]:
     return [Subject(step, event, each.range_id, each) for each in segments]
 
 
-def each_range_of_frontend(step: Transition, event: Any) -> Iterable[Subject]:  # noqa: ANN401
+def each_range_of_frontend(step: StepEvents, event: Any) -> Iterable[Subject]:  # noqa: ANN401
     """Return each range in the frontend's view before or after the event, as an item to check."""
     ranges = dict.fromkeys((*ranges_in(event.before.view), *ranges_in(event.after.view)))
     return [Subject(step, event, each) for each in ranges]
 
 
-def each_listed_range(step: Transition, event: AnyEvent) -> Iterable[Subject]:
+def each_listed_range(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
     """Return each range that the control plane lists after the step, as an item to check."""
     return [Subject(step, event, each) for each in ranges_in(step.after.plane)]
 
 
-def each_placement(step: Transition, event: AnyEvent) -> Iterator[Subject]:
+def each_placement(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
     """Yield the replica set of each segment that a call registered, as an item to check."""
-    for command, reply in heard_in(event):
+    for command, reply in commands_in(event):
         if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
             yield Subject(step, event).given({"replica_set": command.replica_set})
 
 
-def each_removed_copy(step: Transition, event: AnyEvent) -> Iterator[Subject]:
+def each_removed_copy(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
     """Yield each broker that removes its copy of a segment, as an item to check."""
     segment_id, before = event.args["segment"], step.before
     brokers = [event.args["broker"]] if "broker" in event.args else []
@@ -201,7 +201,7 @@ def each_removed_copy(step: Transition, event: AnyEvent) -> Iterator[Subject]:
         yield Subject(step, event, segment_id.range_id, segment_id).given({"broker": broker})
 
 
-def each_promise(step: Transition, event: AnyEvent) -> Iterator[Subject]:
+def each_commit(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
     """Yield each commit that a frontend has confirmed to a group, as an item to check.
 
     Each item has the confirmed position, and the position at which the group would now resume.
@@ -217,69 +217,69 @@ def each_promise(step: Transition, event: AnyEvent) -> Iterator[Subject]:
 # States
 
 
-def each_range(step: Transition) -> Iterable[Subject]:
+def each_range(step: StepEvents) -> Iterable[Subject]:
     """Return each range that the control plane lists, as an item for an invariant to check."""
     return [Subject(step, None, each) for each in step.after.ranges()]
 
 
-def each_row(step: Transition) -> Iterator[Subject]:
+def each_segment_group(step: StepEvents) -> Iterator[Subject]:
     """Yield each sequence of consecutive segments in a range, as an item to check."""
     for range_id in step.after.ranges():
-        for row in step.after.rows(range_id):
+        for row in step.after.segment_groups(range_id):
             yield Subject(step, None, range_id).given({"listing": row})
 
 
-def _is_open(state: State, topic: TopicName) -> bool:
+def _is_topic_active(state: Queries, topic: TopicName) -> bool:
     listed = metadata_of(state.plane, topic).topics.get(topic)
     return listed is not None and listed.state is vocabulary.State.ACTIVE
 
 
-def each_block(step: Transition) -> Iterable[Subject]:
+def each_writable_range(step: StepEvents) -> Iterable[Subject]:
     """Return each range of the topics that accept records, as an item to check."""
-    return [each for each in each_range(step) if _is_open(step.after, each.range_id.topic)]
+    return [each for each in each_range(step) if _is_topic_active(step.after, each.range_id.topic)]
 
 
-def each_topic(step: Transition) -> Iterator[Subject]:
+def each_topic(step: StepEvents) -> Iterator[Subject]:
     """Yield each topic that accepts records, with its ranges, as an item to check."""
     for topic in step.after.topics():
-        if _is_open(step.after, topic):
+        if _is_topic_active(step.after, topic):
             yield Subject(step).given({"blocks": blocks_in(step.after.plane, topic)})
 
 
-def each_segment(step: Transition) -> Iterable[Subject]:
+def each_segment(step: StepEvents) -> Iterable[Subject]:
     """Return each segment that the control plane lists, as an item for an invariant to check."""
     return [Subject(step, None, each.range_id, each) for each in step.after.segments()]
 
 
-def each_spare(step: Transition) -> Iterator[Subject]:
+def each_spare(step: StepEvents) -> Iterator[Subject]:
     """Yield each replica that was added to a segment after its seal, as an item to check."""
     for each in step.after.segments():
         for broker in step.after.spares(each):
             yield Subject(step, None, each.range_id, each).given({"broker": broker})
 
 
-def _of_batch(step: Transition, batch: Acknowledged) -> Subject:
+def _batch_subject(step: StepEvents, batch: Acknowledged) -> Subject:
     subject = Subject(step, None, batch.segment_id.range_id, batch.segment_id)
     subject["batch"] = batch
     return subject
 
 
-def each_batch(step: Transition) -> Iterable[Subject]:
+def each_batch(step: StepEvents) -> Iterable[Subject]:
     """Return each acknowledged batch that has not expired, as an item to check."""
-    return [_of_batch(step, each) for each in step.after.batches()]
+    return [_batch_subject(step, each) for each in step.after.batches()]
 
 
-def each_stored_batch(step: Transition) -> Iterable[Subject]:
+def each_stored_batch(step: StepEvents) -> Iterable[Subject]:
     """Return each acknowledged, unexpired batch that a store received, as an item to check."""
-    return [_of_batch(step, each) for each in step.after.stored_batches()]
+    return [_batch_subject(step, each) for each in step.after.stored_batches()]
 
 
-def each_listed_batch(step: Transition) -> Iterable[Subject]:
+def each_listed_batch(step: StepEvents) -> Iterable[Subject]:
     """Return each stored batch whose segment is listed and has replicas, as an item to check."""
     return [it for it in each_stored_batch(step) if it["segment"] and it["segment"].replica_set]
 
 
-def each_key(step: Transition) -> Iterator[Subject]:
+def each_key(step: StepEvents) -> Iterator[Subject]:
     """Yield each acknowledged record, with its key's keyspace position, as an item to check."""
     after = step.after
     for batch in after.batches():
@@ -287,43 +287,43 @@ def each_key(step: Transition) -> Iterator[Subject]:
         listed = metadata_of(after.plane, topic).topics.get(topic)
         for record in batch.records if listed is not None else ():
             position = after.position(record.key, listed.keyspace_size)  # type: ignore[union-attr]
-            yield _of_batch(step, batch).given({"position": position})
+            yield _batch_subject(step, batch).given({"position": position})
 
 
-def each_queued(step: Transition) -> Iterator[Subject]:
+def each_batch_with_queue(step: StepEvents) -> Iterator[Subject]:
     """Yield each acknowledged batch, with all records of its key in order, as an item to check."""
-    for batch, queue in step.after.queued():
-        yield _of_batch(step, batch).given({"standing": queue})
+    for batch, queue in step.after.batches_with_queues():
+        yield _batch_subject(step, batch).given({"standing": queue})
 
 
-def each_span(step: Transition) -> Iterator[Subject]:
+def each_range_with_batches(step: StepEvents) -> Iterator[Subject]:
     """Yield each range, with all batches ever acknowledged in it, as an item to check."""
-    for range_id, batches in step.after.spans().items():
+    for range_id, batches in step.after.batches_by_range().items():
         yield Subject(step, None, range_id).given({"batches": batches})
 
 
-def each_pair(step: Transition) -> Iterator[Subject]:
+def each_batch_pair(step: StepEvents) -> Iterator[Subject]:
     """Yield each pair of acknowledged batches in the same range, as an item to check."""
-    for range_id, batches in step.after.spans().items():
+    for range_id, batches in step.after.batches_by_range().items():
         for one, other in combinations([it for it in batches if isinstance(it, Acknowledged)], 2):
             yield Subject(step, None, range_id).given({"one": one, "other": other})
 
 
-def each_past(step: Transition) -> Iterator[Subject]:
+def each_range_with_records(step: StepEvents) -> Iterator[Subject]:
     """Yield each range, with all records ever acknowledged in it, as an item to check."""
-    for range_id in step.after.written():
+    for range_id in step.after.written_ranges():
         records = tuple(step.after.acknowledged(range_id, range(-ENDLESS, ENDLESS)))
         yield Subject(step, None, range_id).given({"acknowledged": records})
 
 
-def each_delivered(step: Transition) -> Iterator[Subject]:
+def each_delivered(step: StepEvents) -> Iterator[Subject]:
     """Yield each record that was delivered to a consumer, as an item to check."""
     for each in step.after.delivered():
         subject = Subject(step, None, each.segment_id.range_id, each.segment_id)
         yield subject.given({"delivered": each})
 
 
-def each_cursor(step: Transition) -> Iterator[Subject]:
+def each_cursor(step: StepEvents) -> Iterator[Subject]:
     """Yield each consumer's cursor, with the end of its range, as an item to check."""
     for source, cursor in step.after.cursors():
         if block_in(step.after.plane, source) is not None:
@@ -332,7 +332,7 @@ def each_cursor(step: Transition) -> Iterator[Subject]:
             )
 
 
-def each_frontend(step: Transition) -> Iterator[Subject]:
+def each_frontend(step: StepEvents) -> Iterator[Subject]:
     """Yield each pair of a frontend and a range in its view, as an item to check."""
     for front in step.after.fronts():
         for each in ranges_in(front.view):
@@ -342,12 +342,12 @@ def each_frontend(step: Transition) -> Iterator[Subject]:
 # Changes
 
 
-def whole_change(step: Transition) -> Iterable[Subject]:
+def whole_step(step: StepEvents) -> Iterable[Subject]:
     """Return the whole step as the only item for an invariant to check."""
     return (Subject(step),)
 
 
-def each_changed_topic(step: Transition) -> Iterator[Subject]:
+def each_changed_topic(step: StepEvents) -> Iterator[Subject]:
     """Yield each topic, with its ranges before and after the step, as an item to check."""
     for topic in step.after.topics():
         if topic not in step.after.replaced:
@@ -355,14 +355,14 @@ def each_changed_topic(step: Transition) -> Iterator[Subject]:
             yield Subject(step).given({"before: Blocks": before, "after: Blocks": after})
 
 
-def each_changed_copy(step: Transition) -> Iterator[Subject]:
+def each_changed_copy(step: StepEvents) -> Iterator[Subject]:
     """Yield each copy of a segment, as it is before and after the step, as an item to check."""
     copy_of = projection.copy_of
     for before, after in step.after.changed_logs():
         yield Subject(step).given({"before: Copy": copy_of(before), "after: Copy": copy_of(after)})
 
 
-def each_changed_queue(step: Transition) -> Iterator[Subject]:
+def each_changed_queue(step: StepEvents) -> Iterator[Subject]:
     """Yield each key's ordered records, before and after the step, as an item to check."""
     for range_id, before, after in step.after.changed_queues():
         yield Subject(step, None, range_id).given({"before: Queue": before, "after: Queue": after})
@@ -371,22 +371,22 @@ def each_changed_queue(step: Transition) -> Iterator[Subject]:
 # Questions that a search asks in every state, because they change nothing
 
 
-def _ask(step: Transition, front: Frontend, call: str, reply: object, **args: Any) -> Subject:  # noqa: ANN401
+def _query(step: StepEvents, front: Frontend, call: str, reply: object, **args: Any) -> Subject:  # noqa: ANN401
     return Subject(step, Event("", call, args, (), reply, front, front), args.get("range"))
 
 
-def ask_for_fences(step: Transition) -> Iterator[Subject]:
+def ask_for_fences(step: StepEvents) -> Iterator[Subject]:
     """Call `fences_to_send` on each frontend, and yield the results for an invariant to check."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
         rolls = rules.fences_to_send(front, NOW, WINDOW)[1]
         for each in ranges_in(front.view):
-            yield _ask(
+            yield _query(
                 step, front, "fences_to_send", rolls, range=each, now=NOW, retry_after=WINDOW
             )
 
 
-def ask_what_is_awaited(step: Transition) -> Iterator[Subject]:
+def ask_what_is_awaited(step: StepEvents) -> Iterator[Subject]:
     """Call `awaiting_fence` for each frontend and range, and yield the results to be checked."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
@@ -395,10 +395,10 @@ def ask_what_is_awaited(step: Transition) -> Iterator[Subject]:
             reply = sent is not None and rules.is_awaiting_fence(
                 front, each, sent.segment_id, NOW, WINDOW
             )
-            yield _ask(step, front, "awaiting_fence", reply, range=each, now=NOW, window=WINDOW)
+            yield _query(step, front, "awaiting_fence", reply, range=each, now=NOW, window=WINDOW)
 
 
-def ask_for_pages(step: Transition) -> Iterator[Subject]:
+def ask_for_pages(step: StepEvents) -> Iterator[Subject]:
     """Read a first page of each range through each frontend, and yield the pages to be checked.
 
     The stores answer every read as if they were empty.
@@ -407,10 +407,10 @@ def ask_for_pages(step: Transition) -> Iterator[Subject]:
     for front in step.after.fronts():
         for each in ranges_in(front.view):
             page = rules.read_consume(front, each, START, ONE, lambda *_: Eof())
-            yield _ask(step, front, "read_consume", page, range=each)
+            yield _query(step, front, "read_consume", page, range=each)
 
 
-def _serve(state: State) -> Callable[[Broker, SegmentId, Offset, Count], ReadReply]:
+def _store_reader(state: Queries) -> Callable[[Broker, SegmentId, Offset, Count], ReadReply]:
     def read(_: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> ReadReply:
         log = state.log(segment_id)
         return Failed("unavailable") if log is None else store.read(log, offset, at_most)
@@ -418,7 +418,7 @@ def _serve(state: State) -> Callable[[Broker, SegmentId, Offset, Count], ReadRep
     return read
 
 
-def ask_for_records(step: Transition) -> Iterator[Subject]:
+def ask_for_records(step: StepEvents) -> Iterator[Subject]:
     """Read each range at every offset up to the frontend's counter, and yield the results.
 
     Each result is one item for an invariant to check.
@@ -427,15 +427,15 @@ def ask_for_records(step: Transition) -> Iterator[Subject]:
     assert rules is not None, "a search asks"
     front = state.reader()
     for each in ranges_in(front.view):
-        with suppress(NotShownError):
-            stretch = {"stretch": state.stretch(front, each, each)}
+        with suppress(NoValueError):
+            stretch = {"stretch": state.records_in(front, each, each)}
             for offset in map(Offset, range(front.offsets.get(each, 0) + 1)):
-                reply = rules.read(front, each, offset, ONE, _serve(state))
-                asked = _ask(step, front, "read", reply, range=each, offset=offset, max=ONE)
+                reply = rules.read(front, each, offset, ONE, _store_reader(state))
+                asked = _query(step, front, "read", reply, range=each, offset=offset, max=ONE)
                 yield asked.given(stretch)
 
 
-def ask_for_histories(step: Transition) -> Iterator[Subject]:
+def ask_for_histories(step: StepEvents) -> Iterator[Subject]:
     """Page through each range and its ancestors, and yield the pages to be checked.
 
     A range is left out if a copy of one of its segments is missing.
@@ -444,12 +444,12 @@ def ask_for_histories(step: Transition) -> Iterator[Subject]:
     assert rules is not None, "a search asks"
     front = state.reader()
     for each in ranges_in(front.view):
-        with suppress(NotShownError):
-            stretch = history_of(state, front, each)
+        with suppress(NoValueError):
+            stretch = stored_history(state, front, each)
             cursor: HistoryCursor = START
             pages: list[HistoryPage] = []
             while len(pages) < MOST_PAGES and cursor != DONE:
-                page = rules.stream_history(front, each, cursor, Count(2), _serve(state))
+                page = rules.stream_history(front, each, cursor, Count(2), _store_reader(state))
                 if isinstance(page, Refusal):
                     break
                 pages.append(page)
@@ -457,7 +457,7 @@ def ask_for_histories(step: Transition) -> Iterator[Subject]:
             yield Subject(step, None, each).given({"pages": pages, "stretch": stretch})
 
 
-def history_of(state: State, front: Frontend, range_id: RangeId) -> tuple[Any, ...]:
+def stored_history(state: Queries, front: Frontend, range_id: RangeId) -> tuple[Any, ...]:
     """Return the stored records of a range and its ancestors, according to a frontend's view."""
     sources = sources_of(front, range_id)
-    return tuple(each for source in sources for each in state.stretch(front, range_id, source))
+    return tuple(each for source in sources for each in state.records_in(front, range_id, source))

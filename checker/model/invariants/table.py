@@ -25,12 +25,12 @@ from malachi_model.checker.model.invariants.projection import (
     viewed_in,
     wish_of,
 )
-from malachi_model.checker.model.invariants.queries import Need, NotShownError, State, place_of
+from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, place_of
 from malachi_model.checker.model.invariants.subjects import (
     UNANSWERED,
     Subject,
+    commands_in,
     effects_of,
-    heard_in,
     is_unanswered,
 )
 from malachi_model.reference.frontend import Frontend
@@ -98,34 +98,34 @@ def lost(*calls: str) -> tuple[str, ...]:
     return tuple(each + UNANSWERED for each in calls)
 
 
-def either(*calls: str) -> tuple[str, ...]:
+def both_names(*calls: str) -> tuple[str, ...]:
     """Return both event names of each call: with all commands answered, and with one unanswered."""
     return (*calls, *lost(*calls))
 
 
-def _is_whole(it: Subject) -> bool:
+def _is_all_or_nothing(it: Subject) -> bool:
     """Return whether a call's commands were either all answered or all unanswered.
 
     It is always False for a failed `produce`, which keeps only some of its updates to the view.
     """
     if it.event.call == "produce" and not isinstance(it.event.reply, Produced):
         return False
-    return len({is_unanswered(reply) for _, reply in heard_in(it.event)}) <= 1
+    return len({is_unanswered(reply) for _, reply in commands_in(it.event)}) <= 1
 
 
 def _has_moved(it: Subject) -> bool:
     """Return whether a call successfully changed the replicas of the segment being checked."""
     moves = [
         reply
-        for command, reply in heard_in(it.event)
+        for command, reply in commands_in(it.event)
         if isinstance(command, SetSegmentReplicas) and command.segment_id == it.segment_id
     ]
     return bool(moves) and all(isinstance(each, Ok) for each in moves)
 
 
-def _is_not_held(it: Subject) -> bool:
+def _is_not_migrating(it: Subject) -> bool:
     """[RNG-35] Return False if a call's command was refused because its topic is migrating."""
-    return not any(isinstance(reply, Migrating) for _, reply in heard_in(it.event))
+    return not any(isinstance(reply, Migrating) for _, reply in commands_in(it.event))
 
 
 def _is_refused(it: Subject) -> bool:
@@ -150,7 +150,7 @@ Invariants that compare a copy before and after a step skip these events.
 
 TRIGGERS: Mapping[Event, Trigger] = {
     "a plan": on("produce_plan", when=lambda it: isinstance(it.event.reply, Planned)),
-    "a failed plan": on(*either("produce_plan"), when=_is_refused),
+    "a failed plan": on(*both_names("produce_plan"), when=_is_refused),
     "a stored batch": on("store_append"),
     "an answer": on(
         *HEARING, when=lambda it: it.event.call != "give_up" or "answer" in it.event.args
@@ -162,36 +162,36 @@ TRIGGERS: Mapping[Event, Trigger] = {
     "a failed fence": on("forget_fence"),
     "a passed window": on("wait"),
     "a closed log": on("store_fence"),
-    "a recorded seal": on(*SEALING, when=_is_not_held),
+    "a recorded seal": on(*SEALING, when=_is_not_migrating),
     "an unanswered seal": on(*lost(*SEALING)),
-    "an answered fence": on("record_fence", when=_is_not_held),
+    "an answered fence": on("record_fence", when=_is_not_migrating),
     "a settled fence": on("record_fence", when=lambda it: not it.event.effects),
-    "a refresh": on(*either("refresh")),
-    "a refresh alone": on(*either("refresh")),
+    "a refresh": on(*both_names("refresh")),
+    "a refresh alone": on(*both_names("refresh")),
     "a recovery": on("seed_range_state"),
     "a mute recovery": on("seed_unrecovered_range"),
     "a restart": on("restart"),
     "a search for a head": on("active_roll"),
-    "a reshape": on(*either(*RESHAPING)),
+    "a reshape": on(*both_names(*RESHAPING)),
     "a refused reshape": on(*RESHAPING, when=_is_refused),
-    "a command": on(*either(*COMMANDING), when=_is_whole),
-    "a call": on(*COMMANDING, when=_is_whole),
-    "an unanswered call": on(*lost(*COMMANDING), when=_is_whole),
-    "a call to produce": on(*either("produce", "produce_plan")),
+    "a command": on(*both_names(*COMMANDING), when=_is_all_or_nothing),
+    "a call": on(*COMMANDING, when=_is_all_or_nothing),
+    "an unanswered call": on(*lost(*COMMANDING), when=_is_all_or_nothing),
+    "a call to produce": on(*both_names("produce", "produce_plan")),
     "a commit": on("commit_offset"),
-    "a heal": on(*either("apply_heal_reply")),
+    "a heal": on(*both_names("apply_heal_reply")),
     "news of brokers": on(
         "set_brokers", "set_broker_attributes", when=lambda it: not _is_refused(it)
     ),
     "a search for old segments": on("request_rolls", when=lambda it: "is_by_age" in it.event.args),
     "a late command": on("authority_command", when=lambda it: "is_late" in it.event.args),
     "a begun failover": on("failover_candidates"),
-    "a failover": on(*either("failover_plan")),
+    "a failover": on(*both_names("failover_plan")),
     "an answered failover": on("failover_plan"),
     "a probe": on("store_probe"),
-    "an adopted fence": on(*either("orphaned_fence_plan")),
+    "an adopted fence": on(*both_names("orphaned_fence_plan")),
     "a cut copy": on("store_cut"),
-    "a moved replica": on(*either("apply_heal", "apply_heal_reply"), when=_has_moved),
+    "a moved replica": on(*both_names("apply_heal", "apply_heal_reply"), when=_has_moved),
     "a removed copy": on("store_drop"),
     "a request for a page": on("read_consume"),
     "a page": on("read_consume", when=lambda it: isinstance(it.event.reply, Page)),
@@ -223,13 +223,13 @@ class Each(NamedTuple):
 SUBJECTS: Mapping[str, Mapping[str, Each]] = {
     "state": {
         "standing": Each(
-            subjects.each_queued, ("batches", "control", "logs"), ("standing", "batch")
+            subjects.each_batch_with_queue, ("batches", "control", "logs"), ("standing", "batch")
         ),
         "position": Each(subjects.each_key, ("batches", "control"), ("position",)),
         "batch": Each(subjects.each_batch, ("batches",), ("batch",)),
-        "batches": Each(subjects.each_span, ("spans",), ("batches",)),
-        "one": Each(subjects.each_pair, ("spans",), ("one", "other")),
-        "acknowledged": Each(subjects.each_past, ("past",), ("acknowledged",)),
+        "batches": Each(subjects.each_range_with_batches, ("spans",), ("batches",)),
+        "one": Each(subjects.each_batch_pair, ("spans",), ("one", "other")),
+        "acknowledged": Each(subjects.each_range_with_records, ("past",), ("acknowledged",)),
         "delivered": Each(subjects.each_delivered, ("delivered",), ("delivered",)),
         "cursor": Each(
             subjects.each_cursor, ("reader", "control", "past", "consumers"), ("cursor", "end")
@@ -239,7 +239,7 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
         "segment": Each(subjects.each_segment, ("control",)),
         "segment_id": Each(subjects.each_segment, ("control",)),
         "blocks": Each(subjects.each_topic, ("control",), ("blocks",)),
-        "block: Range": Each(subjects.each_block, ("control",)),
+        "block: Range": Each(subjects.each_writable_range, ("control",)),
         "listing": Each(subjects.each_range, ("control",)),
     },
     "change": {
@@ -253,12 +253,12 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
             subjects.each_changed_topic, ("control",), ("before: Blocks", "after: Blocks")
         ),
         "before: Listing": Each(subjects.each_range, ("control",)),
-        "before: Catalog": Each(subjects.whole_change, ("control",)),
+        "before: Catalog": Each(subjects.whole_step, ("control",)),
     },
     "event": {
         "replica_set": Each(subjects.each_placement, (), ("replica_set",)),
         "broker": Each(subjects.each_removed_copy, ("control", "replicas"), ("broker",)),
-        "promised": Each(subjects.each_promise, ("control", "consumers"), ("promised", "resumed")),
+        "promised": Each(subjects.each_commit, ("control", "consumers"), ("promised", "resumed")),
     },
 }
 """Says on which items an invariant is checked, such as each range or each batch.
@@ -274,7 +274,7 @@ names. If no argument depends on a range or segment, it is checked just once.
 # What it is given
 
 
-class Value(NamedTuple):
+class ArgumentSource(NamedTuple):
     """The function that computes one parameter of an invariant, and the data that it needs."""
 
     of: Callable[[Subject], object]
@@ -283,35 +283,35 @@ class Value(NamedTuple):
     """Whether the value depends on which range or segment is being checked."""
 
 
-def of_range(of: Callable[[Subject], object], *needs: Need) -> Value:
+def of_range(of: Callable[[Subject], object], *needs: Need) -> ArgumentSource:
     """Declare how to compute an invariant's argument that depends on the range or segment."""
-    return Value(of, needs, is_of_range=True)
+    return ArgumentSource(of, needs, is_of_range=True)
 
 
-def of_call(of: Callable[[Subject], object], *needs: Need) -> Value:
+def of_call(of: Callable[[Subject], object], *needs: Need) -> ArgumentSource:
     """Declare how to compute an invariant's argument that is the same for all ranges."""
-    return Value(of, needs)
+    return ArgumentSource(of, needs)
 
 
-def argument(name: str, default: object = None, *needs: Need) -> Value:
+def from_argument(name: str, default: object = None, *needs: Need) -> ArgumentSource:
     """Declare an invariant's argument that is taken from the named argument of the call."""
-    return Value(lambda it: it.event.args.get(name, default), needs)
+    return ArgumentSource(lambda it: it.event.args.get(name, default), needs)
 
 
-def _everything(state: State, front: Frontend, it: Subject) -> tuple[Blocks, Listing, Seen]:
+def _topic_data(state: Queries, front: Frontend, it: Subject) -> tuple[Blocks, Listing, Seen]:
     topic = it.range_id.topic
     plane = state.plane
     return blocks_in(plane, topic), segments_in(plane, topic), seen_by(front, it.range_id)
 
 
-def _listed_block(it: Subject) -> Range:
+def _listed_range(it: Subject) -> Range:
     block = block_in(it.after.plane, it.range_id)
     if block is None:
-        raise NotShownError
+        raise NoValueError
     return block
 
 
-def _heard(it: Subject) -> Heard:
+def _batch_reply(it: Subject) -> Heard:
     """Return the reply to a batch, from either a store's event or a frontend's event."""
     args, reply = it.event.args, it.event.reply
     if it.event.call == "adopt_offsets":
@@ -321,7 +321,7 @@ def _heard(it: Subject) -> Heard:
     return Heard(args["segment"], args.get("records", ()), args.get("answer", reply))
 
 
-def _closing(it: Subject) -> Closing:
+def _fence_reply(it: Subject) -> Closing:
     """Return the reply to a fence, from either a store's event or a frontend's event."""
     args, latch = it.event.args, it.event.reply
     if "roll" in args:
@@ -330,7 +330,7 @@ def _closing(it: Subject) -> Closing:
     return Closing(it.segment_id, args["start_offset"], latch.end, latch.byte_size)
 
 
-def _asked(it: Subject) -> Asked:
+def _commands_and_reply(it: Subject) -> Asked:
     """Return a call's commands with their replies, and the call's own reply, as an `Asked`.
 
     The result also lists the commands whose changes to the frontend's view were kept.
@@ -340,14 +340,14 @@ def _asked(it: Subject) -> Asked:
     if event.call == "record_fence" and commands:  # it hides the refusal of its seal
         is_undone = not isinstance(commands[0].answer[1], Ok | AlreadySealed)
     news = [each.asked[1] for each in commands if not is_undone and each.answer[0] != each.asked[0]]
-    return Asked(heard_in(event), event.reply, tuple(news))
+    return Asked(commands_in(event), event.reply, tuple(news))
 
 
 def _read_listing(it: Subject) -> Listing:
     """Return the segments of the checked range, as a refresh read them from the control plane."""
     read = it.event.args["read"]
     if read.unread and route(read.view, it.range_id.topic) in read.unread:
-        raise NotShownError
+        raise NoValueError
     return listing_in(read.view, it.range_id)
 
 
@@ -359,12 +359,12 @@ def _last_copies(it: Subject) -> Stored | None:
     return it.after.stored(listing[-1][0]) if listing else None
 
 
-def _passage(it: Subject) -> Passage:
+def _page_with_records(it: Subject) -> Passage:
     """Return a consumer's page, with every record between its start and end cursors."""
     event, page = it.event, it.event.reply
     sources, asked = sources_of(event.before, it.range_id), event.args["cursor"]
     if place_of(asked).source >= len(sources):
-        raise NotShownError  # no page has ever answered such a cursor
+        raise NoValueError  # no page has ever answered such a cursor
     stream = it.before.stream(event.before, it.range_id, place_of(asked), place_of(page.cursor))
     passed = ideal.passed(tuple(stream), asked, page.cursor)
     return Passage(sources, asked, event.args["max"], page, passed)
@@ -374,14 +374,14 @@ def _has_failed_read(it: Subject) -> bool:
     return any(isinstance(each.answer, Refusal) for each in effects_of(it.event, "read"))
 
 
-def _readable(it: Subject) -> Seen:
+def _readable_state(it: Subject) -> Seen:
     """Return a frontend's state for a range, with its next offset capped at the stored end."""
     counter = it.before.readable_end(it.event.before, it.range_id)
     seen = seen_by(it.event.before, it.range_id)
     return seen if counter == seen.counter else replace(seen, counter=counter)
 
 
-def _stretch(it: Subject) -> object:
+def _stored_records(it: Subject) -> object:
     """Return the stored records of the range being read.
 
     If the call reads the range's history, the records of its ancestors are included.
@@ -389,16 +389,16 @@ def _stretch(it: Subject) -> object:
     args, front = it.event.args, it.event.before
     is_known = block_in(front.view, it.range_id) is not None
     if not is_known or _has_failed_read(it) or args.get("offset", 0) < 0 or args.get("max", 1) < 1:
-        raise NotShownError
+        raise NoValueError
     if it.event.call == "read":
-        return it.before.stretch(front, it.range_id, it.range_id)
-    found = subjects.history_of(it.before, front, it.range_id)
+        return it.before.records_in(front, it.range_id, it.range_id)
+    found = subjects.stored_history(it.before, front, it.range_id)
     if len(sources_of(front, it.range_id)) > 1 and not all(each.is_known for each in found):
-        raise NotShownError  # a record that may be left out can equal one of another source
+        raise NoValueError  # a record that may be left out can equal one of another source
     return found
 
 
-def _counted(it: Subject) -> object:
+def _domain_violations(it: Subject) -> object:
     """Return a frontend's count of segments that are placed on too few racks.
 
     A search asks the frontend for it after the call.
@@ -406,20 +406,20 @@ def _counted(it: Subject) -> object:
     if it.event.call == "domain_violations":
         return it.event.reply
     if it.after.rules is None:
-        raise NotShownError
+        raise NoValueError
     return it.after.rules.domain_violations(it.event.after)
 
 
-def _reads(*, name: str) -> Value:
+def _from_reads(*, name: str) -> ArgumentSource:
     return of_call(lambda it: tuple(map(viewed_in, it.event.args[name])), "reads")
 
 
-VALUES: Mapping[str, Value] = {
+VALUES: Mapping[str, ArgumentSource] = {
     # What a frontend remembers
     "before: Seen": of_range(lambda it: seen_by(it.event.before, it.range_id)),
     "after: Seen": of_range(lambda it: seen_by(it.event.after, it.range_id)),
     "seen": of_range(lambda it: seen_by(it.event.after, it.range_id)),
-    "readable": of_range(_readable),
+    "readable": of_range(_readable_state),
     "before: Known": of_call(lambda it: known_by(it.event.before)),
     "after: Known": of_call(lambda it: known_by(it.event.after)),
     "known": of_call(lambda it: known_by(it.event.after)),
@@ -427,7 +427,7 @@ VALUES: Mapping[str, Value] = {
     "owed": of_call(lambda it: len(it.event.after.rolling)),
     "wish": of_call(lambda it: wish_of(it.after.policies, it.event.before, it.event.args["topic"])),
     "own wish": of_call(lambda it: wish_of({}, it.event.after, None)),
-    "counted": of_call(_counted),
+    "counted": of_call(_domain_violations),
     # What the control plane lists
     "listing": of_range(lambda it: listing_in(it.after.plane, it.range_id), "control"),
     "before: Listing": of_range(lambda it: listing_in(it.before.plane, it.range_id), "control"),
@@ -436,7 +436,7 @@ VALUES: Mapping[str, Value] = {
     "recorded: Listing | None": of_range(
         lambda it: it["listing"] if effects_of(it.event, "command") else None
     ),
-    "block: Range": of_range(_listed_block, "control"),
+    "block: Range": of_range(_listed_range, "control"),
     "block": of_range(lambda it: block_in(it.after.plane, it.range_id), "control"),
     "segment": of_range(lambda it: entry_of(it["listing"], it.segment_id), "control"),
     "segment_id": of_range(lambda it: it.segment_id),
@@ -447,9 +447,9 @@ VALUES: Mapping[str, Value] = {
     "before: Catalog | None": of_call(lambda it: _if_commanded(it, "before: Catalog")),
     "after: Catalog | None": of_call(lambda it: _if_commanded(it, "after: Catalog")),
     "before: everything": of_range(
-        lambda it: _everything(it.before, it.event.before, it), "control"
+        lambda it: _topic_data(it.before, it.event.before, it), "control"
     ),
-    "after: everything": of_range(lambda it: _everything(it.after, it.event.after, it), "control"),
+    "after: everything": of_range(lambda it: _topic_data(it.after, it.event.after, it), "control"),
     # What stores hold
     "before: Copy | None": of_range(
         lambda it: it.before.copy(it.segment_id, it.event.args.get("broker")), "copies"
@@ -458,7 +458,7 @@ VALUES: Mapping[str, Value] = {
         lambda it: it.after.copy(it.segment_id, it.event.args.get("broker")), "copies"
     ),
     "stored: Stored": of_range(
-        lambda it: it.after.stored(it.segment_id) or _empty(it["batch"]), "primaries"
+        lambda it: it.after.stored(it.segment_id) or _empty_copies(it["batch"]), "primaries"
     ),
     "stored: Stored | None": of_range(_last_copies, "primaries"),
     "stored: copies": of_range(lambda it: it.after.copies(it.segment_id), "copies"),
@@ -477,35 +477,35 @@ VALUES: Mapping[str, Value] = {
             one.count for one in it.event.reply.dispatches if one.range_id == it.range_id
         )
     ),
-    "heard": of_call(_heard),
-    "closing": of_range(_closing),
-    "asked: Asked": of_call(_asked),
-    "asked": argument("cursor"),
-    "topic": argument("topic"),
+    "heard": of_call(_batch_reply),
+    "closing": of_range(_fence_reply),
+    "asked: Asked": of_call(_commands_and_reply),
+    "asked": from_argument("cursor"),
+    "topic": from_argument("topic"),
     "commands": of_call(lambda it: tuple(it.event.args["commands"])),
-    "brokers": argument("brokers"),
-    "attributes": argument("attributes"),
-    "offset": argument("offset"),
-    "budget": argument("max"),
-    "end": argument("end_offset"),
-    "asking": argument("asking"),
-    "now": argument("now", NOW),
-    "window": argument("window", WINDOW),
-    "retry_after": argument("retry_after", WINDOW),
+    "brokers": from_argument("brokers"),
+    "attributes": from_argument("attributes"),
+    "offset": from_argument("offset"),
+    "budget": from_argument("max"),
+    "end": from_argument("end_offset"),
+    "asking": from_argument("asking"),
+    "now": from_argument("now", NOW),
+    "window": from_argument("window", WINDOW),
+    "retry_after": from_argument("retry_after", WINDOW),
     "read: Listing": of_range(_read_listing),
     "read: Viewed": of_call(lambda it: viewed_in(it.event.args["read"])),
     # Pages
-    "passage": of_range(_passage, "control", "logs", "past"),
+    "passage": of_range(_page_with_records, "control", "logs", "past"),
     "reads": of_call(lambda it: [each.asked[:2] for each in effects_of(it.event, "read")]),
     "is_failed": of_call(_has_failed_read),
-    "stretch": of_range(_stretch, "logs"),
+    "stretch": of_range(_stored_records, "logs"),
     "pages": of_call(lambda it: [HistoryPage(it.event.reply.records, DONE)]),
     # What only callers know
-    "acknowledged": argument("acknowledged", None, "callers"),
-    "is_again": argument("is_again", None, "callers"),
-    "is_held": argument("is_held", None, "callers"),
-    "before: reads": _reads(name="begun"),
-    "after: reads": _reads(name="left"),
+    "acknowledged": from_argument("acknowledged", None, "callers"),
+    "is_again": from_argument("is_again", None, "callers"),
+    "is_held": from_argument("is_held", None, "callers"),
+    "before: reads": _from_reads(name="begun"),
+    "after: reads": _from_reads(name="left"),
 }
 """How to compute each parameter of an invariant, keyed by name, or `name: Type` if ambiguous."""
 
@@ -532,7 +532,7 @@ def _if_commanded(it: Subject, key: str) -> object:
     return it[key] if effects_of(it.event, "command") else None
 
 
-def _empty(batch: Acknowledged) -> Stored:
+def _empty_copies(batch: Acknowledged) -> Stored:
     copy = Copy(Offset(batch.first), (), None)
     return Stored(copy, copy)
 
@@ -543,7 +543,7 @@ Subject.values_by_key = {key: each.of for key, each in VALUES.items()}
 # What does not follow from its parameters
 
 
-class Instead(NamedTuple):
+class Overrides(NamedTuple):
     """Overrides, for one invariant, of when the table checks it and with which arguments."""
 
     values: Mapping[str, str] = {}
@@ -562,7 +562,7 @@ def _is_of_sent_fence(it: Subject) -> bool:
     return sent is None or sent.segment_id == it.segment_id
 
 
-def _is_listed_here(it: Subject) -> bool:
+def _is_valid_read(it: Subject) -> bool:
     return block_in(it.event.before.view, it.range_id) is not None and it.event.args["max"] > 0
 
 
@@ -625,70 +625,70 @@ def _is_not_garbled(it: Subject) -> bool:
 
     The invariant covers only successes and refusals.
     """
-    return not any(isinstance(reply, Unexpected) for _, reply in heard_in(it.event))
+    return not any(isinstance(reply, Unexpected) for _, reply in commands_in(it.event))
 
 
-def _replies(kind: Any) -> Callable[[Subject], bool]:  # noqa: ANN401 # a class
+def _has_reply_of(kind: Any) -> Callable[[Subject], bool]:  # noqa: ANN401 # a class
     return lambda it: isinstance(it.event.reply, kind)
 
 
 EVERY_RANGE = Each(subjects.each_range_of_frontend, ())
-FIRST_PAGES = Instead(
-    trigger=on("read_consume", when=_is_listed_here),
+FIRST_PAGES = Overrides(
+    trigger=on("read_consume", when=_is_valid_read),
     asks=Each(subjects.ask_for_pages, ("frontends",)),
 )
 HISTORIES = Each(subjects.ask_for_histories, ("reader",), ("pages", "stretch"))
 
-EXCEPTIONS: Mapping[str, Instead] = {
-    "a_fence_is_awaited_only_inside_its_window": Instead(
+EXCEPTIONS: Mapping[str, Overrides] = {
+    "a_fence_is_awaited_only_inside_its_window": Overrides(
         trigger=on("awaiting_fence", when=_is_of_sent_fence),
         asks=Each(subjects.ask_what_is_awaited, ("frontends",)),
     ),
-    "a_heal_is_answered_ok_only_if_every_command_took": Instead(only=_is_not_garbled),
-    "a_history_holds_what_is_listed": Instead(
-        trigger=on("read_history", when=_replies(Records)), asks=HISTORIES
+    "a_heal_is_answered_ok_only_if_every_command_took": Overrides(only=_is_not_garbled),
+    "a_history_holds_what_is_listed": Overrides(
+        trigger=on("read_history", when=_has_reply_of(Records)), asks=HISTORIES
     ),
-    "a_page_asks_primaries_alone": Instead({"listing": "own listing"}),
-    "a_page_of_a_history_is_further_on": Instead(
-        trigger=on("stream_history", when=_replies(HistoryPage))
+    "a_page_asks_primaries_alone": Overrides({"listing": "own listing"}),
+    "a_page_of_a_history_is_further_on": Overrides(
+        trigger=on("stream_history", when=_has_reply_of(HistoryPage))
     ),
-    "a_page_with_room_has_read_to_the_known_end": Instead({"seen": "readable"}),
+    "a_page_with_room_has_read_to_the_known_end": Overrides({"seen": "readable"}),
     "a_range_whose_end_was_never_learned_is_not_read": FIRST_PAGES,
-    "a_read_answers_the_next_listed_record": Instead(
+    "a_read_answers_the_next_listed_record": Overrides(
         trigger=on("read"), asks=Each(subjects.ask_for_records, ("reader",), ("stretch",))
     ),
-    "a_recovery_learns_where_the_range_ends": Instead(only=_asks_the_primary_now),
-    "a_refresh_moves_no_position_back": Instead(only=_has_no_retired_position),
-    "a_requested_roll_is_owed": Instead(only=_may_roll),
-    "a_reshape_moves_no_segment": Instead(each=Each(subjects.each_listed_range, ())),
-    "a_step_without_a_cause_moves_no_counter": Instead(each=EVERY_RANGE),
-    "an_acknowledged_record_is_at_the_head_of_its_set": Instead(
+    "a_recovery_learns_where_the_range_ends": Overrides(only=_asks_the_primary_now),
+    "a_refresh_moves_no_position_back": Overrides(only=_has_no_retired_position),
+    "a_requested_roll_is_owed": Overrides(only=_may_roll),
+    "a_reshape_moves_no_segment": Overrides(each=Each(subjects.each_listed_range, ())),
+    "a_step_without_a_cause_moves_no_counter": Overrides(each=EVERY_RANGE),
+    "an_acknowledged_record_is_at_the_head_of_its_set": Overrides(
         each=Each(subjects.each_listed_batch, ("batches",), ("batch",))
     ),
-    "an_acknowledged_record_stands_where_it_was_placed": Instead(
+    "an_acknowledged_record_stands_where_it_was_placed": Overrides(
         each=Each(subjects.each_stored_batch, ("batches",), ("batch",))
     ),
-    "an_empty_budget_is_refused": Instead(
+    "an_empty_budget_is_refused": Overrides(
         trigger=on(
             *("read", "read_consume", "stream_history"),
             when=lambda it: it.event.args.get("cursor") != DONE,
-        ),
+        )
     ),
-    "an_owed_roll_is_due_again_past_its_window": Instead(
+    "an_owed_roll_is_due_again_past_its_window": Overrides(
         {"seen": "before: Seen"},
         each=EVERY_RANGE,
         trigger=on("fences_to_send"),
         asks=Each(subjects.ask_for_fences, ("frontends",)),
     ),
-    "an_owed_roll_is_kept": Instead(each=EVERY_RANGE),
+    "an_owed_roll_is_kept": Overrides(each=EVERY_RANGE),
     "an_unrecovered_range_is_not_read": FIRST_PAGES,
-    "no_sealed_head_survives_a_refresh": Instead(only=_is_not_retired),
-    "paging_a_history_ends": Instead(asks=HISTORIES),
-    "the_segments_of_a_range_tile_its_offsets": Instead(
-        each=Each(subjects.each_row, ("control",), ("listing",))
+    "no_sealed_head_survives_a_refresh": Overrides(only=_is_not_retired),
+    "paging_a_history_ends": Overrides(asks=HISTORIES),
+    "the_segments_of_a_range_tile_its_offsets": Overrides(
+        each=Each(subjects.each_segment_group, ("control",), ("listing",))
     ),
-    "the_sequence_passes_a_rolled_segment": Instead(only=_may_roll),
-    "thin_segments_are_counted": Instead({"wish": "own wish"}, trigger=on("domain_violations")),
-    "what_the_membership_says_is_taken_over": Instead({"wish": "own wish"}),
-    "what_the_read_can_take_survives_the_refresh": Instead(only=_has_read_no_migration),
+    "the_sequence_passes_a_rolled_segment": Overrides(only=_may_roll),
+    "thin_segments_are_counted": Overrides({"wish": "own wish"}, trigger=on("domain_violations")),
+    "what_the_membership_says_is_taken_over": Overrides({"wish": "own wish"}),
+    "what_the_read_can_take_survives_the_refresh": Overrides(only=_has_read_no_migration),
 }

@@ -10,8 +10,8 @@ To add a behaviour:
 2. Write a module with a function `(world, rules) -> Iterator[Step]`, which yields nothing if the
    settings turn the behaviour off. `stepping.step` and `stepping.fault` make a step from a rule
    and from conditions on the variables that it reads. The rule runs only if all of them hold.
-3. List that function in `building.BEHAVIOURS`, and its state variables in `building.initial_parts`.
+3. List that function in `building.BEHAVIOURS`, and its state variables in `building.initial_state`.
 4. Add a field to `Rules` for each thing that a defect may change, or that callers may decide.
 
-Always read and write the copies of segments through `storing.Place`, which knows where they are.
+Always read and write the copies of segments through `storing.LogSlot`, which knows where they are.
 """

@@ -7,9 +7,9 @@ from itertools import combinations
 
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import Rules
-from malachi_model.checker.model.mechanisms.rolling import FENCE, fenced
-from malachi_model.checker.model.mechanisms.rule_variants import give_up
-from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.rolling import FENCE, fence_log
+from malachi_model.checker.model.mechanisms.rule_variants import give_up_batch
+from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.stepping import (
     Conditions,
     Outcomes,
@@ -32,7 +32,7 @@ from malachi_model.checker.model.mechanisms.variables import (
     Reader,
     Sent,
     by_broker,
-    copy_named,
+    copy_name,
     segment_of,
     stored_at,
 )
@@ -50,11 +50,11 @@ PAGE = Count(1)
 """The consumer's page size. It is one record, so that reading a page is atomic."""
 
 
-def storing(world: World, rules: Rules) -> Iterator[Step]:
+def store_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield the steps of every storage broker, in a scope that models each broker separately."""
-    for slot in world.slots if world.has_brokers else ():
+    for slot in world.batch_variables if world.has_brokers else ():
         for seq in range(world.segments):
-            yield from _Append(world, rules, slot, segment_of(seq)).steps()
+            yield from _BrokerAppend(world, rules, slot, segment_of(seq)).steps()
         for broker in world.brokers:
             parts = (slot.partition(".")[0], slot, broker)
             bounce, name = _Bounce(rules, slot), f"{slot} finds {broker} down"
@@ -63,16 +63,16 @@ def storing(world: World, rules: Rules) -> Iterator[Step]:
     for name in world.frontends if world.has_brokers else ():
         for seq in range(world.segments):
             for broker in world.brokers:
-                yield from _Close(rules, name, broker, seq).steps()
-    for broker in world.brokers if world.may(Fault.STOP) else ():
-        yield from _stopping(world, rules, broker)
+                yield from _BrokerFence(rules, name, broker, seq).steps()
+    for broker in world.brokers if world.may(FaultKind.STOP) else ():
+        yield from _stop_steps(world, rules, broker)
 
 
 def _is_sent_to(broker: Broker, slot: Hashable) -> bool:
     return isinstance(slot, Sent) and slot.dispatch.primary == broker
 
 
-def _stopping(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
+def _stop_steps(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
     """Yield the steps in which a broker stops and comes back; it never stops mid-operation.
 
     A message on its way to the broker may find it down, or arrive once it is back.
@@ -91,13 +91,13 @@ def _stopping(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
         label, blank = f"{broker} comes back without its disk", (None,) * len(copies)
         calls = Recorder(rules)
         for seq in range(len(copies)):
-            calls.operate("store_drop", segment=segment_of(seq), broker=broker)
+            calls.add_outer("store_drop", segment=segment_of(seq), broker=broker)
         return [done(label, (True, *blank), calls)] if rules.may_return_blank else ()
 
-    parts = (broker, *(copy_named(broker, seq) for seq in range(world.segments)))
+    parts = (broker, *(copy_name(broker, seq) for seq in range(world.segments)))
     yield fault(f"{broker} stops", "stop", parts[:1], parts[:1], stop, {broker: is_up})
     yield step(f"{broker} comes back", "come back", parts, parts, come_back, {broker: is_down})
-    if world.may(Fault.DISK):
+    if world.may(FaultKind.DISK):
         name = f"{broker} comes back blank"
         yield fault(
             name, "lose disk", parts, parts, lose_disk, {broker: is_down}, makes=["store_drop"]
@@ -105,7 +105,7 @@ def _stopping(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
 
 
 @dataclass(frozen=True, slots=True)
-class _Append:
+class _BrokerAppend:
     """The steps in which a batch reaches the primary of one segment, and is replicated.
 
     The append and the copying to any subset of the followers are one atomic step. No state is lost
@@ -126,27 +126,27 @@ class _Append:
     def steps(self) -> Iterator[Step]:
         """Yield two append steps: a normal one, and a fault in which followers miss the batch."""
         slot, brokers = self.slot, self.world.brokers
-        writes = (slot, *(copy_named(broker, self.segment_id.seq) for broker in brokers))
+        writes = (slot, *(copy_name(broker, self.segment_id.seq) for broker in brokers))
         reads, name, sent = (*writes, *brokers), f"{slot} reaches {self.place}", {slot: self.takes}
-        yield step(name, "append", reads, writes, self.reach, sent, makes=APPEND)
-        if self.world.may(Fault.MISS):
+        yield step(name, "append", reads, writes, self.reach_all, sent, makes=APPEND)
+        if self.world.may(FaultKind.MISS):
             yield fault(
-                f"{name} short", "append short", reads, writes, self.fall_short, sent, makes=APPEND
+                f"{name} short", "append short", reads, writes, self.reach_some, sent, makes=APPEND
             )
 
     def takes(self, slot: Hashable) -> bool:
         """Return whether a batch is on its way to the segment."""
         return isinstance(slot, Sent) and slot.dispatch.segment_id == self.segment_id
 
-    def reach(self, slot: Sent, *parts: Hashable) -> Outcomes:
+    def reach_all(self, slot: Sent, *parts: Hashable) -> Outcomes:
         """Deliver the batch to the primary, and through it to all followers that are up."""
-        return self._copied(slot, parts, is_short=False)
+        return self._outcomes(slot, parts, is_short=False)
 
-    def fall_short(self, slot: Sent, *parts: Hashable) -> Outcomes:
+    def reach_some(self, slot: Sent, *parts: Hashable) -> Outcomes:
         """Deliver the batch to the primary, but not to all followers that are up."""
-        return self._copied(slot, parts, is_short=True)
+        return self._outcomes(slot, parts, is_short=True)
 
-    def _copied(self, slot: Sent, parts: tuple[Hashable, ...], *, is_short: bool) -> Outcomes:
+    def _outcomes(self, slot: Sent, parts: tuple[Hashable, ...], *, is_short: bool) -> Outcomes:
         logs, ups = by_broker(self.world.brokers, parts)
         held, sent = Map({each: log for each, log in logs.items() if log}), slot.dispatch
         live = [each for each in sent.replica_set[1:] if ups[each]]
@@ -162,12 +162,12 @@ class _Append:
             if ups[sent.primary] and is_new and not (is_short and isinstance(reply, Sealed)):
                 same = [each for each in reached if copies.get(each) == held.get(each)]
                 ahead = [each for each in same if each in held and not held[each].fenced]
-                label = self._phrase(sent, (sent.primary, *reached), same, ahead, reply)
+                label = self._label(sent, (sent.primary, *reached), same, ahead, reply)
                 calls = Recorder(self.rules, self.slot.partition(".")[0])
                 found.append(done(label, values, note_append(calls, sent, reply)))
         return found
 
-    def _phrase(
+    def _label(
         self,
         sent: Dispatch,
         reached: tuple[Broker, ...],
@@ -205,13 +205,13 @@ class _Bounce:
     def __call__(self, front: Frontend, slot: Sent, _: bool) -> Outcomes:
         """Fail the batch. Records that an earlier delivery of it stored stay where they are."""
         calls = Recorder(self.rules, self.slot.partition(".")[0])
-        given_up = give_up(calls, front, slot.dispatch)
+        given_up = give_up_batch(calls, front, slot.dispatch)
         label = f"{self.slot} finds {slot.dispatch.primary} down and fails"
         return [done(label, (given_up, Failed()), calls)]
 
 
 @dataclass(frozen=True, slots=True)
-class _Close:
+class _BrokerFence:
     """The steps in which a frontend's fence of one segment reaches one broker.
 
     They apply only if the frontend believes that this broker is the segment's primary.
@@ -224,21 +224,21 @@ class _Close:
 
     def steps(self) -> Iterator[Step]:
         """Yield the fence's two steps: one for a broker that is up, and one if it is down."""
-        slot, copy = f"{self.name}/s{self.seq}", copy_named(self.broker, self.seq)
-        reads, up = (slot, copy, self.broker), {slot: self.takes, self.broker: is_up}
+        slot, copy = f"{self.name}/s{self.seq}", copy_name(self.broker, self.seq)
+        reads, up = (slot, copy, self.broker), {slot: self.is_for_broker, self.broker: is_up}
         yield step(f"{slot} closes {copy}", "close", reads, reads[:2], self.close, up, makes=FENCE)
         name, down = f"{slot} finds {self.broker} down", {**up, self.broker: is_down}
         reads = (self.name, slot, self.broker)
         yield step(name, "fail fence", reads, reads[:2], self.bounce, down, makes=["forget_fence"])
 
-    def takes(self, fence: Fence | None) -> bool:
+    def is_for_broker(self, fence: Fence | None) -> bool:
         """Return whether the fence is on its way to the broker."""
         return fence is not None and fence.closed is None and fence.roll.primary == self.broker
 
     def close(self, fence: Fence, copy: Copy, _: bool) -> Outcomes:
         """Fence the broker's copy of the segment, and put the answer on its way back."""
         calls, held = Recorder(self.rules, self.name), copy or Log(fence.roll.start_offset)
-        log, end, byte_size = fenced(calls, fence.roll.segment_id, held, broker=self.broker)
+        log, end, byte_size = fence_log(calls, fence.roll.segment_id, held, broker=self.broker)
         label = f"{self.name}'s fence closes s{self.seq} at {self.broker} at {end}"
         return [done(label, (Fence(fence.roll, Closed(end, byte_size)), log), calls)]
 
@@ -249,15 +249,15 @@ class _Close:
         return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
 
 
-def serving(world: World, rules: Rules) -> Iterator[Step]:
+def read_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield the steps in which a consumer reads a segment's copy through a frontend.
 
     The frontend chooses the copy by its own view.
     """
     for seq in range(world.segments if world.reads else 0):
-        copies = (copy_named(broker, seq) for broker in world.brokers)
+        copies = (copy_name(broker, seq) for broker in world.brokers)
         reads = (world.frontends[0], "consumer", *copies, *world.brokers)
-        read, left = _Consume(world, rules, segment_of(seq)), {"consumer": _has_more}
+        read, left = _Consume(world, rules, segment_of(seq)), {"consumer": _has_pages_left}
         yield step(
             f"the consumer reads s{seq}",
             "consume",
@@ -269,11 +269,11 @@ def serving(world: World, rules: Rules) -> Iterator[Step]:
         )
 
 
-def _has_more(consumer: Reader) -> bool:
+def _has_pages_left(consumer: Reader) -> bool:
     return is_left(consumer.left)
 
 
-class _ElsewhereError(Exception):
+class _OtherSegmentError(Exception):
     """Raised when a step for one segment finds that its read needs a different segment.
 
     The step for that other segment then makes the read.
@@ -295,7 +295,7 @@ class _Consume:
 
         def read(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
             if segment_id != self.segment_id:
-                raise _ElsewhereError
+                raise _OtherSegmentError
             asked.append(broker)
             if not ups[broker] or broker not in held:
                 return replies.Failed("no answer")
@@ -305,7 +305,7 @@ class _Consume:
         calls = Recorder(self.rules, self.world.frontends[0])
         try:
             page = calls.read_consume(front, RANGE, consumer.cursor, PAGE, read)
-        except _ElsewhereError:
+        except _OtherSegmentError:
             return ()
         if not isinstance(page, Page) or not page.records:
             return ()

@@ -6,8 +6,8 @@ from functools import partial
 
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, Delivery, Rules
-from malachi_model.checker.model.invariants.subjects import heard_in
-from malachi_model.checker.model.invariants.table import either, lost
+from malachi_model.checker.model.invariants.subjects import commands_in
+from malachi_model.checker.model.invariants.table import both_names, lost
 from malachi_model.checker.model.mechanisms.orders import (
     OTHER,
     Bind,
@@ -20,18 +20,18 @@ from malachi_model.checker.model.mechanisms.orders import (
     Order,
     Racks,
     Sweep,
-    in_words,
-    racks,
+    describe,
+    rack_attributes,
     root_of,
 )
-from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane, unmarked
-from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane, without_guesses
+from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.stepping import (
     Outcomes,
     done,
     fault,
+    is_not_none,
     is_nothing,
-    is_something,
     step,
 )
 from malachi_model.checker.model.mechanisms.variables import (
@@ -92,42 +92,42 @@ CALL_OF: Mapping[type, str] = {
 }
 
 
-def calling(world: World, rules: Rules) -> Iterator[Step]:
+def call_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield the steps of a scope without stores that send commands to the control plane.
 
     These are the frontends' calls, an operator's commands, and commands that arrive after their
     sender gave up.
     """
     for slot, order in world.calls.items():
-        yield from _Call(world, rules, slot.partition(".")[0], slot, order).steps()
+        yield from _CallSteps(world, rules, slot.partition(".")[0], slot, order).steps()
     for number, command in enumerate(world.operator, start=1):
-        parts, operate = (f"o.{number}", "control"), _Operate(rules, command)
+        parts, operate = (f"o.{number}", "control"), _OperatorCommand(rules, command)
         yield step(
             f"o.{number} is done",
             "operate",
             parts,
             parts,
             operate,
-            {parts[0]: is_undone},
+            {parts[0]: is_not_made},
             makes=OTHERS,
         )
-    if world.may(Fault.LATENESS):
-        parts, late = ("late", "control"), {"late": is_something}
+    if world.may(FaultKind.LATENESS):
+        parts, late = ("late", "control"), {"late": is_not_none}
         yield step("a command lands late", "land", parts, parts, _Land(rules), late, makes=OTHERS)
 
 
-def is_undone(done: bool) -> bool:
+def is_not_made(done: bool) -> bool:
     """Return whether a call or a command has not been made yet."""
     return not done
 
 
-def took(reply: CommandReply | Refusal) -> bool:
+def is_ok(reply: CommandReply | Refusal) -> bool:
     """Return whether a reply says that the command succeeded."""
     return not isinstance(reply, Refusal | Unexpected)
 
 
 @dataclass(frozen=True, slots=True)
-class _Call:
+class _CallSteps:
     """The steps in which a frontend makes one of the calls listed in `World.orders`."""
 
     world: World
@@ -154,12 +154,12 @@ class _Call:
         rule_name = "open" if isinstance(self.order, Open) else "command"
         reads = (*told, *((f"{name}.reads",) if name in self.world.readers else ()))
         yield step(f"{slot} is called", rule_name, reads, reads, self.call, due, makes=[call])
-        if may(Fault.UNTOLD) or may(Fault.UNANSWERED):
+        if may(FaultKind.UNTOLD) or may(FaultKind.UNANSWERED):
             unheard = f"{rule_name} unheard"
             yield fault(
                 f"{slot} is unheard", unheard, told, told, self.unheard, due, makes=lost(call)
             )
-        if may(Fault.LATENESS):
+        if may(FaultKind.LATENESS):
             late, free = (*told, "late"), {**due, "late": is_nothing}
             yield fault(
                 f"{slot} is late",
@@ -173,51 +173,51 @@ class _Call:
 
     def call(self, front: Frontend, _: None, view: View, *reads: Reads) -> Outcomes:
         """Make the call; its commands reach the control plane and are answered."""
-        (called, told, now), calls = self._run(front, ControlPlane(self.rules, view))
-        since = tuple(command for command, reply in told.heard if took(reply))
+        (called, told, now), calls = self._make_call(front, ControlPlane(self.rules, view))
+        since = tuple(command for command, reply in told.heard if is_ok(reply))
         end = f": {told.reply.name}" if isinstance(told.reply, Refusal) else ""
         begun = (each.after(since) for each in reads)
-        label = f"{self.name} {in_words(self.order)}{end}"
+        label = f"{self.name} {describe(self.order)}{end}"
         return [done(label, (called, told, now, *begun), calls)]
 
     def unheard(self, front: Frontend, _: None, view: View) -> Outcomes:
         """Make the call, and lose its command, or apply the command and lose its answer."""
         outcomes = []
         for kind, delivery in (
-            (Fault.UNTOLD, Delivery.LOST),
-            (Fault.UNANSWERED, Delivery.UNANSWERED),
+            (FaultKind.UNTOLD, Delivery.LOST),
+            (FaultKind.UNANSWERED, Delivery.UNANSWERED),
         ):
-            values, calls = self._run(front, ControlPlane(self.rules, view, delivery))
+            values, calls = self._make_call(front, ControlPlane(self.rules, view, delivery))
             if self.world.may(kind) and values[1].heard:
-                label = f"{self.name} {in_words(self.order)}: {kind.value}"
+                label = f"{self.name} {describe(self.order)}: {kind.value}"
                 outcomes.append(done(label, values, calls))
         return outcomes
 
     def late(self, front: Frontend, _: None, view: View, _late: None) -> Outcomes:
         """Make the call, but stop waiting for its command, which may still arrive later."""
-        values, calls = self._run(front, ControlPlane(self.rules, view, Delivery.LOST))
+        values, calls = self._make_call(front, ControlPlane(self.rules, view, Delivery.LOST))
         if not values[1].heard:
             return ()
         command, _reply = values[1].heard[0]
-        label = f"{self.name} gives up to hear of: {in_words(command)}"
+        label = f"{self.name} gives up to hear of: {describe(command)}"
         return [done(label, (*values, command), calls)]
 
     def hear(self, front: Frontend, _: None) -> Outcomes:
         """Make a call that sends no command to the control plane."""
-        (called, told, _view), calls = self._run(front, ControlPlane(self.rules, front.view))
-        return [done(f"{self.name} {in_words(self.order)}", (called, told), calls)]
+        (called, told, _view), calls = self._make_call(front, ControlPlane(self.rules, front.view))
+        return [done(f"{self.name} {describe(self.order)}", (called, told), calls)]
 
-    def _run(
+    def _make_call(
         self, front: Frontend, plane: ControlPlane
     ) -> tuple[tuple[Frontend, Told, View], Recorder]:
         calls = Recorder(self.rules, self.name)
-        called, reply = run(self.world, calls, self.order, front, plane.tell)
+        called, reply = run_order(self.world, calls, self.order, front, plane.tell)
         if isinstance(self.order, Sweep):
             calls.annotate(is_by_age=True)
-        return (called, Told(heard_in(calls.events[0]), reply), plane.view), calls
+        return (called, Told(commands_in(calls.events[0]), reply), plane.view), calls
 
 
-def run(  # noqa: PLR0911 - one case for each call
+def run_order(  # noqa: PLR0911 - one case for each call
     world: World, rules: Rules, order: Order, front: Frontend, tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
     """Make the frontend call that `order` describes; return the new frontend and the reply."""
@@ -235,7 +235,7 @@ def run(  # noqa: PLR0911 - one case for each call
         case Open(topic):
             batch = (record_of("f", 1, 1),)
             planned, reply = rules.produce_plan(front, topic, batch, tell, world.policies.get)
-            return unmarked(planned), Ok() if isinstance(reply, Planned) else reply
+            return without_guesses(planned), Ok() if isinstance(reply, Planned) else reply
         case Members(brokers):
             heard = rules.set_brokers(front, brokers)
             return (heard, Ok()) if isinstance(heard, Frontend) else (front, heard)
@@ -247,7 +247,7 @@ def run(  # noqa: PLR0911 - one case for each call
 
 
 @dataclass(frozen=True, slots=True)
-class _Operate:
+class _OperatorCommand:
     """The rule in which an operator sends a command directly to the control plane."""
 
     rules: Rules
@@ -258,7 +258,7 @@ class _Operate:
         calls = Recorder(self.rules)
         now, reply = calls.command_as_other(view, self.command)
         return (
-            [done(f"somebody {in_words(self.command)}", (True, now), calls)] if took(reply) else ()
+            [done(f"somebody {describe(self.command)}", (True, now), calls)] if is_ok(reply) else ()
         )
 
 
@@ -273,22 +273,22 @@ class _Land:
         calls = Recorder(self.rules)
         now, _ = calls.command_as_other(view, late)
         calls.annotate(is_late=True)
-        return [done(f"late, the control plane hears: {in_words(late)}", (None, now), calls)]
+        return [done(f"late, the control plane hears: {describe(late)}", (None, now), calls)]
 
 
-def overlapping_refreshes(world: World, rules: Rules) -> Iterator[Step]:
+def overlapping_refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield the steps that begin and finish concurrent refreshes, or restart a frontend."""
     for name in world.readers if world.is_commanded else ():
-        reads, refresh = f"{name}.reads", _Refresh(rules, name)
+        reads, refresh = f"{name}.reads", _ConcurrentRefresh(rules, name)
         free, seen = {reads: world.may_begin}, (reads, "control")
         told = (name, *seen) if rules.is_told_again else (name, reads)
         yield step(f"{name} begins to read", "read", seen, (reads,), refresh.read, free)
         yield step(
-            f"{name} refreshes", "install", told, told, refresh.install, makes=either("refresh")
+            f"{name} refreshes", "install", told, told, refresh.install, makes=both_names("refresh")
         )
-        if world.may(Fault.UNREAD):
+        if world.may(FaultKind.UNREAD):
             yield fault(f"{name} reads a part", "read part", seen, (reads,), refresh.part, free)
-        if world.may(Fault.RESTART):
+        if world.may(FaultKind.RESTART):
             both = (name, reads)
             yield fault(
                 f"{name} restarts",
@@ -301,7 +301,7 @@ def overlapping_refreshes(world: World, rules: Rules) -> Iterator[Step]:
 
 
 @dataclass(frozen=True, slots=True)
-class _Refresh:
+class _ConcurrentRefresh:
     """The rules for one frontend's refreshes, of which several may be under way."""
 
     rules: Rules
@@ -350,7 +350,7 @@ RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), (1 << 32) - 1))
 """The hash ring of the control plane's two shards (vnodes): topic `u` is on v1, `t` on v2."""
 
 
-def first_calls(world: World) -> dict[str, Hashable]:
+def initial_call_state(world: World) -> dict[str, Hashable]:
     """Return the initial state of a scope without stores, as a mapping from names to values.
 
     Its control plane has two shards (vnodes), and lists the topic `t`.
@@ -366,7 +366,7 @@ def first_calls(world: World) -> dict[str, Hashable]:
     parts |= dict.fromkeys(world.calls)
     parts |= {f"o.{number}": False for number in range(1, len(world.operator) + 1)}
     parts |= {f"{name}.reads": Reads(left) for name, left in reads if left}
-    parts |= {"late": None} if world.may(Fault.LATENESS) else {}
+    parts |= {"late": None} if world.may(FaultKind.LATENESS) else {}
     return parts | ({"faults": world.faults} if world.faults else {})
 
 
@@ -379,7 +379,13 @@ def at(offset: int) -> Commit:
 
 
 FAULTS_OF_CALLS = frozenset(
-    {Fault.UNTOLD, Fault.UNANSWERED, Fault.LATENESS, Fault.UNREAD, Fault.RESTART}
+    {
+        FaultKind.UNTOLD,
+        FaultKind.UNANSWERED,
+        FaultKind.LATENESS,
+        FaultKind.UNREAD,
+        FaultKind.RESTART,
+    }
 )
 """The kinds of faults that can happen in a scope without stores."""
 commanded = partial(World, batches=(), refreshes=(1, 0), kinds=FAULTS_OF_CALLS)
@@ -394,7 +400,7 @@ COMMANDED: Mapping[str, World] = {
         orders=((Create(), at(1), Bind(P)), (Create(bits=2), at(2))),
         operator=(BindTopicPolicy(TOPIC, Q),),
         faults=1,
-        kinds=frozenset({Fault.UNTOLD, Fault.UNANSWERED}),
+        kinds=frozenset({FaultKind.UNTOLD, FaultKind.UNANSWERED}),
         further=commanded(orders=((at(3),), (Bind(None),)), operator=(BindTopicPolicy(TOPIC, P),)),
     ),
     "refresh": commanded(
@@ -402,7 +408,7 @@ COMMANDED: Mapping[str, World] = {
         operator=(DeleteTopic(OTHER),),
         refreshes=(1, 1),
         faults=1,
-        kinds=frozenset({Fault.UNREAD}),
+        kinds=frozenset({FaultKind.UNREAD}),
         further=commanded(orders=((Open(),), (Open(OTHER),)), operator=(CreateTopic(OTHER, 1),)),
     ),
     "policy": commanded(
@@ -411,7 +417,7 @@ COMMANDED: Mapping[str, World] = {
                 Open(),
                 Open(OTHER),
                 Members((FOUR[0], FOUR[1], FOUR[3])),
-                Racks(racks({"b1": "b", "b2": "a", "b3": "b", "b4": "b"})),
+                Racks(rack_attributes({"b1": "b", "b2": "a", "b3": "b", "b4": "b"})),
             ),
             (Bind(P), Open()),
         ),
@@ -421,7 +427,7 @@ COMMANDED: Mapping[str, World] = {
             brokers=FOUR,
             replication_factor=2,
             spread_by="rack",
-            broker_attributes=racks({"b1": "a", "b2": "a", "b3": "b", "b4": "b"}),
+            broker_attributes=rack_attributes({"b1": "a", "b2": "a", "b3": "b", "b4": "b"}),
             min_domains=2,
         ),
         policies=Map({P: TopicPolicy(None), Q: TopicPolicy("zone")}),
@@ -433,7 +439,7 @@ COMMANDED: Mapping[str, World] = {
         orders=((Open(), Heal((MOVE, SEAL)), Heal((MOVE,))), (Open(), at(1))),
         operator=(SEAL,),
         faults=1,
-        kinds=frozenset({Fault.UNTOLD, Fault.UNANSWERED}),
+        kinds=frozenset({FaultKind.UNTOLD, FaultKind.UNANSWERED}),
         further=commanded(
             orders=((at(2),), (Delete(segment_of(0)),)), operator=(DeleteSegment(segment_of(0)),)
         ),
@@ -455,24 +461,18 @@ COMMANDED: Mapping[str, World] = {
         orders=((at(1), Bind(P)), (at(2),)),
         refreshes=(2, 0),
         faults=1,
-        kinds=frozenset({Fault.UNREAD}),
+        kinds=frozenset({FaultKind.UNREAD}),
         further=commanded(orders=((at(3),), (Bind(None),)), operator=(BindTopicPolicy(TOPIC, P),)),
     ),
-    "replayed": commanded(
-        orders=((Open(), Sweep()),),
-        operator=(SEAL,),
-        refreshes=(1,),
-    ),
+    "replayed": commanded(orders=((Open(), Sweep()),), operator=(SEAL,), refreshes=(1,)),
     "positions": commanded(
-        orders=((at(1),),),
-        operator=(DeleteTopic(TOPIC), CreateTopic(TOPIC, 1)),
-        refreshes=(1,),
+        orders=((at(1),),), operator=(DeleteTopic(TOPIC), CreateTopic(TOPIC, 1)), refreshes=(1,)
     ),
     "lateness": commanded(
         orders=((at(1),), (at(2),)),
         refreshes=(0, 0),
         faults=1,
-        kinds=frozenset({Fault.LATENESS}),
+        kinds=frozenset({FaultKind.LATENESS}),
     ),
 }
 """The scopes without stores, whose frontends only make listed calls, by name.

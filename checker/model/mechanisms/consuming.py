@@ -12,7 +12,7 @@ from malachi_model.checker.model.mechanisms.refreshing import (
     RECOVER,
     REFRESH,
     last_segments,
-    recover,
+    recover_ends,
 )
 from malachi_model.checker.model.mechanisms.rule_variants import (
     ControlPlane,
@@ -28,8 +28,8 @@ from malachi_model.checker.model.mechanisms.variables import (
     PageUnderWay,
     Past,
     Troubles,
-    blocks_of,
-    less,
+    listed_ranges,
+    spend,
 )
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.reference import store
@@ -54,19 +54,19 @@ FAILING = Failed("unavailable")
 RESUME = ("committed_offsets",)
 
 
-def consuming(world: World, rules: Rules) -> Iterator[Step]:
+def reader_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step of the consumer and of the frontend that it reads from."""
     if not world.is_read:
         return
-    reader, troubles = _Reading(world, rules), world.troubles
+    reader, troubles = _ConsumerRules(world, rules), world.troubles
     idle, busy = {"c1": is_idle}, {"c1": is_waiting}
     stored, told = ("f1", "control", "logs"), ("f1", "c1", "control", "troubles")
     asks = ("f1", "c1", "control", "logs", "past", "troubles")
     served = ("c1", "troubles") if rules.after_page is None else ("c1", "troubles", "f1")
     for budget in world.budgets:
-        ask = partial(reader.ask, Count(budget))
+        ask = partial(reader.request_page, Count(budget))
         yield step(f"c1 reads {budget}", "page", asks, served, ask, idle, makes=["read_consume"])
-    yield step("c1 takes its page", "take", ("c1",), ("c1",), reader.take, busy)
+    yield step("c1 takes its page", "take", ("c1",), ("c1",), reader.receive_page, busy)
     yield step("f1 refreshes", "refresh", stored, ("f1",), reader.refresh, makes=REFRESH + RECOVER)
     if world.future.shapes or world.future.own:
         yield step("c1 moves", "move", ("f1", "c1"), ("c1",), reader.move, idle, makes=RESUME)
@@ -96,7 +96,7 @@ def is_waiting(consumer: Consumer) -> bool:
     return consumer.asked is not None
 
 
-def serving(logs: Logs, fails_at: int | None = None, absent: ReadReply = FAILING) -> ReadFun:
+def log_reader(logs: Logs, fails_at: int | None = None, absent: ReadReply = FAILING) -> ReadFun:
     """Return a function that reads from the stores' logs; the read with index `fails_at` fails."""
     places = count()
 
@@ -110,13 +110,13 @@ def serving(logs: Logs, fails_at: int | None = None, absent: ReadReply = FAILING
 
 
 @dataclass(frozen=True, slots=True)
-class _Reading:
+class _ConsumerRules:
     """The rules for one consumer, and for the frontend that serves it."""
 
     world: World
     rules: Rules
 
-    def ask(
+    def request_page(
         self,
         budget: Count,
         front: Frontend,
@@ -127,17 +127,17 @@ class _Reading:
         troubles: Troubles,
     ) -> Outcomes:
         """Request a page of up to `budget` records; any of its store reads may fail."""
-        shown = self._visible(logs, past)
-        asked, (served, *changed), calls = self._page(front, consumer, budget, shown)
+        shown = self._visible_logs(logs, past)
+        asked, (served, *changed), calls = self._serve_page(front, consumer, budget, shown)
         label = f"c1 asks for {budget}"
-        found = [done(f"{label} {_in_words(consumer, asked)}", (served, troubles, *changed), calls)]
+        found = [done(f"{label} {_describe(consumer, asked)}", (served, troubles, *changed), calls)]
         for place in range(len(asked.reads) if troubles.failures else 0):
-            _, (served, *changed), calls = self._page(front, consumer, budget, shown, place)
-            values = (served, less(troubles, "failures"), *changed)
+            _, (served, *changed), calls = self._serve_page(front, consumer, budget, shown, place)
+            values = (served, spend(troubles, "failures"), *changed)
             found.append(done(f"{label}, and read {place + 1} fails", values, calls))
         return found
 
-    def take(self, consumer: Consumer) -> Outcomes:
+    def receive_page(self, consumer: Consumer) -> Outcomes:
         """Receive the pending page and advance the cursor; an error leaves the cursor as it is."""
         match consumer.asked:
             case PageUnderWay(_, Page(_, cursor)):
@@ -151,7 +151,7 @@ class _Reading:
 
         The frontend's view must already list that child.
         """
-        blocks = dict(blocks_of(front.view))
+        blocks = dict(listed_ranges(front.view))
         block = blocks.get(consumer.range_id)
         if block is None or block.state is State.ACTIVE:
             return ()
@@ -168,13 +168,13 @@ class _Reading:
         calls = self._recorder()
         installed = calls.install(front, view)
         if self.world.is_recovered_at_once:
-            installed = self._recovered(calls, installed, logs)
+            installed = self._recover_if_due(calls, installed, logs)
         return [] if installed == front else [done("f1 refreshes", (installed,), calls)]
 
     def recover(self, front: Frontend, _view: View, logs: Logs) -> Outcomes:
         """Let the frontend learn the end offset of each range in its view."""
         calls = self._recorder()
-        recovered = self._recovered(calls, front, logs)
+        recovered = self._recover_if_due(calls, front, logs)
         return [] if recovered == front else [done("f1 recovers", (recovered,), calls)]
 
     def restart(self, front: Frontend, view: View, logs: Logs, troubles: Troubles) -> Outcomes:
@@ -184,13 +184,13 @@ class _Reading:
         """
         if not troubles.restarts:
             return ()
-        calls, fewer = self._recorder(), less(troubles, "restarts")
+        calls, fewer = self._recorder(), spend(troubles, "restarts")
         born = restart_without_journal(calls, front, view)
         mute = Recorder(self.rules, calls.name, *calls.events)
-        found = [done("f1 restarts", (self._recovered(calls, born, logs), fewer), calls)]
+        found = [done("f1 restarts", (self._recover_if_due(calls, born, logs), fewer), calls)]
         if troubles.mutes:
             ends = tuple((each, edge_of(segment)) for each, segment in last_segments(born))
-            values = (mute.recover(born, ends), less(fewer, "mutes"))
+            values = (mute.recover(born, ends), spend(fewer, "mutes"))
             found.append(done("f1 restarts, and primaries are mute", values, mute))
         return found
 
@@ -204,7 +204,7 @@ class _Reading:
         positions = Map([(consumer.range_id, consumer.cursor)])
         told, _ = calls.commit_offset(front, GROUP, TOPIC, positions, plane.tell)
         promised = replace(consumer, promised=consumer.cursor)
-        values = (told, promised, plane.view, less(troubles, "commits"))
+        values = (told, promised, plane.view, spend(troubles, "commits"))
         return [done("c1 commits where it stands", values, calls)]
 
     def resume(
@@ -215,13 +215,13 @@ class _Reading:
             return ()
         calls = self._recorder()
         cursor = calls.committed_offsets(front, GROUP, TOPIC).get(consumer.range_id, START)
-        label = f"c1 restarts and resumes r{consumer.range_id.seq} at {where(cursor)}"
-        return [done(label, (replace(consumer, cursor=cursor), less(troubles, "crashes")), calls)]
+        label = f"c1 restarts and resumes r{consumer.range_id.seq} at {cursor_text(cursor)}"
+        return [done(label, (replace(consumer, cursor=cursor), spend(troubles, "crashes")), calls)]
 
     def _recorder(self) -> Recorder:
         return Recorder(self.rules, "f1")
 
-    def _page(
+    def _serve_page(
         self,
         front: Frontend,
         consumer: Consumer,
@@ -234,7 +234,7 @@ class _Reading:
         Return three things: the page; a tuple of the updated consumer and, if it can change, the
         updated frontend; and the recorder that holds the events.
         """
-        stores = serving(logs, fails_at, Eof() if self.world.is_absence_eof else FAILING)
+        stores = log_reader(logs, fails_at, Eof() if self.world.is_absence_eof else FAILING)
         calls = self._recorder()
         answer = calls.read_consume(front, consumer.range_id, consumer.cursor, budget, stores)
         reads = effects_of(calls.events[0], "read")
@@ -247,7 +247,7 @@ class _Reading:
         calls.events[0] = calls.events[0]._replace(after=after)  # type: ignore[call-arg] # a call
         return asked, (served, after), calls
 
-    def _visible(self, logs: Logs, past: Past) -> Logs:
+    def _visible_logs(self, logs: Logs, past: Past) -> Logs:
         """Return the logs, each reduced to the records that its store serves to readers."""
         shown = logs
         for segment_id, log in logs.items():
@@ -256,21 +256,21 @@ class _Reading:
             shown = shown.set(segment_id, self.rules.visible(log, end))
         return shown
 
-    def _recovered(self, calls: Recorder, front: Frontend, logs: Logs) -> Frontend:
-        return recover(calls, front, logs) if self.rules.is_recovering(front) else front
+    def _recover_if_due(self, calls: Recorder, front: Frontend, logs: Logs) -> Frontend:
+        return recover_ends(calls, front, logs) if self.rules.is_recovering(front) else front
 
 
-def where(cursor: ConsumeCursor) -> str:
+def cursor_text(cursor: ConsumeCursor) -> str:
     """Format a cursor for a trace."""
     return "its start" if cursor == START else f"source {cursor[0]}, offset {cursor[1]}"
 
 
-def _in_words(consumer: Consumer, asked: PageUnderWay) -> str:
-    at = f"from {where(consumer.cursor)} of r{consumer.range_id.seq}"
+def _describe(consumer: Consumer, asked: PageUnderWay) -> str:
+    at = f"from {cursor_text(consumer.cursor)} of r{consumer.range_id.seq}"
     match asked.answer:
         case Page(records, cursor, skips):
             names = " ".join(each.value.decode() for each in records) or "nothing"
             passed = f", {len(skips)} skipped" if skips else ""
-            return f"{at}: gets {names}{passed}, then {where(cursor)}"
+            return f"{at}: gets {names}{passed}, then {cursor_text(cursor)}"
         case refusal:
             return f"{at}: {refusal.name}"

@@ -16,20 +16,20 @@ from typing import Any
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, Delivery, Rules, is_not_looked_at
 from malachi_model.checker.model.invariants.table import lost
-from malachi_model.checker.model.mechanisms.orders import in_words
+from malachi_model.checker.model.mechanisms.orders import describe
 from malachi_model.checker.model.mechanisms.refreshing import REFRESH
-from malachi_model.checker.model.mechanisms.rolling import FENCE, fenced
+from malachi_model.checker.model.mechanisms.rolling import FENCE, fence_log
 from malachi_model.checker.model.mechanisms.rule_variants import LATER, ControlPlane
-from malachi_model.checker.model.mechanisms.settings import Duty, Fault, World
+from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.mechanisms.stepping import (
     Conditions,
     Outcomes,
-    carried,
     done,
     fault,
     is_down,
     is_nothing,
     is_up,
+    relabel,
     step,
 )
 from malachi_model.checker.model.mechanisms.variables import (
@@ -43,7 +43,7 @@ from malachi_model.checker.model.mechanisms.variables import (
     Scrubbing,
     Sent,
     by_broker,
-    copy_named,
+    copy_name,
     segment_of,
 )
 from malachi_model.checker.search.model import Outcome, Step
@@ -77,16 +77,16 @@ PLANS: Mapping[type, str] = {FailingOver: "failover_plan", Probed: "orphaned_fen
 BEGIN = (*REFRESH, "failover_candidates")
 
 
-def coordinating(world: World, rules: Rules) -> Iterator[Step]:
+def duty_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step of the coordinator, and the steps that move replicas of active segments."""
-    is_moved = world.may(Fault.MOVE) or world.may(Fault.TURN)
-    tasks: tuple[tuple[type[_Task], bool], ...] = (
-        (_Failover, world.does(Duty.FAILOVER)),
+    is_moved = world.may(FaultKind.MOVE) or world.may(FaultKind.TURN)
+    tasks: tuple[tuple[type[_DutySteps], bool], ...] = (
+        (_FailoverDuty, world.has_duty(Duty.FAILOVER)),
         (_Replacement, is_moved),
-        (_OrphanedFence, world.does(Duty.ORPHANS)),
-        (_Overrun, world.does(Duty.OVERRUNS)),
-        (_SelfHealing, world.does(Duty.HEALING)),
-        (_Retention, world.does(Duty.RETENTION)),
+        (_OrphanedFence, world.has_duty(Duty.ORPHANS)),
+        (_Overrun, world.has_duty(Duty.OVERRUNS)),
+        (_SelfHealing, world.has_duty(Duty.HEALING)),
+        (_Retention, world.has_duty(Duty.RETENTION)),
     )
     for task, is_done in tasks:
         for seq in range(world.segments if is_done else 0):
@@ -100,7 +100,7 @@ def is_active(front: Frontend, segment_id: SegmentId) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class _Task:
+class _DutySteps:
     """The base class for the steps of one coordinator duty, such as failover, on one segment."""
 
     world: World
@@ -119,7 +119,7 @@ class _Task:
     @property
     def copies(self) -> dict[Broker, str]:
         """For each broker, the name of the state variable that holds its copy of the segment."""
-        return {each: copy_named(each, self.segment_id.seq) for each in self.world.brokers}
+        return {each: copy_name(each, self.segment_id.seq) for each in self.world.brokers}
 
     @property
     def own(self) -> tuple[str, str]:
@@ -137,11 +137,11 @@ class _Task:
     def _is_busy(self, kind: type[Pass], held: Pass) -> bool:
         return held is not None and isinstance(held, kind) and held.segment_id == self.segment_id
 
-    def live(self, ups: Sequence[bool]) -> list[Broker]:
+    def live_brokers(self, ups: Sequence[bool]) -> list[Broker]:
         """Return the brokers that are up."""
         return [each for each, is_up in zip(self.world.brokers, ups, strict=True) if is_up]
 
-    def sending(
+    def sending_steps(
         self, rule_name: str, kind: type[Pass], decide: Decide, finish: Finish | None = None
     ) -> Iterator[Step]:
         """Yield the two steps that end a coordinator's job by sending its commands.
@@ -150,24 +150,24 @@ class _Task:
         later job finds the unfinished work again.
         """
         name, parts, busy = f"{self.place}: {rule_name}", (*self.own, "control"), self.busy(kind)
-        send = _Sending(self.rules, self.world.coordinator, decide, finish)
+        send = _CommandSender(self.rules, self.world.coordinator, decide, finish)
         makes = (*HEAL, *([PLANS[kind]] if kind in PLANS else []))
-        yield step(name, rule_name, parts, parts, send.heard, busy, makes=makes)
-        if self.world.may(Fault.UNHEARD):
+        yield step(name, rule_name, parts, parts, send.send_answered, busy, makes=makes)
+        if self.world.may(FaultKind.UNHEARD):
             unheard = f"{rule_name} unheard"
             yield fault(
                 f"{self.place}: {unheard}",
                 unheard,
                 parts,
                 parts,
-                send.unheard,
+                send.send_unanswered,
                 busy,
                 makes=lost(*makes),
             )
 
 
 @dataclass(frozen=True, slots=True)
-class _Sending:
+class _CommandSender:
     """The rules that send the coordinator's commands to the control plane through its frontend."""
 
     rules: Rules
@@ -175,27 +175,24 @@ class _Sending:
     decide: Decide
     finish: Finish | None
 
-    def heard(self, held: Pass, front: Frontend, view: View) -> Outcomes:
+    def send_answered(self, held: Pass, front: Frontend, view: View) -> Outcomes:
         """[HEA-29] Send the coordinator's commands, and receive every answer."""
         commands = self.decide(held, front)
         plane = ControlPlane(self.rules, view)
         return [self._outcome(held, front, commands, plane)] if commands else ()
 
-    def unheard(self, held: Pass, front: Frontend, view: View) -> Outcomes:
+    def send_unanswered(self, held: Pass, front: Frontend, view: View) -> Outcomes:
         """Send the coordinator's commands, and lose one of them or its answer."""
         commands, found = self.decide(held, front), list[Outcome]()
         for missed, command in enumerate(commands):
-            for how, fate in (
-                (Delivery.LOST, "is lost"),
-                (Delivery.UNANSWERED, "gets no answer"),
-            ):
+            for how, fate in ((Delivery.LOST, "is lost"), (Delivery.UNANSWERED, "gets no answer")):
                 plane = ControlPlane(self.rules, view, how, missed)
                 outcome = self._outcome(held, front, commands, plane)
                 label, values = outcome
                 # One by one: there are few, and offsets that nobody knows have no hash.
                 if all(values != each.values for each in found):
                     found.append(
-                        carried(outcome, f"{label}; what {in_words(command)} {fate}", values)
+                        relabel(outcome, f"{label}; what {describe(command)} {fate}", values)
                     )
         return found
 
@@ -206,15 +203,17 @@ class _Sending:
         healed, reply = calls.apply_heal_reply(front, commands, plane.tell)
         fate = Ok() if plane.delivery is Delivery.ANSWERED else Failed(plane.delivery.value)
         if isinstance(held, FailingOver):
-            calls.operate("failover_plan", fate, segment=held.segment_id, asking=held.asking)
+            calls.add_outer("failover_plan", fate, segment=held.segment_id, asking=held.asking)
         elif isinstance(held, Probed):
-            calls.operate("orphaned_fence_plan", fate, segment=held.segment_id, end_offset=held.end)
+            calls.add_outer(
+                "orphaned_fence_plan", fate, segment=held.segment_id, end_offset=held.end
+            )
         left = self.finish(held, reply) if self.finish else None
-        label = f"the coordinator {' and '.join(map(in_words, commands))}"
+        label = f"the coordinator {' and '.join(map(describe, commands))}"
         return done(label, (left, healed, plane.view), calls)
 
 
-class _Failover(_Task):
+class _FailoverDuty(_DutySteps):
     """The duty that fails over a segment whose primary is dead, or that has a failed copy.
 
     It fences the other copies, and seals the segment.
@@ -230,25 +229,25 @@ class _Failover(_Task):
         if self.rules.is_shut is not is_not_looked_at:
             seen = (*reads, *self.copies.values())
             yield step(
-                f"{place} is shut", "find shut", seen, own, self.find_shut, IDLE, makes=BEGIN
+                f"{place} is shut", "find shut", seen, own, self.find_fenced, IDLE, makes=BEGIN
             )
-        if self.world.may(Fault.SUSPICION):
+        if self.world.may(FaultKind.SUSPICION):
             yield fault(f"{place}: suspect", "suspect", reads, own, self.suspect, IDLE, makes=BEGIN)
-        if self.world.may(Fault.REPORT):
+        if self.world.may(FaultKind.REPORT):
             yield fault(f"{place}: report", "report", reads, own, self.report, IDLE, makes=BEGIN)
         for broker, copy in self.copies.items():
             parts, up = ("coordinator", copy), {**busy, broker: is_up}
-            ask, unheard = partial(self.ask, broker), partial(self.ask_unheard, broker)
+            ask, unheard = partial(self.fence, broker), partial(self.fence_unheard, broker)
             yield step(f"{copy} is fenced", "ask", (*parts, broker), parts, ask, up, makes=FENCE)
-            if self.world.may(Fault.BREAK):
+            if self.world.may(FaultKind.BREAK):
                 name = f"{copy} is fenced unheard"
                 yield fault(
                     name, "ask unheard", (*parts, broker), (copy,), unheard, up, makes=FENCE
                 )
         yield step(f"{place} is given up", "give up", (*own, *brokers), own[:1], self.give_up, busy)
-        if self.world.may(Fault.BREAK):
-            yield fault(f"{place} breaks off", "break off", own[:1], own[:1], self.break_off, busy)
-        yield from self.sending("decide", FailingOver, self.decide)
+        if self.world.may(FaultKind.BREAK):
+            yield fault(f"{place} breaks off", "break off", own[:1], own[:1], self.abandon, busy)
+        yield from self.sending_steps("decide", FailingOver, self.decide)
 
     def begin(
         self, front: Frontend, view: View, live: list[Broker], failed: tuple[Broker, ...] = ()
@@ -269,14 +268,14 @@ class _Failover(_Task):
             return ()
         begun = FailingOver(self.segment_id, segment.start_offset, asked, failed)
         label = f"the coordinator fences {self.place} at {' and '.join(asked)}"
-        calls.operate("failover_candidates", segment=self.segment_id, asking=begun.asking)
+        calls.add_outer("failover_candidates", segment=self.segment_id, asking=begun.asking)
         return [done(label, (begun, installed), calls)]
 
     def find_dead(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """Begin a failover because the primary is down."""
-        return self.begin(front, view, self.live(ups))
+        return self.begin(front, view, self.live_brokers(ups))
 
-    def find_shut(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
+    def find_fenced(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
         """Begin a failover that leaves out the primary, because a follower's copy is fenced."""
         ups, copies = by_broker(self.world.brokers, parts)
         segment = metadata_of(view, TOPIC).segments.get(self.segment_id)
@@ -288,9 +287,9 @@ class _Failover(_Task):
 
     def suspect(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """Begin a failover in which one live broker is wrongly presumed dead."""
-        live = self.live(ups)
+        live = self.live_brokers(ups)
         return [
-            carried(found, f"{doubted} is taken for dead, and {found.label}", found.values)
+            relabel(found, f"{doubted} is taken for dead, and {found.label}", found.values)
             for doubted in live
             for found in self.begin(front, view, [each for each in live if each != doubted])
         ]
@@ -298,35 +297,37 @@ class _Failover(_Task):
     def report(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """Begin a failover because one broker's copy is reported as failed."""
         return [
-            carried(found, f"the copy at {broker} is reported, and {found.label}", found.values)
+            relabel(found, f"the copy at {broker} is reported, and {found.label}", found.values)
             for broker in self.world.brokers
-            for found in self.begin(front, view, self.live(ups), (broker,))
+            for found in self.begin(front, view, self.live_brokers(ups), (broker,))
         ]
 
-    def ask(self, broker: Broker, held: FailingOver, copy: Copy, _is_up: bool) -> Outcomes:
+    def fence(self, broker: Broker, held: FailingOver, copy: Copy, _is_up: bool) -> Outcomes:
         """Fence one broker's copy for the failover, and record where the copy ends."""
         if not held.waits_for(broker):
             return ()
         calls, log = self.recorder(), copy or Log(held.start)
-        log, end, byte_size = fenced(calls, self.segment_id, log, broker=broker, is_failover=True)
+        log, end, byte_size = fence_log(
+            calls, self.segment_id, log, broker=broker, is_failover=True
+        )
         label = f"{broker} is fenced and answers that {self.place} ends at {end}"
         return [done(label, (held.with_answer(FenceAnswer(broker, end, byte_size)), log), calls)]
 
-    def ask_unheard(self, broker: Broker, held: FailingOver, copy: Copy, is_up: bool) -> Outcomes:
+    def fence_unheard(self, broker: Broker, held: FailingOver, copy: Copy, is_up: bool) -> Outcomes:
         """Fence one broker's copy for the failover, and lose the answer."""
         label = f"{broker} is fenced, and its answer is lost"
         return [
-            carried(each, label, each.values[1:]) for each in self.ask(broker, held, copy, is_up)
+            relabel(each, label, each.values[1:]) for each in self.fence(broker, held, copy, is_up)
         ]
 
     def give_up(self, held: FailingOver, front: Frontend, *ups: bool) -> Outcomes:
         """Give up a failover if it waits for a stopped broker, or its segment is now sealed."""
-        down = {*held.asked} - {*self.live(ups)}
+        down = {*held.asked} - {*self.live_brokers(ups)}
         if is_active(front, self.segment_id) and not any(map(held.waits_for, down)):
             return ()
         return [Outcome(f"the failover of {self.place} is given up", (None,))]
 
-    def break_off(self, _: FailingOver) -> Outcomes:
+    def abandon(self, _: FailingOver) -> Outcomes:
         """Abandon the failover: the coordinator moves to another node, or stops waiting."""
         return [Outcome(f"the failover of {self.place} breaks off", (None,))]
 
@@ -337,7 +338,7 @@ class _Failover(_Task):
         return self.rules.failover_plan(metadata, held.asked, answers, NOW, failed)
 
 
-class _Replacement(_Task):
+class _Replacement(_DutySteps):
     """[RNG-21] The fault in which somebody replaces a replica of a segment that is still active."""
 
     def steps(self) -> Iterator[Step]:
@@ -360,24 +361,24 @@ class _Replacement(_Task):
         if not is_active(installed, self.segment_id):
             return ()
         segment = metadata_of(installed.view, TOPIC).segments[self.segment_id]
-        for replicas in self._others(segment.replica_set):
+        for replicas in self._other_replica_sets(segment.replica_set):
             plane = ControlPlane(self.rules, view)
             command = SetSegmentReplicas(self.segment_id, replicas)
             more = Recorder(self.rules, calls.name, *calls.events)
             moved = more.apply_heal_reply(installed, (command,), plane.tell)[0]
-            outcomes.append(done(f"somebody {in_words(command)}", (moved, plane.view), more))
+            outcomes.append(done(f"somebody {describe(command)}", (moved, plane.view), more))
         return outcomes
 
-    def _others(self, replica_set: tuple[Broker, ...]) -> Iterator[tuple[Broker, ...]]:
+    def _other_replica_sets(self, replica_set: tuple[Broker, ...]) -> Iterator[tuple[Broker, ...]]:
         first, *followers = replica_set
-        if self.world.may(Fault.TURN):
+        if self.world.may(FaultKind.TURN):
             yield (*followers, first)
-        for spare in self.world.brokers if self.world.may(Fault.MOVE) else ():
+        for spare in self.world.brokers if self.world.may(FaultKind.MOVE) else ():
             if spare not in replica_set:
                 yield (*replica_set[:-1], spare)
 
 
-class _OrphanedFence(_Task):
+class _OrphanedFence(_DutySteps):
     """The coordinator's duty to seal an active segment whose primary is up but fenced."""
 
     def steps(self) -> Iterator[Step]:
@@ -393,9 +394,9 @@ class _OrphanedFence(_Task):
             IDLE,
             makes=(*REFRESH, "store_probe"),
         )
-        yield from self.sending("adopt", Probed, self.adopt)
+        yield from self.sending_steps("adopt", Probed, self.seal_commands)
         busy = self.busy(Probed)
-        yield step(f"{self.place} is no orphan", "leave", own, own[:1], self.leave, busy)
+        yield step(f"{self.place} is no orphan", "leave", own, own[:1], self.end_job, busy)
 
     def probe(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
         """[HEA-14, HEA-16] Ask the primary whether it is fenced, without changing its copy."""
@@ -413,33 +414,33 @@ class _OrphanedFence(_Task):
                 probed = Probed(self.segment_id, end, byte_size)
                 values = (probed, installed, *(copies | {primary: log}).values())
                 label = f"{primary} answers that {self.place} is fenced at {end}"
-                calls.operate("store_probe", segment=self.segment_id)
+                calls.add_outer("store_probe", segment=self.segment_id)
                 outcomes.append(done(label, values, calls))
         return outcomes
 
-    def adopt(self, held: Probed, front: Frontend) -> tuple[Command, ...]:
+    def seal_commands(self, held: Probed, front: Frontend) -> tuple[Command, ...]:
         """[HEA-15] Return the commands that seal the segment at its fenced primary's end."""
         answers = [(held.segment_id, held.end, held.byte_size)]
         return self.rules.orphaned_fence_plan(metadata_of(front.view, TOPIC), answers, NOW)
 
-    def leave(self, _: Probed, front: Frontend) -> Outcomes:
+    def end_job(self, _: Probed, front: Frontend) -> Outcomes:
         """End the coordinator's job if somebody else has sealed the segment meanwhile."""
         if is_active(front, self.segment_id):
             return ()
         return [Outcome(f"the coordinator finds {self.place} sealed", (None,))]
 
 
-class _Overrun(_Task):
+class _Overrun(_DutySteps):
     """The duty that truncates a copy which extends past its segment's sealed end."""
 
     def steps(self) -> Iterator[Step]:
         """Yield one truncation step for each copy of the segment."""
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, self.world.coordinator, broker, "control")
-            cut, up = partial(self.cut, broker), {**IDLE, str(broker): is_up}
+            cut, up = partial(self.truncate, broker), {**IDLE, str(broker): is_up}
             yield step(f"{copy} is cut", "cut", reads, (copy,), cut, up, makes=["store_cut"])
 
-    def cut(
+    def truncate(
         self, broker: Broker, _: None, copy: Copy, front: Frontend, _is_up: bool, view: View
     ) -> Outcomes:
         """[HEA-18] Truncate a broker's copy to the segment's sealed end, and fence it."""
@@ -447,7 +448,7 @@ class _Overrun(_Task):
         overruns = self.rules.sealed_overrun(self.rules.edges(front, view), ends)
         label = f"the coordinator cuts {self.place} at {broker} at"
         calls = self.recorder()
-        calls.operate("store_cut", segment=self.segment_id, broker=broker, view=front.view)
+        calls.add_outer("store_cut", segment=self.segment_id, broker=broker, view=front.view)
         return [
             done(f"{label} {each.edge}", (self.rules.cut(copy, each.edge),), calls)
             for each in overruns
@@ -455,12 +456,12 @@ class _Overrun(_Task):
         ]
 
 
-class _Removal(_Task):
+class _Removal(_DutySteps):
     """The base class for duties that remove copies. A broker that is down keeps its copy."""
 
     kind: type[Expiring | Scrubbing]
 
-    def removing(self, broker: Broker) -> Conditions:
+    def is_next_condition(self, broker: Broker) -> Conditions:
         """Return a step condition: this broker's copy is the next one to be removed."""
         return {"coordinator": partial(self._is_next, broker)}
 
@@ -470,20 +471,20 @@ class _Removal(_Task):
         may_go = isinstance(held, Scrubbing) or self.rules.may_remove_copies(held.is_listed)
         return may_go and broker in held.brokers
 
-    def keeping(self, broker: Broker, name: str) -> Step:
+    def skip_step(self, broker: Broker, name: str) -> Step:
         """Return the step in which a broker is down, and so keeps its copy."""
-        parts, down = ("coordinator", broker), {**self.removing(broker), broker: is_down}
-        return step(name, "leave copy", parts, parts[:1], partial(self.keep, broker), down)
+        parts, down = ("coordinator", broker), {**self.is_next_condition(broker), broker: is_down}
+        return step(name, "leave copy", parts, parts[:1], partial(self.skip, broker), down)
 
-    def keep(self, broker: Broker, held: Expiring | Scrubbing, _is_up: bool) -> Outcomes:
+    def skip(self, broker: Broker, held: Expiring | Scrubbing, _is_up: bool) -> Outcomes:
         """Skip a broker that is down, leaving its copy in place."""
         label = f"{broker} is down and keeps its copy of {self.place}"
         return [Outcome(label, (held.without(broker),))]
 
-    def removed(self, label: str, left: Pass, broker: Broker, copy: Copy) -> Outcome:
+    def removal_outcome(self, label: str, left: Pass, broker: Broker, copy: Copy) -> Outcome:
         """Return the outcome in which a broker removes its copy."""
         calls = self.recorder()
-        calls.operate("store_drop", segment=self.segment_id, broker=broker)
+        calls.add_outer("store_drop", segment=self.segment_id, broker=broker)
         return done(label, (left, self.rules.remove(copy)), calls)
 
     def is_awaited(self, slots: Sequence[Hashable]) -> bool:
@@ -512,21 +513,21 @@ class _SelfHealing(_Removal):
         yield step(
             f"{place} is copied", "copy", reads, writes, self.copy, busy, makes=["store_copy"]
         )
-        yield step(f"{place} cannot be copied", "leave short", reads, own[:1], self.leave, busy)
-        yield from self.sending("name", Healing, self.name_replicas, self.after_naming)
+        yield step(f"{place} cannot be copied", "leave short", reads, own[:1], self.give_up, busy)
+        yield from self.sending_steps("name", Healing, self.replica_commands, self.remaining_work)
         for broker, copy in self.copies.items():
-            reads = ("coordinator", copy, broker, "control", *self.world.slots)
-            up = {**self.removing(broker), broker: is_up}
-            clear = partial(self.clear, broker)
+            reads = ("coordinator", copy, broker, "control", *self.world.batch_variables)
+            up = {**self.is_next_condition(broker), broker: is_up}
+            clear = partial(self.delete_old_copy, broker)
             yield step(f"{copy} is scrubbed", "scrub", reads, reads[:2], clear, up, makes=DROP)
-            yield self.keeping(broker, f"{copy} is not there")
+            yield self.skip_step(broker, f"{copy} is not there")
 
     def find(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """[HEA-27, HEA-28] Read the control plane, and begin healing if a replica is dead."""
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
         metadata = metadata_of(installed.view, TOPIC)
-        for segment_id, dead, spare in healing_candidates(metadata, self.live(ups)):
+        for segment_id, dead, spare in healing_candidates(metadata, self.live_brokers(ups)):
             segment = metadata.segments[segment_id]
             edge, start = edge_of(segment), segment.start_offset
             if segment_id == self.segment_id and edge is not None:
@@ -544,16 +545,16 @@ class _SelfHealing(_Removal):
         after = replace(held, holders=(*holders, held.spare))
         label = f"{held.spare} copies {self.place} from {holders[0]}"
         calls = self.recorder()
-        calls.operate("store_copy", segment=self.segment_id, broker=held.spare)
+        calls.add_outer("store_copy", segment=self.segment_id, broker=held.spare)
         return [done(label, (after, *(copies | {held.spare: copied}).values()), calls)]
 
-    def leave(self, held: Healing, *parts: Hashable) -> Outcomes:
+    def give_up(self, held: Healing, *parts: Hashable) -> Outcomes:
         """Stop healing if there is no live broker to copy from, or none to copy to."""
         if held.holders or self._holders(held, parts):
             return ()
         return [Outcome(f"the coordinator cannot copy {self.place}", (None,))]
 
-    def after_naming(self, held: Healing, reply: CommandReply) -> Pass:
+    def remaining_work(self, held: Healing, reply: CommandReply) -> Pass:
         """[HEA-7] Return the work that remains after the command that records the new replica.
 
         If `reply` allows it, the old copy is still to be deleted. Otherwise the result is None.
@@ -561,20 +562,20 @@ class _SelfHealing(_Removal):
         may_go = self.rules.may_clear_old_copy(reply)
         return Scrubbing(held.segment_id, held.dead) if may_go else None
 
-    def name_replicas(self, held: Healing, _front: Frontend) -> tuple[Command, ...]:
+    def replica_commands(self, held: Healing, _front: Frontend) -> tuple[Command, ...]:
         """[HEA-17] Return the command that replaces the dead replica with the new one."""
         if not self.rules.may_name(held):
             return ()
         return (SetSegmentReplicas(self.segment_id, self.rules.healed_set(held)),)
 
-    def clear(
+    def delete_old_copy(
         self, broker: Broker, _: Pass, copy: Copy, _is_up: bool, _view: View, *slots: Hashable
     ) -> Outcomes:
         """[HEA-7] Delete the copy of a broker that is no longer a replica."""
         if self.is_awaited(slots):
             return ()
         label = f"{broker} clears {'its copy' if copy else 'nothing'} of {self.place} away"
-        return [self.removed(label, None, broker, copy)]
+        return [self.removal_outcome(label, None, broker, copy)]
 
     def _holders(self, held: Healing, parts: tuple[Hashable, ...]) -> tuple[Broker, ...]:
         """Return the live replicas that have a full copy; none if the target broker is down."""
@@ -597,7 +598,7 @@ class _Retention(_Removal):
 
     def steps(self) -> Iterator[Step]:
         """Yield the steps that remove an expired segment, in the order in which they happen."""
-        place, own, slots = self.place, self.own, self.world.slots
+        place, own, slots = self.place, self.own, self.world.batch_variables
         listed, busy = (*own, "control", "expired"), self.busy(Expiring)
         yield step(
             f"{place} expires", "expire", (*listed[:3], *slots), own, self.find, IDLE, makes=REFRESH
@@ -613,12 +614,12 @@ class _Retention(_Removal):
         )
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, broker, "control")
-            up = {**self.removing(broker), broker: is_up}
+            up = {**self.is_next_condition(broker), broker: is_up}
             remove = partial(self.remove, broker)
             yield step(
                 f"{copy} is removed", "remove copy", reads, reads[:2], remove, up, makes=DROP
             )
-            yield self.keeping(broker, f"{copy} stays")
+            yield self.skip_step(broker, f"{copy} stays")
 
     def find(self, _: None, front: Frontend, view: View, *slots: Hashable) -> Outcomes:
         """[HEA-19, HEA-20] Read the control plane, and begin removal if the segment has expired."""
@@ -644,8 +645,8 @@ class _Retention(_Removal):
         if not isinstance(reply, Ok):
             label = f"the coordinator is refused to remove {self.place}"
             return [done(label, (None, removed, plane.view, expired), calls)]
-        names = zip(self.world.slots, slots, strict=True)
-        gone = expired | {name for name, slot in names if self._is_in_it(slot)}
+        names = zip(self.world.batch_variables, slots, strict=True)
+        gone = expired | {name for name, slot in names if self._stores_batch(slot)}
         left = replace(held, is_listed=False) if held.brokers else None
         label = f"the coordinator removes {self.place}"
         return [done(label, (left, removed, plane.view, gone), calls)]
@@ -655,9 +656,9 @@ class _Retention(_Removal):
     ) -> Outcomes:
         """[HEA-23] Remove a copy, once the control plane does not list the segment any more."""
         label = f"{broker} removes its copy of {self.place}"
-        return [self.removed(label, held.without(broker), broker, copy)]
+        return [self.removal_outcome(label, held.without(broker), broker, copy)]
 
-    def _is_in_it(self, slot: Hashable) -> bool:
+    def _stores_batch(self, slot: Hashable) -> bool:
         """Return whether this segment stores a batch that is, or soon will be, acknowledged."""
         match slot:
             case Acknowledged(segment_id) | Answered(Dispatch(segment_id=segment_id), Appended()):

@@ -49,13 +49,13 @@ Acked = frozenset[int]
 """The indices of a segment's records that were acknowledged to clients."""
 
 
-def replaced(pending: Pending, place: int, owner: int | None) -> Pending:
+def with_ack(pending: Pending, place: int, owner: int | None) -> Pending:
     """Return a copy of `pending` in which record `place` is being acknowledged to `owner`."""
     return (*pending[:place], owner, *pending[place + 1 :])
 
 
 @dataclass(frozen=True, slots=True)
-class Size:
+class FenceCoreSize:
     """The parameters of a FenceCore model."""
 
     frontends: int
@@ -74,12 +74,12 @@ def fencecore(frontends: int, segments: int, batches: int, *, has_defect: bool =
 
     `segments` is the maximum number of segments. `batches` is the number for each frontend.
     """
-    size = Size(frontends, segments, batches, has_defect)
+    size = FenceCoreSize(frontends, segments, batches, has_defect)
     return Model(
         name=f"fencecore {frontends} {segments} {batches}" + " with its defect" * has_defect,
-        initial=_initial(size),
+        initial=_initial_state(size),
         steps=tuple(_steps(size)),
-        laws=tuple(_laws(size)),
+        laws=tuple(_invariants(size)),
         bounds={
             "frontends": f"{frontends} frontend{'s' * (frontends != 1)}",
             "segments": f"at most {segments} segment{'s' * (segments != 1)}",
@@ -90,7 +90,7 @@ def fencecore(frontends: int, segments: int, batches: int, *, has_defect: bool =
     )
 
 
-def _limits(size: Size) -> Iterator[Limit]:
+def _limits(size: FenceCoreSize) -> Iterator[Limit]:
     for f in range(size.frontends):
         cached, sent, view, offset = f"cached f{f}", f"sent f{f}", f"view f{f}", f"next f{f}"
         yield Limit("batches", (cached, sent), partial(would_send, size.batches))
@@ -98,30 +98,30 @@ def _limits(size: Size) -> Iterator[Limit]:
         yield Limit("segments", (cached, sent, view, offset, "cp"), is_full)
 
 
-def _symmetries(size: Size) -> Iterator[Symmetry]:
-    names = [name for name in _initial(size) if " f" in name]
+def _symmetries(size: FenceCoreSize) -> Iterator[Symmetry]:
+    names = [name for name in _initial_state(size) if " f" in name]
     steps = [step.name for step in _steps(size)]
     for f in range(size.frontends - 1):
-        exchanged = partial(re.sub, r"\bf(\d)\b", partial(_other_name, f))
+        exchanged = partial(re.sub, r"\bf(\d)\b", partial(_swapped_name, f))
         yield Symmetry(
             f"f{f} and f{f + 1} change places",
             {name: exchanged(name) for name in names},
             {name: exchanged(name) for name in steps},
-            partial(_renamed, f),
+            partial(_swapped_value, f),
         )
 
 
-def _other(first: int, f: int) -> int:
+def _swapped_number(first: int, f: int) -> int:
     return {first: first + 1, first + 1: first}.get(f, f)
 
 
-def _other_name(first: int, found: re.Match[str]) -> str:
-    return f"f{_other(first, int(found[1]))}"
+def _swapped_name(first: int, found: re.Match[str]) -> str:
+    return f"f{_swapped_number(first, int(found[1]))}"
 
 
-def _renamed(first: int, part: str, value: Hashable) -> Hashable:
+def _swapped_value(first: int, part: str, value: Hashable) -> Hashable:
     if part.startswith("pending") and isinstance(value, tuple):
-        return tuple(None if owner is None else _other(first, owner) for owner in value)
+        return tuple(None if owner is None else _swapped_number(first, owner) for owner in value)
     return value
 
 
@@ -131,7 +131,7 @@ OF_CHANNELS = ("requests", "refusals", "fences", "ends")
 """The message counters between each frontend and each segment, named like `fences f0 s1`."""
 
 
-def _initial(size: Size) -> dict[str, Hashable]:
+def _initial_state(size: FenceCoreSize) -> dict[str, Hashable]:
     parts: dict[str, Hashable] = {"cp": ()}
     for f in range(size.frontends):
         parts |= {f"{name} f{f}": value for name, value in OF_FRONTENDS.items()}
@@ -144,7 +144,7 @@ def _initial(size: Size) -> dict[str, Hashable]:
     return parts
 
 
-def _steps(size: Size) -> Iterator[Step]:
+def _steps(size: FenceCoreSize) -> Iterator[Step]:
     batches, most = size.batches, (size.batches, size.segments)
     for f in range(size.frontends):
         step = partial(_step, f, 0)
@@ -206,7 +206,7 @@ def _step(f: int, s: int, name: str, rule_name: str, reads: str, writes: str, ru
     return Step(name.format(f=f, s=s), rule_name, parts(reads), parts(writes), rule, guard)
 
 
-def _laws(size: Size) -> Iterator[Law]:
+def _invariants(size: FenceCoreSize) -> Iterator[Law]:
     for s in range(size.segments):
         yield Law(
             f"ack_below_end s{s}",
@@ -339,7 +339,7 @@ def append(
         values = (requests - 1, store, pending, refusals + 1)
         return [Outcome(f"s{s} refuses an append of f{f}", values)]
     grown = Store(store.appended + 1, is_fenced=False)
-    values = (requests - 1, grown, replaced(pending, store.appended, f), refusals)
+    values = (requests - 1, grown, with_ack(pending, store.appended, f), refusals)
     return [Outcome(f"s{s} takes an append of f{f}", values)]
 
 
@@ -353,7 +353,7 @@ def acknowledge(
     return [
         Outcome(
             f"f{f} hears that its record {place} stands in s{s}",
-            (replaced(pending, place, None), acked | {place}, max(offset, cp[s].start + place + 1)),
+            (with_ack(pending, place, None), acked | {place}, max(offset, cp[s].start + place + 1)),
         )
         for place, owner in enumerate(pending)
         if owner == f
@@ -472,7 +472,7 @@ def lose_acknowledgement(s: int, pending: Pending) -> list[Outcome]:
     return [
         Outcome(
             f"the acknowledgement of record {place} of s{s} to f{owner} is lost",
-            (replaced(pending, place, None),),
+            (with_ack(pending, place, None),),
         )
         for place, owner in enumerate(pending)
         if owner is not None

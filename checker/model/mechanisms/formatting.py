@@ -6,8 +6,8 @@ from dataclasses import fields
 from malachi_model.checker.model.calls.rules import NOW
 from malachi_model.checker.model.cluster.state import Surroundings
 from malachi_model.checker.model.invariants.projection import listing_in, seen_by
-from malachi_model.checker.model.mechanisms.consuming import where
-from malachi_model.checker.model.mechanisms.orders import in_words, segment_in_words
+from malachi_model.checker.model.mechanisms.consuming import cursor_text
+from malachi_model.checker.model.mechanisms.orders import describe, segment_in_words
 from malachi_model.checker.model.mechanisms.variables import (
     RANGE,
     Answered,
@@ -30,7 +30,7 @@ from malachi_model.checker.model.mechanisms.variables import (
     Sent,
     Told,
     Troubles,
-    blocks_of,
+    listed_ranges,
     listing_of,
     place,
     stored_at,
@@ -50,7 +50,7 @@ Words = Iterator[tuple[str, Hashable]]
 """The (heading, description) pairs that describe one component of a state, such as a frontend."""
 
 
-def _formatted(words: Callable[[str, Hashable], Words]) -> Callable[[Parts], Parts]:
+def _state_formatter(words: Callable[[str, Hashable], Words]) -> Callable[[Parts], Parts]:
     """Return a function that formats a state by applying `words` to each of its components."""
 
     def formatted(parts: Parts) -> Parts:
@@ -63,23 +63,23 @@ def _some(words: Iterable[str], nothing: str, comma: str = ", ") -> str:
     return comma.join(words) or nothing
 
 
-def short(segment_id: SegmentId) -> str:
+def short_name(segment_id: SegmentId) -> str:
     """Return a segment's short name, such as `s1`, for a scope with only one range."""
     return f"s{segment_id.seq}"
 
 
-def _one_range(name: str, value: Hashable) -> Words:
+def _one_range_words(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
-            yield from _frontend(name, value)
+            yield from _frontend_words(name, value)
         case View():
-            yield f"{name} plane lists", _listing(value)
+            yield f"{name} plane lists", _format_listing(value)
         case Copies(primary, majority):
             yield f"{name} at its primary", log_in_words(primary)
             yield f"{name} at the others", log_in_words(majority)
         case Reading(left, view, is_recovering):
             idle = "recovery is due" if is_recovering else f"{left} left"
-            yield name, idle if view is None else f"under way: {_listing(view)}"
+            yield name, idle if view is None else f"under way: {_format_listing(view)}"
         case Fence(_, closed):
             yield f"fence {name}", "asked" if closed is None else f"answered: ends at {closed.end}"
         case _ if "/" in name:
@@ -88,23 +88,23 @@ def _one_range(name: str, value: Hashable) -> Words:
             yield f"{name} at its primary", "nothing"
             yield f"{name} at the others", "nothing"
         case frozenset():
-            yield name, _some(sorted(map(short, value)), "none")
+            yield name, _some(sorted(map(short_name, value)), "none")
         case _ if isinstance(value, int):
             yield f"{name} left", value
         case _:
-            yield f"batch {name}", _batch(value, short)
+            yield f"batch {name}", _format_batch(value, short_name)
 
 
-def _copies(name: str, value: Hashable) -> Words:
+def _copies_words(name: str, value: Hashable) -> Words:
     match value:
         case View():
-            yield from _one_range(name, value)
+            yield from _one_range_words(name, value)
             sets = (f"s{each.seq}: {' '.join(one.replica_set)}" for each, one in listing_of(value))
             yield f"{name} plane leads to", _some(sets, "no broker")
         case Log():
-            yield _copy(name), log_in_words(value)
+            yield _format_copy_name(name), log_in_words(value)
         case FailingOver() | Probed() | Expiring() | Healing() | Scrubbing():
-            yield name, _pass(value)
+            yield name, _format_duty(value)
         case Reader():
             given = (each.record.value.decode() for each in value.delivered)
             yield name, _some(given, "was given nothing", " ")
@@ -113,63 +113,65 @@ def _copies(name: str, value: Hashable) -> Words:
         case None if name.startswith("coordinator"):
             yield name, "idle"
         case None if ".s" in name:
-            yield _copy(name), "nothing"
+            yield _format_copy_name(name), "nothing"
         case bool():
             yield name, "up" if value else "down"
         case _:
-            yield from _one_range(name, value)
+            yield from _one_range_words(name, value)
 
 
-def _ranges(name: str, value: Hashable) -> Words:
+def _ranges_words(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
-            yield f"{name} counters", _counters(value)
+            yield f"{name} counters", _format_counters(value)
             heads = (place(head.id) for _, head in sorted(value.heads.items()))
             yield f"{name} heads", _some(heads, "none")
-            yield f"{name} lists", _blocks(value.view)
+            yield f"{name} lists", _format_ranges(value.view)
             if value.journal is not None:
                 yield f"{name} journal", _some((each.tag for each in value.journal), "empty", "; ")
         case View():
-            yield f"{name} plane lists", _blocks(value)
+            yield f"{name} plane lists", _format_ranges(value)
         case Map():
-            yield name, _logs(value)
+            yield name, _format_logs(value)
         case Reading(left, view):
-            yield name, f"{left} left" if view is None else f"under way: {_blocks(view)}"
+            yield name, f"{left} left" if view is None else f"under way: {_format_ranges(view)}"
         case Reshaping():
-            yield name, _work(value)
+            yield name, _format_reshape(value)
         case _ if isinstance(value, int):
             yield f"{name} left", value
         case _:
-            yield f"batch {name}", _batch(value, place)
+            yield f"batch {name}", _format_batch(value, place)
 
 
-def _reader(name: str, value: Hashable) -> Words:
+def _reader_words(name: str, value: Hashable) -> Words:
     match value:
         case Frontend() if name == "f1":
-            yield "f1 counters", _counters(value)
-            yield "f1 lists", _blocks(value.view)
+            yield "f1 counters", _format_counters(value)
+            yield "f1 lists", _format_ranges(value.view)
             unknown = _some((f"r{each.seq}" for each in sorted(value.unrecovered)), "")
             yield "f1 waits for", f"the ends of {unknown}" if unknown else "nothing"
         case Map() if name == "past":
-            entries = (f"{place(each)}: {_placed(held)}" for each, held in sorted(value.items()))
+            entries = (
+                f"{place(each)}: {_records_text(held)}" for each, held in sorted(value.items())
+            )
             yield "ever acknowledged", _some(entries, "nothing", "; ")
         case Left() | Troubles():
             held = {each.name: getattr(value, each.name) for each in fields(value)}
             left = (f"{name} {number}" for name, number in held.items() if number)
             yield "left" if isinstance(value, Left) else "may go wrong", _some(left, "nothing")
         case Consumer(range_id, cursor):
-            yield "c1 reads", f"r{range_id.seq} at {where(cursor)}"
-            yield "c1 has under way", _asked(value)
+            yield "c1 reads", f"r{range_id.seq} at {cursor_text(cursor)}"
+            yield "c1 has under way", _format_page(value)
         case _:
-            yield from _ranges(name, value)
+            yield from _ranges_words(name, value)
 
 
-def _calls(name: str, value: Hashable) -> Words:
+def _calls_words(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
-            yield f"{name} lists", lists(value.view)
+            yield f"{name} lists", format_view(value.view)
             if value.journal is not None:
-                yield f"{name} journal", _some(map(in_words, value.journal), "empty")
+                yield f"{name} journal", _some(map(describe, value.journal), "empty")
             heads = (
                 f"{segment_in_words(head.id)} on {' '.join(head.replica_set)}"
                 for _, head in sorted(value.heads.items())
@@ -179,9 +181,9 @@ def _calls(name: str, value: Hashable) -> Words:
             yield f"{name} owes", _some(owed, "none")
             yield f"{name} brokers", " ".join(value.options.brokers)
         case View():
-            yield f"{name} plane lists", lists(value)
+            yield f"{name} plane lists", format_view(value)
         case Reads(left, begun):
-            yield name, _some(map(_read, begun), f"none under way, {left} left", "; ")
+            yield name, _some(map(_format_read, begun), f"none under way, {left} left", "; ")
         case Told(_, reply):
             yield name, reply.name if isinstance(reply, Refusal) else "done"
         case None | False:
@@ -191,16 +193,16 @@ def _calls(name: str, value: Hashable) -> Words:
         case int():
             yield f"{name} left", value
         case _:
-            yield name, in_words(value)  # type: ignore[arg-type] # the command that is late
+            yield name, describe(value)  # type: ignore[arg-type] # the command that is late
 
 
-def _clients(name: str, value: Hashable) -> Words:
+def _clients_words(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
-            yield f"{name} counters", _counters(value)
+            yield f"{name} counters", _format_counters(value)
             yield f"{name} heads", _some(sorted(place(e.id) for e in value.heads.values()), "none")
             yield f"{name} brokers", " ".join(value.options.brokers)
-            yield from _entries(name, value.view)
+            yield from _view_words(name, value.view)
             owed = (place(roll.segment_id) for _, roll in sorted(value.rolling.items()))
             yield f"{name} owes", _some(owed, "none")
             awaited = (place(each.segment_id) for _, each in sorted(value.fencing.items()))
@@ -212,32 +214,34 @@ def _clients(name: str, value: Hashable) -> Words:
             yield "time", value.now
             yield "brokers down", _some(sorted(value.down), "none")
         case View():
-            yield from _entries("control plane", value)
+            yield from _view_words("control plane", value)
         case int():
-            yield from _ranges(name, value)
+            yield from _ranges_words(name, value)
         case _:
             pass  # the steps tell of the script, and of what clients were answered
 
 
-def _entries(name: str, view: View) -> Words:
+def _view_words(name: str, view: View) -> Words:
     """Yield the (heading, description) pairs of a view, with each segment described separately.
 
     Scopes with several ranges have too many segments for one line.
     """
-    active = (f"r{each.seq}" for each, block in blocks_of(view) if block.state is State.ACTIVE)
+    active = (f"r{each.seq}" for each, block in listed_ranges(view) if block.state is State.ACTIVE)
     yield f"{name} calls active", _some(active, "no range")
     listed = merged(view).segments.items()
-    said = ((place(each), f"{_span(one)} on {' '.join(one.replica_set)}") for each, one in listed)
+    said = (
+        (place(each), f"{_span_text(one)} on {' '.join(one.replica_set)}") for each, one in listed
+    )
     marks = ((topic, "migrating") for topic in merged(view).migrating)
     positions = (
-        (f"{group} in r{range_id.seq} of {topic}", f"at {where(cursor)}")
+        (f"{group} in r{range_id.seq} of {topic}", f"at {cursor_text(cursor)}")
         for (group, topic), committed in merged(view).committed.items()
         for range_id, cursor in committed.items()
     )
     yield f"{name} lists", Map((*said, *marks, *positions))
 
 
-def of_one_range(parts: Parts) -> Parts:
+def format_one_range(parts: Parts) -> Parts:
     """Format the state of a model with one range, for a trace.
 
     Components that only record a frontend's restart or a segment's expiry come last.
@@ -248,57 +252,60 @@ def of_one_range(parts: Parts) -> Parts:
         if isinstance(value, Orphan | Expired | frozenset)
     }
     usual = {name: value for name, value in parts.items() if name not in left}
-    return {**_formatted(_one_range)(usual), **_formatted(_one_range)(left)}
+    return {**_state_formatter(_one_range_words)(usual), **_state_formatter(_one_range_words)(left)}
 
 
-of_copies = _formatted(_copies)
-of_ranges = _formatted(_ranges)
-of_reader = _formatted(_reader)
-of_clients = _formatted(_clients)
-of_calls = _formatted(_calls)
+of_copies = _state_formatter(_copies_words)
+of_ranges = _state_formatter(_ranges_words)
+of_reader = _state_formatter(_reader_words)
+of_clients = _state_formatter(_clients_words)
+of_calls = _state_formatter(_calls_words)
 
 
-def _frontend(name: str, front: Frontend) -> Words:
+def _frontend_words(name: str, front: Frontend) -> Words:
     seen = seen_by(front, RANGE)
     roll, awaited = seen.owed, seen.awaited
     yield f"{name} counter", seen.counter
-    yield f"{name} head", "none" if seen.head is None else short(seen.head.id)
+    yield f"{name} head", "none" if seen.head is None else short_name(seen.head.id)
     yield f"{name} next segment", f"s{seen.sequence or 0}"
-    yield f"{name} owes", "none" if roll is None else _mark(roll.segment_id, roll.fence_sent_at)
-    waits = "none" if awaited is None else _mark(awaited.segment_id, awaited.sent_at)
+    yield (
+        f"{name} owes",
+        "none" if roll is None else _fence_text(roll.segment_id, roll.fence_sent_at),
+    )
+    waits = "none" if awaited is None else _fence_text(awaited.segment_id, awaited.sent_at)
     yield f"{name} awaits", waits
-    yield f"{name} lists", _listing(front.view)
+    yield f"{name} lists", _format_listing(front.view)
     if front.journal is not None:
-        yield f"{name} journal", _some(map(_command, front.journal), "empty", "; ")
+        yield f"{name} journal", _some(map(_format_command, front.journal), "empty", "; ")
     yield f"{name} end", "known" if seen.is_recovered else "unrecovered"
 
 
-def _mark(segment_id: SegmentId, sent_at: Millis | None) -> str:
+def _fence_text(segment_id: SegmentId, sent_at: Millis | None) -> str:
     if sent_at is None:
-        return short(segment_id)
-    return f"{short(segment_id)}, {'just sent' if sent_at == NOW else 'sent long ago'}"
+        return short_name(segment_id)
+    return f"{short_name(segment_id)}, {'just sent' if sent_at == NOW else 'sent long ago'}"
 
 
-def _span(segment: Segment) -> str:
+def _span_text(segment: Segment) -> str:
     end = "" if segment.length is None else f" to {segment.start_offset + segment.length}"
     return f"{segment.state.value} from {segment.start_offset}{end}"
 
 
-def _listing(view: View) -> str:
-    entries = (f"{short(each)} {_span(segment)}" for each, segment in listing_of(view))
+def _format_listing(view: View) -> str:
+    entries = (f"{short_name(each)} {_span_text(segment)}" for each, segment in listing_of(view))
     return _some(entries, "no segment")
 
 
-def _blocks(view: View) -> str:
+def _format_ranges(view: View) -> str:
     """Format the ranges and segments of a view as one line."""
     return "; ".join(
         f"r{each.seq} {block.state.value} [{block.key_start}, {block.key_end})"
-        f"{_segments(view, each)}"
-        for each, block in blocks_of(view)
+        f"{_format_segments(view, each)}"
+        for each, block in listed_ranges(view)
     )
 
 
-def _segments(view: View, range_id: RangeId) -> str:
+def _format_segments(view: View, range_id: RangeId) -> str:
     words = [
         f"s{each.seq} from {segment.start_offset}"
         + (", open" if segment.state is State.ACTIVE else f" to {edge_of(segment)}")
@@ -307,7 +314,7 @@ def _segments(view: View, range_id: RangeId) -> str:
     return f" with {' and '.join(words)}" if words else ""
 
 
-def lists(view: View) -> str:
+def format_view(view: View) -> str:
     """Format a view's topics, segments and committed group positions as one line."""
     flat = merged(view)
     topics = [
@@ -317,7 +324,7 @@ def lists(view: View) -> str:
         for name, topic in sorted(flat.topics.items())
     ]
     segments = [
-        f"{segment_in_words(each)} {_span(one)}" for each, one in sorted(flat.segments.items())
+        f"{segment_in_words(each)} {_span_text(one)}" for each, one in sorted(flat.segments.items())
     ]
     committed = [
         f"{group} in {topic} at {position}"
@@ -327,34 +334,34 @@ def lists(view: View) -> str:
     return _some((*topics, *segments, *committed), "nothing", "; ")
 
 
-def _counters(front: Frontend) -> str:
+def _format_counters(front: Frontend) -> str:
     counters = (f"r{each.seq} at {offset}" for each, offset in sorted(front.offsets.items()))
     return _some(counters, "none")
 
 
-def _values(records: Iterable[Record]) -> str:
+def _values_text(records: Iterable[Record]) -> str:
     return " ".join(record.value.decode() for record in records)
 
 
-def _placed(records: Iterable[Record]) -> str:
+def _records_text(records: Iterable[Record]) -> str:
     return " ".join(f"{each.value.decode()} at {each.offset}" for each in records)
 
 
 def log_in_words(log: Log) -> str:
     """Format a log: its records, its start offset, and whether it is fenced."""
-    held = _values(log.records) or "no record"
+    held = _values_text(log.records) or "no record"
     return f"{held} from {log.start}{', fenced' if log.fenced else ''}"
 
 
-def _logs(logs: Logs) -> str:
+def _format_logs(logs: Logs) -> str:
     entries = (
-        f"{place(each)}: {_values(log.records) or 'nothing'}{', fenced' if log.fenced else ''}"
+        f"{place(each)}: {_values_text(log.records) or 'nothing'}{', fenced' if log.fenced else ''}"
         for each, log in sorted(logs.items())
     )
     return _some(entries, "none", "; ")
 
 
-def _batch(slot: Hashable, name_of: Callable[[SegmentId], str]) -> str:  # noqa: PLR0911
+def _format_batch(slot: Hashable, name_of: Callable[[SegmentId], str]) -> str:  # noqa: PLR0911
     match slot:
         case Sent(dispatch, is_again):
             again = "again " if is_again else ""
@@ -368,29 +375,29 @@ def _batch(slot: Hashable, name_of: Callable[[SegmentId], str]) -> str:  # noqa:
         case Held():
             return "held behind the fence"
         case Acknowledged(segment_id, first, last):
-            span = f"{first} to {last}" if name_of is short else f"{first}"
+            span = f"{first} to {last}" if name_of is short_name else f"{first}"
             return f"acknowledged in {name_of(segment_id)} at {span}"
         case Failed():
             return "failed"
         case Orphan(dispatch):
-            return f"on its way to {short(dispatch.segment_id)}, and nobody waits"
+            return f"on its way to {short_name(dispatch.segment_id)}, and nobody waits"
         case Expired(first, last):
             return f"acknowledged at {first} to {last}, and expired"
         case _:
             return "not sent"
 
 
-def _command(command: Command) -> str:
+def _format_command(command: Command) -> str:
     match command:
         case RegisterSegment(_, segment_id, _, start):
-            return f"register {short(segment_id)} at {start}"
+            return f"register {short_name(segment_id)} at {start}"
         case SealSegment(segment_id, length):
-            return f"seal {short(segment_id)} with length {length}"
+            return f"seal {short_name(segment_id)} with length {length}"
         case _:
             return command.tag
 
 
-def _work(work: Reshaping) -> str:
+def _format_reshape(work: Reshaping) -> str:
     if work.is_done:
         return "done"
     if not work.is_under_way:
@@ -403,13 +410,13 @@ def _work(work: Reshaping) -> str:
     return f"fence of {place(segment_id)} answered: ends at {closed.end}"
 
 
-def _copy(name: str) -> str:
+def _format_copy_name(name: str) -> str:
     broker, _, segment = name.partition(".")
     return f"{segment} at {broker}"
 
 
-def _pass(held: FailingOver | Probed | Expiring | Healing | Scrubbing) -> str:
-    what = short(held.segment_id)
+def _format_duty(held: FailingOver | Probed | Expiring | Healing | Scrubbing) -> str:
+    what = short_name(held.segment_id)
     match held:
         case Probed():
             return f"heard that {what} is fenced at {held.end}"
@@ -428,16 +435,17 @@ def _pass(held: FailingOver | Probed | Expiring | Healing | Scrubbing) -> str:
             return f"{asked}; heard: {_some(heard, 'nothing')}"
 
 
-def _asked(consumer: Consumer) -> str:
+def _format_page(consumer: Consumer) -> str:
     if consumer.asked is None:
         return "nothing"
     answer = consumer.asked.answer
     if not isinstance(answer, Page):
         return f"an error: {answer.name}"
     skips = f", {len(answer.skips)} skipped" if answer.skips else ""
-    return f"{_placed(answer.records) or 'an empty page'}{skips}, then {where(answer.cursor)}"
+    records = _records_text(answer.records) or "an empty page"
+    return f"{records}{skips}, then {cursor_text(answer.cursor)}"
 
 
-def _read(begun: PendingRead) -> str:
+def _format_read(begun: PendingRead) -> str:
     missing = f", without {' '.join(sorted(begun.unread))}" if begun.unread else ""
-    return f"under way: {lists(begun.view)}{missing}"
+    return f"under way: {format_view(begun.view)}{missing}"

@@ -14,7 +14,7 @@ from malachi_model.checker.model.invariants.projection import catalog_of, listin
 from malachi_model.checker.model.mechanisms.losing import is_orphan
 from malachi_model.checker.model.mechanisms.orders import Heal, Open
 from malachi_model.checker.model.mechanisms.rule_variants import PAST
-from malachi_model.checker.model.mechanisms.settings import Duty, Fault, World
+from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import (
     RANGE,
     TOPIC,
@@ -30,9 +30,9 @@ from malachi_model.checker.model.mechanisms.variables import (
     Reads,
     Reshaping,
     Told,
-    blocks_of,
+    acked_in,
+    listed_ranges,
     listing_of,
-    past_of,
     segment_of,
 )
 from malachi_model.checker.search.model import Goal, Parts
@@ -67,7 +67,7 @@ Reached = Callable[..., bool]
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class GoalEntry:
     """A coverage goal, with the state variables that it reads and the scopes it applies to."""
 
     name: str
@@ -76,7 +76,7 @@ class Row:
     when: Mapping[str, When]
 
 
-GOALS: list[Row] = []
+GOALS: list[GoalEntry] = []
 
 
 def goal(*kinds: str, name: str = "", **when: When) -> Callable[[Reached], Reached]:
@@ -87,7 +87,7 @@ def goal(*kinds: str, name: str = "", **when: When) -> Callable[[Reached], Reach
     """
 
     def marked(reached: Reached) -> Reached:
-        GOALS.append(Row(name or reached.__name__, reached, kinds, when))
+        GOALS.append(GoalEntry(name or reached.__name__, reached, kinds, when))
         return reached
 
     return marked
@@ -110,15 +110,15 @@ def kind_of(world: World) -> str:
     return next((kind for kind, applies in kinds.items() if applies), "shared")
 
 
-def goals(world: World, initial: Parts) -> tuple[Goal, ...]:
+def goals_for(world: World, initial: Parts) -> tuple[Goal, ...]:
     """Return the coverage goals (states to reach) that apply to a scope with these settings."""
     kind = kind_of(world)
     rows = [row for row in GOALS if kind in row.when and row.when[kind](world)]
-    return tuple(_goal(row, world, initial) for row in rows)
+    return tuple(_make_goal(row, world, initial) for row in rows)
 
 
-def _goal(row: Row, world: World, initial: Parts) -> Goal:
-    groups = [_named(kind, initial) for kind in row.kinds]
+def _make_goal(row: GoalEntry, world: World, initial: Parts) -> Goal:
+    groups = [_variables_of_kind(kind, initial) for kind in row.kinds]
     names = tuple(name for group in groups for name in group)
     ends = accumulate(map(len, groups))
     places = [
@@ -132,7 +132,7 @@ def _goal(row: Row, world: World, initial: Parts) -> Goal:
     return Goal(row.name, names, reached)
 
 
-def _named(kind: str, initial: Parts) -> tuple[str, ...]:
+def _variables_of_kind(kind: str, initial: Parts) -> tuple[str, ...]:
     if kind not in SEVERAL:
         return () if kind == "world" else (kind,)
     found = (re.fullmatch(SEVERAL[kind], name) for name in initial)
@@ -221,7 +221,7 @@ def three_heads_are_cached(fronts: Fronts) -> bool:
 @goal(
     "control",
     "readers",
-    shared=lambda world: world.roll_at and world.readers and world.may(Fault.FAILOVER),
+    shared=lambda world: world.roll_at and world.readers and world.may(FaultKind.FAILOVER),
 )
 def a_conflict_converges(view: View, fronts: Fronts) -> bool:
     """[ROL-8] Return whether a frontend sent a seal whose length differs from the recorded one.
@@ -241,7 +241,7 @@ def a_conflict_converges(view: View, fronts: Fronts) -> bool:
     )
 
 
-def stale_rolls(fronts: Fronts) -> int:
+def count_stale_rolls(fronts: Fronts) -> int:
     """Return how many frontends have a pending roll for a segment other than their cached head."""
     pairs = ((front.heads.get(RANGE), front.rolling.get(RANGE)) for front in fronts)
     return sum(bool(head and roll and roll.segment_id != head.id) for head, roll in pairs)
@@ -250,7 +250,7 @@ def stale_rolls(fronts: Fronts) -> int:
 @goal("frontends", shared=lambda world: len(world.sweepers) > 1)
 def a_roll_is_owed_behind_a_stale_head(fronts: Fronts) -> bool:
     """[ROL-30] Return whether a frontend has a pending roll for a segment other than its head."""
-    return stale_rolls(fronts) > 0
+    return count_stale_rolls(fronts) > 0
 
 
 @goal("frontends", shared=lambda world: len(world.sweepers) > CROWD)
@@ -259,10 +259,10 @@ def two_rolls_are_owed_behind_stale_heads(fronts: Fronts) -> bool:
 
     A third frontend has opened that segment.
     """
-    return stale_rolls(fronts) > 1
+    return count_stale_rolls(fronts) > 1
 
 
-def lost_fences(fronts: Fronts, fences: tuple[Fence | None, ...]) -> int:
+def count_lost_fences(fronts: Fronts, fences: tuple[Fence | None, ...]) -> int:
     """Return how many frontends must resend a fence that timed out and is no longer under way."""
     return sum(
         fence is None
@@ -272,23 +272,23 @@ def lost_fences(fronts: Fronts, fences: tuple[Fence | None, ...]) -> int:
     )
 
 
-@goal("frontends", "fences", shared=lambda world: world.may(Fault.LOSS))
+@goal("frontends", "fences", shared=lambda world: world.may(FaultKind.LOSS))
 def a_lost_fence_is_owed_again(fronts: Fronts, fences: tuple[Fence | None, ...]) -> bool:
     """[ROL-17] Return whether a frontend must resend a fence that was lost."""
-    return lost_fences(fronts, fences) > 0
+    return count_lost_fences(fronts, fences) > 0
 
 
 @goal(
     "frontends",
     "fences",
-    shared=lambda world: world.may(Fault.LOSS) and world.faults > 1 and world.roll_at,
+    shared=lambda world: world.may(FaultKind.LOSS) and world.faults > 1 and world.roll_at,
 )
 def two_lost_fences_are_owed_again(fronts: Fronts, fences: tuple[Fence | None, ...]) -> bool:
     """[ROL-17] Return whether two frontends at once must resend a fence that was lost."""
-    return lost_fences(fronts, fences) > 1
+    return count_lost_fences(fronts, fences) > 1
 
 
-@goal("control", "s0", shared=lambda world: world.may(Fault.FAILOVER))
+@goal("control", "s0", shared=lambda world: world.may(FaultKind.FAILOVER))
 def a_store_holds_more_than_its_edge(view: View, copies: Copies | None) -> bool:
     """[ROL-32] Return whether the first segment's primary holds records past the sealed end.
 
@@ -299,7 +299,7 @@ def a_store_holds_more_than_its_edge(view: View, copies: Copies | None) -> bool:
     return copies is not None and length is not None and len(copies.primary.records) > length
 
 
-@goal("control", "frontends", shared=lambda world: world.may(Fault.SILENCE))
+@goal("control", "frontends", shared=lambda world: world.may(FaultKind.SILENCE))
 def nobody_knows_an_open_segment(view: View, fronts: Fronts) -> bool:
     """[RNG-40] Return whether an active segment is in no frontend's view: its reply was lost."""
     head = active_segment(metadata_of(view, TOPIC), RANGE)
@@ -337,13 +337,13 @@ def a_third_segment_takes_a_batch(copies: Copies | None) -> bool:
     return copies is not None and bool(copies.primary.records)
 
 
-@goal("restarted", shared=lambda world: world.restarts and world.may(Fault.MUTENESS))
+@goal("restarted", shared=lambda world: world.restarts and world.may(FaultKind.MUTENESS))
 def a_range_is_unrecovered(fronts: Fronts) -> bool:
     """[RFR-22] Return whether a frontend lacks the range's end, as the primary did not answer."""
     return any(RANGE in front.unrecovered for front in fronts)
 
 
-@goal("restarted", shared=lambda world: world.restarts and world.may(Fault.MUTENESS))
+@goal("restarted", shared=lambda world: world.restarts and world.may(FaultKind.MUTENESS))
 def an_unrecovered_range_is_written(fronts: Fronts) -> bool:
     """[RFR-26] Return whether a frontend caches a head of a range whose end it does not know."""
     return any(RANGE in front.unrecovered and RANGE in front.heads for front in fronts)
@@ -378,7 +378,7 @@ def a_range_retires_with_records(view: View) -> bool:
     """
     return any(
         block.state is State.SEALED and any(segment.length for _, segment in listing_in(view, each))
-        for each, block in blocks_of(view)
+        for each, block in listed_ranges(view)
     )
 
 
@@ -388,7 +388,7 @@ def a_retired_range_refuses_a_batch(view: View, slots: Slots) -> bool:
 
     The batch comes from a frontend whose view is stale.
     """
-    blocks = dict(blocks_of(view))
+    blocks = dict(listed_ranges(view))
     return any(
         isinstance(slot, Answered)
         and isinstance(slot.reply, Sealed)
@@ -400,31 +400,31 @@ def a_retired_range_refuses_a_batch(view: View, slots: Slots) -> bool:
 @goal("control", "frontends", reshaped=always)
 def a_head_of_a_retired_range_is_cached(view: View, fronts: Fronts) -> bool:
     """[RFR-13] Return whether a frontend still caches a segment of a split or merged range."""
-    retired = [each for each, block in blocks_of(view) if block.state is State.SEALED]
+    retired = [each for each, block in listed_ranges(view) if block.state is State.SEALED]
     return any(each in front.heads for each in retired for front in fronts)
 
 
 @goal("control", reshaped=lambda world: len(world.readers) == len(world.frontends))
 def every_child_is_written_to(view: View) -> bool:
     """[PRD-3] Return whether there are active child ranges, and each of them has a segment."""
-    blocks = dict(blocks_of(view))
+    blocks = dict(listed_ranges(view))
     children = (each for each, block in blocks.items() if block.parents)
     active = [each for each in children if blocks[each].state is State.ACTIVE]
     return bool(active) and all(listing_in(view, each) for each in active)
 
 
-def is_filled(world: World) -> bool:
+def has_many_batches(world: World) -> bool:
     """Return whether a scope has more than two batches in total."""
     return sum(map(len, world.batches)) > CROWD
 
 
 @goal(
     "control",
-    reshaped=lambda world: len(world.readers) == len(world.frontends) and is_filled(world),
+    reshaped=lambda world: len(world.readers) == len(world.frontends) and has_many_batches(world),
 )
 def a_family_is_written_to(view: View) -> bool:
     """[RNG-47, PRD-3] Return whether each parent range has records, and each child a segment."""
-    blocks = dict(blocks_of(view))
+    blocks = dict(listed_ranges(view))
     parents = {parent for block in blocks.values() for parent in block.parents}
     youngest = [each for each, block in blocks.items() if block.parents and each not in parents]
     listed = {parent for each in youngest for parent in blocks[each].parents}
@@ -436,10 +436,10 @@ def a_family_is_written_to(view: View) -> bool:
     )
 
 
-@goal("control", reshaped=lambda world: world.segments > 1 and is_filled(world))
+@goal("control", reshaped=lambda world: world.segments > 1 and has_many_batches(world))
 def a_range_goes_on_behind_a_seal(view: View) -> bool:
     """[RNG-15] Return whether a range opened a new segment after a failed split or merge."""
-    return any(len(listing_in(view, each)) > 1 for each, _ in blocks_of(view))
+    return any(len(listing_in(view, each)) > 1 for each, _ in listed_ranges(view))
 
 
 @goal("works", reshaped=lambda world: world.tries > 1)
@@ -463,7 +463,7 @@ def every_batch_outlives_every_fault(faults: int, slots: Slots) -> bool:
     return not faults and every_batch_is_acknowledged(slots)
 
 
-@goal("control", copied=lambda world: world.does(Duty.FAILOVER))
+@goal("control", copied=lambda world: world.has_duty(Duty.FAILOVER))
 def a_failover_moves_the_head(view: View) -> bool:
     """[HEA-11] Return whether a sealed segment's primary differs from its original primary."""
     first = {segment_of(0): "b3", segment_of(1): "b1", segment_of(2): "b1"}
@@ -475,7 +475,7 @@ def a_failover_moves_the_head(view: View) -> bool:
 @goal(
     "coordinator",
     "control",
-    copied=lambda world: world.does(Duty.FAILOVER) and (world.roll_at or world.sweepers),
+    copied=lambda world: world.has_duty(Duty.FAILOVER) and (world.roll_at or world.sweepers),
 )
 def a_pass_is_behind(held: Pass, view: View) -> bool:
     """Return whether the segment that the coordinator is working on is already sealed."""
@@ -496,14 +496,14 @@ def beyond_the_edge(view: View, copies: tuple[Log | None, ...]) -> Iterator[int]
 @goal(
     "control",
     "first copies",
-    copied=lambda world: world.does(Duty.FAILOVER) and world.may(Fault.MISS),
+    copied=lambda world: world.has_duty(Duty.FAILOVER) and world.may(FaultKind.MISS),
 )
 def copies_differ_below_the_edge(view: View, copies: tuple[Log | None, ...]) -> bool:
     """[HEA-10] Return whether some copy of a sealed segment ends before the sealed end."""
     return any(more < 0 for more in beyond_the_edge(view, copies))
 
 
-@goal("control", "first copies", copied=lambda world: world.does(Duty.OVERRUNS))
+@goal("control", "first copies", copied=lambda world: world.has_duty(Duty.OVERRUNS))
 def a_copy_reaches_above_the_edge(view: View, copies: tuple[Log | None, ...]) -> bool:
     """[HEA-18] Return whether some copy of a sealed segment extends past the sealed end."""
     return any(more > 0 for more in beyond_the_edge(view, copies))
@@ -544,8 +544,8 @@ def a_page_lists_two_skips(consumer: Consumer) -> bool:
 def a_range_has_expired_whole(view: View, past: Past) -> bool:
     """[RDG-22] Return whether a split or merged range once held records, and all have expired."""
     return any(
-        block.state is State.SEALED and past_of(past, each) and not listing_in(view, each)
-        for each, block in blocks_of(view)
+        block.state is State.SEALED and acked_in(past, each) and not listing_in(view, each)
+        for each, block in listed_ranges(view)
     )
 
 
@@ -569,7 +569,7 @@ def a_page_reads_across_two_ranges(consumer: Consumer) -> bool:
 @goal("f1", "c1", consumed=lambda world: any(len(each) > 1 for each in world.future.shapes))
 def a_merged_range_is_read(front: Frontend, consumer: Consumer) -> bool:
     """[RDG-12] Return whether a range with two parents has served a page with records."""
-    block = dict(blocks_of(front.view)).get(consumer.range_id)
+    block = dict(listed_ranges(front.view)).get(consumer.range_id)
     return block is not None and len(block.parents) > 1 and bool(page_of(consumer).records)
 
 
@@ -635,24 +635,24 @@ def a_command_overtakes_a_later_read(world: World, reads: tuple[Reads, ...]) -> 
     )
 
 
-@goal("reads", called=lambda world: world.may(Fault.UNREAD))
+@goal("reads", called=lambda world: world.may(FaultKind.UNREAD))
 def a_vnode_is_unread(reads: tuple[Reads, ...]) -> bool:
     """[RFR-2] Return whether a pending control plane read got no answer from some vnode."""
     return any(begun.unread for each in reads for begun in each.begun)
 
 
-@goal("reads", called=lambda world: world.may(Fault.UNREAD) and world.faults > 1)
+@goal("reads", called=lambda world: world.may(FaultKind.UNREAD) and world.faults > 1)
 def two_vnodes_are_unread(reads: tuple[Reads, ...]) -> bool:
     """[RFR-2] Return whether two concurrent control plane reads each lack a vnode's answer."""
     return sum(bool(begun.unread) for each in reads for begun in each.begun) > 1
 
 
-def is_silent(world: World) -> bool:
+def can_lose_answers(world: World) -> bool:
     """Return whether a scope has refreshes, and can lose the answer to a successful command."""
-    return world.may(Fault.UNANSWERED) and bool(world.readers)
+    return world.may(FaultKind.UNANSWERED) and bool(world.readers)
 
 
-def unknown_in(view: View, slots: tuple[Told | None, ...]) -> int:
+def count_unknown_successes(view: View, slots: tuple[Told | None, ...]) -> int:
     """Return how many commands were applied although their callers were told that they failed."""
     listed = whole(catalog_of(view))
     return sum(
@@ -663,19 +663,19 @@ def unknown_in(view: View, slots: tuple[Told | None, ...]) -> int:
     )
 
 
-@goal("control", "batches", called=is_silent)
+@goal("control", "batches", called=can_lose_answers)
 def nobody_knows_what_was_done(view: View, slots: tuple[Told | None, ...]) -> bool:
     """[RNG-40] Return whether a command was applied although its caller was told that it failed."""
-    return unknown_in(view, slots) > 0
+    return count_unknown_successes(view, slots) > 0
 
 
-@goal("control", "batches", called=lambda world: is_silent(world) and world.faults > 1)
+@goal("control", "batches", called=lambda world: can_lose_answers(world) and world.faults > 1)
 def nobody_knows_of_two_commands(view: View, slots: tuple[Told | None, ...]) -> bool:
     """[RNG-40] Return whether two commands were applied although their callers saw failures."""
-    return unknown_in(view, slots) > 1
+    return count_unknown_successes(view, slots) > 1
 
 
-@goal("late", called=lambda world: world.may(Fault.LATENESS))
+@goal("late", called=lambda world: world.may(FaultKind.LATENESS))
 def a_command_is_late(late: Hashable) -> bool:
     """Return whether a command is still on its way after its caller gave up on it."""
     return late is not None

@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any
 
 from malachi_model.checker.model.calls.rules import NOW, WINDOW, Rules
-from malachi_model.checker.model.mechanisms.producing import overflows
+from malachi_model.checker.model.mechanisms.producing import overflow_tests
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import (
     Fence,
@@ -23,24 +23,24 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import SegmentId
 
 
-def limits(world: World, rules: Rules) -> Iterator[Limit]:
+def scope_limits(world: World, rules: Rules) -> Iterator[Limit]:
     """Yield a `Limit` for each bound of a scope, such as its number of segments.
 
     Each detects the states in which that bound is reached.
     """
     if world.is_read:
-        yield from _of_reader(world)
+        yield from _reader_limits(world)
     elif world.is_commanded:
-        yield from _of_calls(world)
+        yield from _call_limits(world)
     else:
-        yield from _of_frontends(world, rules)
+        yield from _frontend_limits(world, rules)
 
 
-def _of_frontends(world: World, rules: Rules) -> Iterator[Limit]:
+def _frontend_limits(world: World, rules: Rules) -> Iterator[Limit]:
     for name in world.frontends:
-        slots = tuple(slot for slot in world.slots if slot.startswith(f"{name}."))
+        slots = tuple(slot for slot in world.batch_variables if slot.startswith(f"{name}."))
         yield Limit("batches", slots, all_are_made)
-    yield from (Limit("segments", *each) for each in overflows(world, rules))
+    yield from (Limit("segments", *each) for each in overflow_tests(world, rules))
     refreshes = () if world.has_brokers else world.refreshes  # else they refresh with a pass
     for name, reads in zip(world.frontends, refreshes, strict=False):
         yield Limit("refreshes", (f"{name}.read",) if reads else (), no_read_is_left)
@@ -48,7 +48,7 @@ def _of_frontends(world: World, rules: Rules) -> Iterator[Limit]:
         yield Limit("reshapes", (f"{name}.work",), no_try_is_left)
     for name in () if world.is_reshaped else world.frontends:
         for seq in range(world.segments):
-            yield Limit("fences", (name, f"{name}/s{seq}"), resends(rules, segment_of(seq)))
+            yield Limit("fences", (name, f"{name}/s{seq}"), resend_test(rules, segment_of(seq)))
     if world.faults:
         yield Limit("faults", ("faults",), nothing_is_left)
     for name in sorted(world.restarts):
@@ -81,17 +81,17 @@ TROUBLES: Mapping[str, str] = {
 """The bounds of a scope with a consumer, each with the `Troubles` field that holds its budget."""
 
 
-def _of_reader(world: World) -> Iterator[Limit]:
+def _reader_limits(world: World) -> Iterator[Limit]:
     for part, held, fields in (
         ("left", world.future, FUTURE),
         ("troubles", world.troubles, TROUBLES),
     ):
         for bound, name in fields.items():
             if getattr(held, name):
-                yield Limit(bound, (part,), used_up(name))
+                yield Limit(bound, (part,), used_up_test(name))
 
 
-def _of_calls(world: World) -> Iterator[Limit]:
+def _call_limits(world: World) -> Iterator[Limit]:
     for name in world.frontends:
         yield Limit(
             "orders",
@@ -103,7 +103,7 @@ def _of_calls(world: World) -> Iterator[Limit]:
     for name, reads in zip(world.frontends, world.refreshes, strict=True):
         yield Limit("refreshes", (f"{name}.reads",) if reads else (), no_read_of_several_is_left)
     for name in world.readers:
-        yield Limit("reads under way", (f"{name}.reads",), another_waits(world.at_once))
+        yield Limit("reads under way", (f"{name}.reads",), read_bound_test(world.at_once))
     if world.faults:
         yield Limit("faults", ("faults",), nothing_is_left)
 
@@ -138,17 +138,17 @@ def no_page_is_left(consumer: Reader) -> bool:
     return consumer.left == 0
 
 
-def used_up(name: str) -> Callable[[Any], bool]:
+def used_up_test(name: str) -> Callable[[Any], bool]:
     """Return a predicate that tests whether the budget in the field `name` is used up."""
     return lambda held: not getattr(held, name)
 
 
-def another_waits(at_once: int) -> Callable[[Reads], bool]:
+def read_bound_test(at_once: int) -> Callable[[Reads], bool]:
     """Return a predicate: whether only the bound on concurrent reads prevents another read."""
     return lambda reads: reads.left > 0 and len(reads.begun) == at_once
 
 
-def resends(rules: Rules, segment_id: SegmentId) -> Callable[[Frontend, Fence | None], bool]:
+def resend_test(rules: Rules, segment_id: SegmentId) -> Callable[[Frontend, Fence | None], bool]:
     """Return a predicate: whether a frontend would resend a fence that is still under way."""
 
     def is_hit(front: Frontend, fence: Fence | None) -> bool:

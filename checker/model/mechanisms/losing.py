@@ -8,8 +8,8 @@ from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.mechanisms.refreshing import last_segments
 from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane, is_oldest_sealed
 from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.mechanisms.stepping import Outcomes, being, done, is_left, step
-from malachi_model.checker.model.mechanisms.storing import APPEND, Place, note_append, places_of
+from malachi_model.checker.model.mechanisms.stepping import Outcomes, done, is_a, is_left, step
+from malachi_model.checker.model.mechanisms.storing import APPEND, LogSlot, log_slots, note_append
 from malachi_model.checker.model.mechanisms.variables import (
     Answered,
     Copies,
@@ -28,14 +28,14 @@ from malachi_model.spec.replies import Appended, Ok, Sealed
 from malachi_model.spec.truth import Acknowledged, Expired
 from malachi_model.spec.vocabulary import SegmentId
 
-is_orphan = being(Orphan)
+is_orphan = is_a(Orphan)
 """A step condition: a batch is still in transit, but its frontend has restarted."""
 
 
-def restarting(world: World, rules: Rules) -> Iterator[Step]:
+def restart_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield the steps that restart a frontend, and that deliver its earlier batches afterwards."""
     for name in sorted(world.restarts):
-        slots = tuple(slot for slot in world.slots if slot.startswith(f"{name}."))
+        slots = tuple(slot for slot in world.batch_variables if slot.startswith(f"{name}."))
         fences = tuple(f"{name}/{place}" for place in world.places)
         left = f"{name}.restarts"
         own = (name, f"{name}.read", left, *slots, *fences)
@@ -50,19 +50,19 @@ def restarting(world: World, rules: Rules) -> Iterator[Step]:
             makes=["restart"],
         )
         for slot in slots:
-            for place in places_of(world):
+            for place in log_slots(world):
                 lands, parts = f"{slot} lands at {place.part}", (slot, place.part)
-                land = _Landing(rules, slot, place)
+                land = _OrphanArrival(rules, slot, place)
                 yield step(lands, "land", parts, parts, land, {slot: is_orphan}, makes=APPEND)
 
 
-def expiring(world: World, rules: Rules) -> Iterator[Step]:
+def expiry_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield the retention steps: each removes the oldest sealed segment, and then its copies."""
     if world.retainer is None:
         return
     for seq, place in enumerate(world.places):
-        parts = (world.retainer, "control", place, "gone", "expiries", *world.slots)
-        expire = _Expiring(rules, world.retainer, segment_of(seq))
+        parts = (world.retainer, "control", place, "gone", "expiries", *world.batch_variables)
+        expire = _RetentionRule(rules, world.retainer, segment_of(seq))
         yield step(
             f"{place} expires",
             "expire",
@@ -89,17 +89,17 @@ class _Restart:
         calls = Recorder(self.rules, self.name)
         fresh = calls.restart(front, view)
         begun = Reading(reading.left, is_recovering=bool(last_segments(fresh)))
-        forgotten = (*map(_orphaned, own[: self.batches]), *(None for _ in own[self.batches :]))
+        forgotten = (*map(_as_orphan, own[: self.batches]), *(None for _ in own[self.batches :]))
         return [done(f"{self.name} restarts", (fresh, begun, left - 1, *forgotten), calls)]
 
 
 @dataclass(frozen=True, slots=True)
-class _Landing:
+class _OrphanArrival:
     """The rule in which a batch reaches its segment after its frontend has restarted."""
 
     rules: Rules
     slot: str
-    place: Place
+    place: LogSlot
 
     def __call__(self, slot: Orphan, held: Hashable) -> Outcomes:
         """Let the primary store or refuse the batch; nobody receives the answer."""
@@ -110,13 +110,13 @@ class _Landing:
         primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
         end = "refused" if isinstance(reply, Sealed) else stored_at(slot.dispatch, reply.last)
         label = f"{self.slot} reaches {self.place.part} after the restart and is {end}"
-        stored = self.place.holding(held, segment_id, Copies(primary, copies.majority))
+        stored = self.place.updated(held, segment_id, Copies(primary, copies.majority))
         calls = Recorder(self.rules, self.slot.partition(".")[0])
         return [done(label, (Failed(), stored), note_append(calls, slot.dispatch, reply))]
 
 
 @dataclass(frozen=True, slots=True)
-class _Expiring:
+class _RetentionRule:
     """The rule in which retention removes one segment."""
 
     rules: Rules
@@ -141,10 +141,10 @@ class _Expiring:
         after, reply = calls.delete_segment(front, self.segment_id, plane.tell)
         if not isinstance(reply, Ok):
             return ()
-        removed, now = self.rules.remove_copies(copies), map(self._expired, slots)
+        removed, now = self.rules.remove_copies(copies), map(self._slot_after_expiry, slots)
         values = (after, plane.view, removed, gone | {self.segment_id}, left - 1, *now)
         if removed is None:
-            calls.operate("store_drop", segment=self.segment_id)
+            calls.add_outer("store_drop", segment=self.segment_id)
         return [done(f"s{self.segment_id.seq} expires, and {self.name} removes it", values, calls)]
 
     def _is_awaited(self, slot: Hashable) -> bool:
@@ -158,7 +158,7 @@ class _Expiring:
             and slot.dispatch.segment_id == self.segment_id
         )
 
-    def _expired(self, slot: Hashable) -> Hashable:
+    def _slot_after_expiry(self, slot: Hashable) -> Hashable:
         match slot:
             case Acknowledged(segment_id, first, last) if segment_id == self.segment_id:
                 return Expired(first, last)
@@ -166,7 +166,7 @@ class _Expiring:
                 return slot
 
 
-def _orphaned(slot: Hashable) -> Hashable:
+def _as_orphan(slot: Hashable) -> Hashable:
     match slot:
         case Sent(dispatch):
             return Orphan(dispatch)

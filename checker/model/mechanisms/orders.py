@@ -106,20 +106,20 @@ def root_of(topic: TopicName) -> RangeId:
     return RangeId(topic, Sequence(0))
 
 
-def racks(places: Mapping[str, str]) -> Map[Broker, Attributes]:
+def rack_attributes(places: Mapping[str, str]) -> Map[Broker, Attributes]:
     """Return the broker attributes for a mapping from broker names to racks."""
     return Map({Broker(name): Map({"rack": rack}) for name, rack in places.items()})
 
 
-def in_words(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # one case for each
+def describe(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # one case for each
     """Describe a frontend's call or a command as a verb phrase, to follow the sender's name."""
     match order:
         case Create(topic, bits) | CreateTopic(topic, bits):
             return f"creates {topic} with {1 << bits} positions"
         case Commit(position, topic):
-            return f"commits {_at(position)} in {topic}"
+            return f"commits {_format_position(position)} in {topic}"
         case CommitOffset(_, topic, positions):
-            return f"commits {_at(positions[root_of(topic)])} in {topic}"
+            return f"commits {_format_position(positions[root_of(topic)])} in {topic}"
         case Bind(policy, topic) | BindTopicPolicy(topic, policy):
             return f"binds {topic} to {policy or 'no policy'}"
         case Delete(segment_id) | DeleteSegment(segment_id):
@@ -133,7 +133,7 @@ def in_words(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # o
         case DeleteTopic(topic):
             return f"deletes {topic}"
         case Heal(commands):
-            return " and ".join(map(in_words, commands))
+            return " and ".join(map(describe, commands))
         case Open(topic):
             return f"plans a batch for {topic}"
         case Sweep():
@@ -153,5 +153,5 @@ def segment_in_words(segment_id: SegmentId) -> str:
     return short if segment_id.range_id == RANGE else f"{short} of {segment_id.range_id.topic}"
 
 
-def _at(position: CommittedPosition) -> str:
+def _format_position(position: CommittedPosition) -> str:
     return position if isinstance(position, str) else f"{position.offset}"

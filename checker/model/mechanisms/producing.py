@@ -8,21 +8,21 @@ from malachi_model.checker.model.calls.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.model.invariants.table import HEARING, lost
 from malachi_model.checker.model.mechanisms.rule_variants import (
     ControlPlane,
-    give_up,
-    out_of_reach,
-    unmarked,
+    give_up_batch,
+    offline_plane,
+    without_guesses,
 )
-from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.stepping import (
     Outcomes,
-    being,
     done,
     fault,
+    is_a,
     is_under_way,
     is_unplanned,
     step,
 )
-from malachi_model.checker.model.mechanisms.storing import appending
+from malachi_model.checker.model.mechanisms.storing import append_steps
 from malachi_model.checker.model.mechanisms.variables import (
     TOPIC,
     Answered,
@@ -45,24 +45,24 @@ Overflow = Callable[..., bool]
 PLAN = ("produce_plan",)
 
 
-def producing(world: World, rules: Rules) -> Iterator[Step]:
+def batch_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step of every batch that the scope produces."""
     for slot, records in world.records.items():
-        yield from Producing(world, rules, slot, records).steps()
+        yield from BatchSteps(world, rules, slot, records).steps()
 
 
-def overflows(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
+def overflow_tests(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
     """Yield for each batch a test that detects when the bound on segments blocks the batch.
 
     Each item is a pair: the names of the state variables that the test reads, and the test.
     """
     for slot, records in world.records.items():
-        batch = Producing(world, rules, slot, records)
-        yield batch.told, batch.overflows
+        batch = BatchSteps(world, rules, slot, records)
+        yield batch.told, batch.hits_segment_bound
 
 
 @dataclass(frozen=True, slots=True)
-class Producing:
+class BatchSteps:
     """The steps of one batch, from reserving its offsets to its acknowledgement or failure."""
 
     world: World
@@ -99,16 +99,16 @@ class Producing:
             "hear",
             both,
             both,
-            self.hear,
-            {slot: being(Answered)},
+            self.receive_answer,
+            {slot: is_a(Answered)},
             makes=HEARING,
         )
         if not self.world.is_reshaped:
-            held = {slot: being(Held)}
-            yield step(f"{slot} is held too long", "hold", both, (slot,), self.let_go, held)
-            if self.world.may(Fault.SILENCE):
+            held = {slot: is_a(Held)}
+            yield step(f"{slot} is held too long", "hold", both, (slot,), self.time_out, held)
+            if self.world.may(FaultKind.SILENCE):
                 written = (name, "control")
-                rule = self.unheard
+                rule = self.open_unheard
                 yield fault(
                     f"{slot} opens unheard",
                     "open unheard",
@@ -119,8 +119,8 @@ class Producing:
                     makes=lost(*PLAN),
                 )
         if not self.world.has_brokers:
-            yield from appending(self.world, self.rules, slot)
-        if self.world.may(Fault.LOSS):
+            yield from append_steps(self.world, self.rules, slot)
+        if self.world.may(FaultKind.LOSS):
             yield fault(
                 f"{slot} is lost",
                 "lose",
@@ -138,11 +138,11 @@ class Producing:
         """
         if not self._is_next(front, slot, earlier):
             return ()
-        plane = out_of_reach(self.rules, front.view)
+        plane = offline_plane(self.rules, front.view)
         planned, sent, calls = self._plan(front, slot, plane)
         if plane.was_asked or not isinstance(sent, Sent):
             return ()
-        return [done(self._phrase(sent.dispatch, "sends"), (planned, sent), calls)]
+        return [done(self._label(sent.dispatch, "sends"), (planned, sent), calls)]
 
     def open(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
         """Plan the batch, and let the frontend register a new segment at the control plane.
@@ -164,9 +164,9 @@ class Producing:
         if sent.dispatch.segment_id.seq >= self.world.segments:
             return ()
         verb = "is refused, adopts" if plane.view == view else "opens"
-        return [done(self._phrase(sent.dispatch, verb), (planned, sent, plane.view), calls)]
+        return [done(self._label(sent.dispatch, verb), (planned, sent, plane.view), calls)]
 
-    def overflows(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> bool:
+    def hits_segment_bound(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> bool:
         """Return whether only the bound on segments keeps the batch from opening a segment."""
         most = self.world.segments
         if max(front.sequences.values(), default=0) < most or not self._is_next(
@@ -176,7 +176,7 @@ class Producing:
         _, sent, _ = self._plan(front, slot, ControlPlane(self.rules, view))
         return isinstance(sent, Sent) and sent.dispatch.segment_id.seq >= most
 
-    def unheard(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
+    def open_unheard(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
         """Plan the batch and register a segment, but lose the registration's answer."""
         if not self._is_next(front, slot, earlier):
             return ()
@@ -188,7 +188,7 @@ class Producing:
         label = f"{self.name} registers a segment and gets no answer"
         return [done(label, (planned, plane.view), calls)]
 
-    def hear(self, front: Frontend, slot: Answered) -> Outcomes:
+    def receive_answer(self, front: Frontend, slot: Answered) -> Outcomes:
         """[PRD-34] Deliver the primary's answer for the batch to the frontend."""
         dispatch, calls = slot.dispatch, Recorder(self.rules, self.name)
         fate: Batch = Failed()
@@ -203,7 +203,7 @@ class Producing:
                 heard = calls.forget_sealed(front, dispatch.range_id, dispatch.segment_id, end)
                 label, fate = self._after_refusal(front, slot, end)
             case _:
-                heard = give_up(calls, front, dispatch)
+                heard = give_up_batch(calls, front, dispatch)
                 label = f"{self.name} hears that {self.slot} failed"
         calls.annotate(
             records=dispatch.records,
@@ -214,7 +214,7 @@ class Producing:
         )
         return [done(label, (heard, fate), calls)]
 
-    def let_go(self, front: Frontend, slot: Held) -> Outcomes:
+    def time_out(self, front: Frontend, slot: Held) -> Outcomes:
         """[ROL-42] Fail a batch that has waited too long for its segment's seal."""
         waits = self._is_waiting(front, slot.segment_id)
         if not self.rules.is_let_go(waits, is_sealed(front, slot.segment_id)):
@@ -228,7 +228,7 @@ class Producing:
         where = "" if self.world.is_reshaped else " on its way"
         label = f"{self.slot} is lost{where}" if is_sent else f"the answer to {self.slot} is lost"
         calls = Recorder(self.rules, self.name)
-        return [done(label, (give_up(calls, front, slot.dispatch), Failed()), calls)]
+        return [done(label, (give_up_batch(calls, front, slot.dispatch), Failed()), calls)]
 
     def _is_next(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
         if isinstance(slot, Held):
@@ -245,8 +245,8 @@ class Producing:
         calls = Recorder(self.rules, self.name)
         planned, reply = calls.produce_plan(front, TOPIC, self.records, plane.tell)
         world = self.world
-        if world.is_reshaped or self.name not in world.readers or not world.may(Fault.MUTENESS):
-            planned = unmarked(planned)
+        if world.is_reshaped or self.name not in world.readers or not world.may(FaultKind.MUTENESS):
+            planned = without_guesses(planned)
         match reply:
             case Planned(_, (dispatch,)):
                 return planned, Sent(dispatch, is_again=slot is not None), calls
@@ -263,7 +263,7 @@ class Producing:
             return f"{label}, and holds {self.slot}", Held(segment_id)
         return f"{label}, and fails {self.slot}", Failed()
 
-    def _phrase(self, dispatch: Dispatch, verb: str) -> str:
+    def _label(self, dispatch: Dispatch, verb: str) -> str:
         place = self.world.name_of(dispatch.segment_id)
         if self.world.is_reshaped:
             return f"{self.name} sends {self.slot} to {place}"

@@ -23,11 +23,11 @@ from malachi_model.checker.model.mechanisms.variables import (
     Reading,
     Reshaping,
     Sent,
-    blocks_of,
-    copy_named,
+    copy_name,
+    listed_ranges,
     listing_of,
 )
-from malachi_model.checker.model.scopes.scopes_file import mistake
+from malachi_model.checker.model.scopes.scopes_file import error_at
 from malachi_model.checker.search.model import Model, ProgressGoal
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference.controlplane import active_segment
@@ -62,7 +62,7 @@ def with_progress(model: Model, world: World, findings: Collection[str] = ()) ->
     if world.settles is None:
         return model
     if world.settles not in FAIR:
-        raise mistake(model.name, "settles", unknown("kind of progress", world.settles, FAIR))
+        raise error_at(model.name, "settles", unknown("kind of progress", world.settles, FAIR))
     fair = FAIR[world.settles] & {step.rule_name for step in model.steps}
     goals = model.goals if world.settles in {"owed rolls", "reshapes", "writes", "pages"} else ()
     progress = tuple(
@@ -72,39 +72,39 @@ def with_progress(model: Model, world: World, findings: Collection[str] = ()) ->
     return replace(model, progress=progress, fair=fair, goals=goals)
 
 
-def of_rolls(world: World) -> Iterator[ProgressGoal]:
+def roll_goals(world: World) -> Iterator[ProgressGoal]:
     """[ROL-38] Yield the goals that every pending roll is eventually sealed or cleared."""
     for name in world.frontends:
         said = f"Whatever was lost, some way leads to where {name} owes no roll."
         goal = f"an_owed_roll_of_{name}_can_still_be_settled"
-        yield ProgressGoal(goal, "ROL-38", said, "possible", (name,), owes_nothing)
+        yield ProgressGoal(goal, "ROL-38", said, "possible", (name,), has_no_pending_roll)
         goal, said = f"an_owed_roll_of_{name}_is_settled_at_last", f"{name} owes no roll for ever."
-        yield ProgressGoal(goal, "ROL-38", said, "inevitable", (name,), owes_nothing)
+        yield ProgressGoal(goal, "ROL-38", said, "inevitable", (name,), has_no_pending_roll)
 
 
-def of_held_batches(world: World) -> Iterator[ProgressGoal]:
+def held_batch_goals(world: World) -> Iterator[ProgressGoal]:
     """[ROL-42] Yield the liveness goal that no batch waits for ever for its segment's seal.
 
     A batch waits if it was refused because of its frontend's own fence. That happens at most once
     to each batch.
     """
-    yield _inevitable(
+    yield _inevitable_goal(
         "no_batch_is_held_for_ever",
         "ROL-42",
         "It is planned again or failed once its fence is answered or its window ends. (P4)",
-        world.slots,
+        world.batch_variables,
         is_nothing_held,
     )
 
 
-def of_refreshes(world: World) -> Iterator[ProgressGoal]:
+def refresh_goals(world: World) -> Iterator[ProgressGoal]:
     """[RFR-30, RFR-32] Yield the liveness goals of frontends that refresh their views.
 
     Each frontend eventually stops writing to a sealed segment, and eventually learns its range's
     end.
     """
     for name in world.readers:
-        yield _inevitable(
+        yield _inevitable_goal(
             f"{name}_leaves_a_stale_head_at_last",
             "RFR-30",
             f"{name} does not go on with a sealed head for ever, while it refreshes. (P3)",
@@ -112,7 +112,7 @@ def of_refreshes(world: World) -> Iterator[ProgressGoal]:
             is_on_an_open_head,
             may_read_anew,
         )
-        yield _inevitable(
+        yield _inevitable_goal(
             f"{name}_can_read_its_range_at_last",
             "RFR-32",
             f"A range of {name} is not unreadable for ever, while it recovers. (P6)",
@@ -120,9 +120,9 @@ def of_refreshes(world: World) -> Iterator[ProgressGoal]:
             is_recovered,
             may_recover,
         )
-    for slot in world.slots:
+    for slot in world.batch_variables:
         name = slot.partition(".")[0]
-        yield _inevitable(
+        yield _inevitable_goal(
             f"an_answer_to_{slot.replace('.', '_')}_makes_the_range_readable_at_last",
             "RFR-32",
             f"A range of {name} does not stay unreadable behind a produce that was answered. (P6)",
@@ -132,14 +132,14 @@ def of_refreshes(world: World) -> Iterator[ProgressGoal]:
         )
 
 
-def of_reshapes(world: World) -> Iterator[ProgressGoal]:
+def reshape_goals(world: World) -> Iterator[ProgressGoal]:
     """[ROL-39, RNG-15] Yield the liveness goals of splits and merges.
 
     A segment that was fenced for one is eventually sealed, and a refused split is retried.
     """
     works = tuple(f"{name}.work" for name, _ in world.reshapers)
     reads = tuple(f"{name}.read" for name, _ in world.reshapers)
-    yield _inevitable(
+    yield _inevitable_goal(
         "a_closed_head_is_recorded_at_last",
         "ROL-39",
         "No store stays fenced under a head that is listed as active.",
@@ -155,21 +155,21 @@ def of_reshapes(world: World) -> Iterator[ProgressGoal]:
         is_reshaped,
         may_try_again,
     )
-    yield _inevitable(
+    yield _inevitable_goal(
         "a_reshape_that_nobody_disturbs_is_done_at_last",
         "RNG-15",
         "Who tries again with a view that is up to date, when nobody writes any more and nothing"
         " fails, gets the children. (P9)",
-        ("control", *works, *world.readers, *world.slots, "faults"),
+        ("control", *works, *world.readers, *world.batch_variables, "faults"),
         is_reshaped,
         is_undisturbed,
     )
 
 
-def of_writes(world: World) -> Iterator[ProgressGoal]:
+def write_goals(world: World) -> Iterator[ProgressGoal]:
     """[ROL-39] Yield the liveness goals that no fence or stopped broker blocks writes for ever."""
     segments = range(world.segments)
-    copies = (copy_named(broker, seq) for seq in segments for broker in world.brokers)
+    copies = (copy_name(broker, seq) for seq in segments for broker in world.brokers)
     writable = ProgressGoal(
         "a_range_can_take_writes_again",
         "ROL-39",
@@ -183,12 +183,12 @@ def of_writes(world: World) -> Iterator[ProgressGoal]:
     name, said = "a_range_takes_writes_again", "A range is never closed for good."
     yield replace(writable, name=name, sentence=said, kind="inevitable")
     for name in world.sweepers:
-        yield _inevitable(
+        yield _inevitable_goal(
             f"an_unanswered_roll_of_{name}_is_settled_at_last",
             "RFR-15",
             f"{name} owes no roll for ever, whatever became of the primary that it names. (P10)",
             (name,),
-            owes_nothing,
+            has_no_pending_roll,
         )
 
 
@@ -226,7 +226,7 @@ def is_open_at_the_primary_alone(world: World, view: View, *parts: Hashable) -> 
     return replicas_of_head(world, view, *parts) == [(True, True), (True, False), (True, False)]
 
 
-def of_pages(_: World) -> Iterator[ProgressGoal]:
+def consumer_goals(_: World) -> Iterator[ProgressGoal]:
     """[RDG-32] Yield the goals that a consumer reaches its range's end despite expiry or faults."""
     possible = ProgressGoal(
         "a_consumer_can_still_reach_the_end",
@@ -257,16 +257,16 @@ def is_at_the_end(front: Frontend, view: View, logs: Logs, _past: Past, consumer
 
 
 GOALS: Mapping[str, Callable[[World], Iterator[ProgressGoal]]] = {
-    "owed rolls": of_rolls,
-    "held batches": of_held_batches,
-    "refreshes": of_refreshes,
-    "reshapes": of_reshapes,
-    "writes": of_writes,
-    "pages": of_pages,
+    "owed rolls": roll_goals,
+    "held batches": held_batch_goals,
+    "refreshes": refresh_goals,
+    "reshapes": reshape_goals,
+    "writes": write_goals,
+    "pages": consumer_goals,
 }
 
 
-def _inevitable(
+def _inevitable_goal(
     name: str,
     clause: str,
     sentence: str,
@@ -277,7 +277,7 @@ def _inevitable(
     return ProgressGoal(name, clause, sentence, "inevitable", reads, reached, owed)
 
 
-def owes_nothing(front: Frontend) -> bool:
+def has_no_pending_roll(front: Frontend) -> bool:
     """[ROL-38] Return whether a frontend has no pending roll: each was sealed or cleared."""
     return not front.rolling
 
@@ -355,7 +355,7 @@ def no_head_is_closed(view: View, logs: Logs) -> bool:
 
 def is_reshaped(view: View, *_parts: Hashable) -> bool:
     """[RNG-10] Return whether the split or merge has happened, so that child ranges exist."""
-    return len(blocks_of(view)) > 1
+    return len(listed_ranges(view)) > 1
 
 
 def may_try_again(_view: View, *parts: Hashable) -> bool:

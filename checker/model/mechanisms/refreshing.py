@@ -5,10 +5,10 @@ from dataclasses import dataclass
 
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import Rules
-from malachi_model.checker.model.invariants.projection import Remembering
-from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.invariants.projection import IdentityCached
+from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.stepping import Outcomes, done, fault, step
-from malachi_model.checker.model.mechanisms.storing import primaries
+from malachi_model.checker.model.mechanisms.storing import primary_logs
 from malachi_model.checker.model.mechanisms.variables import TOPIC, Reading
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.reference import calling
@@ -21,13 +21,13 @@ from malachi_model.spec.vocabulary import Offset, Segment, SegmentId
 REFRESH, RECOVER = ("refresh",), ("seed_range_state",)
 
 
-def refreshing(world: World, rules: Rules) -> Iterator[Step]:
+def refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield the steps of every frontend's refreshes.
 
     A frontend runs one refresh at a time, so its refreshes finish in order.
     """
     for name in () if world.is_commanded else world.readers:
-        slot, refresh = f"{name}.read", _Refreshing(world, rules, name)
+        slot, refresh = f"{name}.read", _RefreshRules(world, rules, name)
         both, read = (name, slot), {slot: has_read}
         stored, due = (*both, *world.places), {slot: is_recovering}
         yield step(
@@ -36,7 +36,7 @@ def refreshing(world: World, rules: Rules) -> Iterator[Step]:
             (slot, "control"),
             (slot,),
             refresh.read,
-            {slot: is_free},
+            {slot: may_begin_read},
         )
         if world.is_reshaped:
             yield step(
@@ -44,15 +44,15 @@ def refreshing(world: World, rules: Rules) -> Iterator[Step]:
                 "install",
                 stored,
                 both,
-                refresh.install_all,
+                refresh.install_and_recover,
                 read,
                 makes=REFRESH + RECOVER,
             )
             continue
         yield step(f"{name} refreshes", "install", both, both, refresh.install, read, makes=REFRESH)
         yield step(f"{name} recovers", "recover", stored, both, refresh.recover, due, makes=RECOVER)
-        if world.may(Fault.MUTENESS):
-            mute = refresh.hear_nothing
+        if world.may(FaultKind.MUTENESS):
+            mute = refresh.fail_recovery
             yield fault(
                 f"{name} hears nothing",
                 "recover mute",
@@ -64,7 +64,7 @@ def refreshing(world: World, rules: Rules) -> Iterator[Step]:
             )
 
 
-def is_free(reading: Reading) -> bool:
+def may_begin_read(reading: Reading) -> bool:
     """Return whether a frontend may begin a read of the control plane."""
     return reading.left > 0 and reading.view is None and not reading.is_recovering
 
@@ -80,7 +80,7 @@ def is_recovering(reading: Reading) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class _Refreshing:
+class _RefreshRules:
     """[RFR-4] The rules for one frontend's refresh."""
 
     world: World
@@ -100,25 +100,25 @@ class _Refreshing:
         begun = Reading(reading.left, is_recovering=bool(last_segments(installed)))
         return [done(f"{self.name} installs what it read", (installed, begun), calls)]
 
-    def install_all(self, front: Frontend, reading: Reading, *stores: Hashable) -> Outcomes:
+    def install_and_recover(self, front: Frontend, reading: Reading, *stores: Hashable) -> Outcomes:
         """Replace the view with the pending read, and learn every range's end in one step."""
         assert reading.view is not None, "it was read"
         calls = Recorder(self.rules, self.name)
         installed = calls.install(front, reading.view)
-        recovered = recover(calls, installed, primaries(self.world, stores))
+        recovered = recover_ends(calls, installed, primary_logs(self.world, stores))
         return [
             done(f"{self.name} installs what it read", (recovered, Reading(reading.left)), calls)
         ]
 
     def recover(self, front: Frontend, reading: Reading, *stores: Hashable) -> Outcomes:
         """[RFR-29] Learn the range's end from its last segment's seal, or from its primary."""
-        held = primaries(self.world, stores)
+        held = primary_logs(self.world, stores)
         (end,) = (end_of(each, held) for each in last_segments(front))
         label = f"{self.name} recovers that the range ends at {end}"
         calls = Recorder(self.rules, self.name)
-        return [done(label, (recover(calls, front, held), Reading(reading.left)), calls)]
+        return [done(label, (recover_ends(calls, front, held), Reading(reading.left)), calls)]
 
-    def hear_nothing(self, front: Frontend, reading: Reading) -> Outcomes:
+    def fail_recovery(self, front: Frontend, reading: Reading) -> Outcomes:
         """[RFR-29] Fail to learn the range's end, as its last segment's primary does not answer."""
         ((segment_id, segment),) = last_segments(front)
         if edge_of(segment) is not None:
@@ -129,14 +129,14 @@ class _Refreshing:
         return [done(label, (waiting, Reading(reading.left)), calls)]
 
 
-def recover(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Frontend:
+def recover_ends(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Frontend:
     """[RFR-29] Return the frontend after it has learned the end of each range in its view."""
     return rules.recover(
         front, tuple((each[0], end_of(each, held)) for each in last_segments(front))
     )
 
 
-@Remembering
+@IdentityCached
 def last_segments(front: Frontend) -> Listing:
     """Return the last segment of each range that has segments in a frontend's view."""
     return calling.last_segments(metadata_of(front.view, TOPIC))

@@ -7,19 +7,19 @@ from functools import partial
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, Delivery, RangeIds, Rules
 from malachi_model.checker.model.invariants.table import RESHAPING, lost
-from malachi_model.checker.model.mechanisms.rolling import FENCE, close
+from malachi_model.checker.model.mechanisms.rolling import FENCE, fence_primary
 from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane
-from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.stepping import (
     Outcomes,
-    carried,
     done,
     fault,
-    is_asked,
-    is_closed,
+    is_fence_answered,
+    is_fence_sent,
+    relabel,
     step,
 )
-from malachi_model.checker.model.mechanisms.storing import places_of, primaries
+from malachi_model.checker.model.mechanisms.storing import log_slots, primary_logs
 from malachi_model.checker.model.mechanisms.variables import (
     BROKERS,
     TOPIC,
@@ -38,10 +38,10 @@ Act = Callable[[Frontend, Reshaping, ControlPlane], Outcomes]
 """An action of a splitting or merging frontend that sends a command to the control plane."""
 
 
-def reshaping(world: World, rules: Rules) -> Iterator[Step]:
+def reshape_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step of every split and merge."""
     for name, parents in world.reshapers:
-        yield from _Reshaping(world, rules, name, tuple(map(range_of, parents))).steps()
+        yield from _ReshapeSteps(world, rules, name, tuple(map(range_of, parents))).steps()
     if world.is_healed:
         reads = ("control", *world.places)
         yield step(
@@ -49,13 +49,13 @@ def reshaping(world: World, rules: Rules) -> Iterator[Step]:
             "heal",
             reads,
             ("control",),
-            _Heal(world, rules),
+            _SealOrphans(world, rules),
             makes=["authority_command"],
         )
 
 
 @dataclass(frozen=True, slots=True)
-class _Reshaping:
+class _ReshapeSteps:
     """The steps of one frontend's split or merge."""
 
     world: World
@@ -66,13 +66,13 @@ class _Reshaping:
     def steps(self) -> Iterator[Step]:
         """Yield the steps of the split or merge, in the order in which it takes them."""
         name, work = self.name, f"{self.name}.work"
-        told, free, closed = (name, work, "control"), {work: has_no_fence}, {work: has_closed}
+        told, free, closed = (name, work, "control"), {work: has_no_fence}, {work: has_fence_answer}
         yield step(
             f"{name} looks for a head",
             "look",
             (name, work),
             (work,),
-            self.look,
+            self.send_fence,
             free,
             makes=["active_roll"],
         )
@@ -82,22 +82,22 @@ class _Reshaping:
             "close",
             stored,
             stored,
-            self.close,
-            {work: has_asked},
+            self.deliver_fence,
+            {work: has_sent_fence},
             makes=FENCE,
         )
-        record, reshape = partial(self.tell, self.record), partial(self.tell, self.reshape)
+        record, reshape = partial(self.tell, self.seal), partial(self.tell, self.reshape)
         yield step(
             f"{name} records a seal", "record", told, told, record, closed, makes=["record_seal"]
         )
         yield step(f"{name} reshapes", "reshape", told, told, reshape, free, makes=RESHAPING)
-        if self.world.may(Fault.LOSS):
+        if self.world.may(FaultKind.LOSS):
             under_way = {work: has_fence}
             yield fault(
                 f"{name}'s fence is lost", "lose fence", (work,), (work,), self.lose, under_way
             )
-        if self.world.may(Fault.SILENCE):
-            record, reshape = partial(self.fail, self.record), partial(self.fail, self.reshape)
+        if self.world.may(FaultKind.SILENCE):
+            record, reshape = partial(self.fail, self.seal), partial(self.fail, self.reshape)
             yield fault(
                 f"{name} records unheard",
                 "record unheard",
@@ -117,7 +117,7 @@ class _Reshaping:
                 makes=lost(*RESHAPING),
             )
 
-    def look(self, front: Frontend, work: Reshaping) -> Outcomes:
+    def send_fence(self, front: Frontend, work: Reshaping) -> Outcomes:
         """[ROL-23] Send a fence to the active segment of the next range to split or merge.
 
         No fence is sent if that range has no active segment.
@@ -135,11 +135,11 @@ class _Reshaping:
         label = f"{self.name} sends the fence of {self.world.name_of(roll.segment_id)}"
         return [done(label, (replace(work, fence=Fence(roll)),), calls)]
 
-    def close(self, work: Reshaping, held: Hashable) -> Outcomes:
+    def deliver_fence(self, work: Reshaping, held: Hashable) -> Outcomes:
         """Deliver the fence of a split or merge to the primary of the range's active segment."""
-        (place,) = places_of(self.world)
+        (place,) = log_slots(self.world)
         calls = Recorder(self.rules, self.name)
-        fence, closed, stored = close(calls, place, fence_of(work), held)
+        fence, closed, stored = fence_primary(calls, place, fence_of(work), held)
         where = self.world.name_of(fence.roll.segment_id)
         label = f"{self.name}'s fence closes {where} at {closed.end}"
         return [done(label, (replace(work, fence=fence), stored), calls)]
@@ -158,12 +158,12 @@ class _Reshaping:
     def fail(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
         """Run the frontend's action `act`, and lose its command or the answer."""
         return [
-            carried(each, f"{each.label}, {delivery.value}", each.values)
+            relabel(each, f"{each.label}, {delivery.value}", each.values)
             for delivery in (Delivery.LOST, Delivery.UNANSWERED)
             for each in act(front, work, ControlPlane(self.rules, view, delivery))
         ]
 
-    def record(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
+    def seal(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
         """[ROL-48] Seal a parent range's head at the end that its fence returned."""
         fence = fence_of(work)
         assert fence.closed is not None, "it is recorded once it is answered"
@@ -187,14 +187,14 @@ class _Reshaping:
         after = Reshaping(0 if is_done else work.left, is_done=is_done)
         names = " and ".join(f"r{parent.seq}" for parent in self.parents)
         act = f"{self.name} {'splits' if len(self.parents) == 1 else 'merges'} {names}"
-        return [done(f"{act}: {_in_words(reply)}", (reshaped, after, plane.view), calls)]
+        return [done(f"{act}: {_reply_text(reply)}", (reshaped, after, plane.view), calls)]
 
     def _is_due(self, work: Reshaping) -> bool:
         return work.is_under_way and self.rules.is_due(self.parents, work.ready)
 
 
 @dataclass(frozen=True, slots=True)
-class _Heal:
+class _SealOrphans:
     """The rule in which a coordinator seals the head segments that are fenced but not sealed."""
 
     world: World
@@ -202,7 +202,7 @@ class _Heal:
 
     def __call__(self, view: View, *stores: Hashable) -> Outcomes:
         """[HEA-15] Seal each fenced head segment at the end that its fence returned."""
-        metadata, held = metadata_of(view, TOPIC), primaries(self.world, stores)
+        metadata, held = metadata_of(view, TOPIC), primary_logs(self.world, stores)
         heads = (active_segment(metadata, range_id) for range_id in sorted(metadata.ranges))
         fenced = [
             (head, latch.end, latch.byte_size)
@@ -228,14 +228,14 @@ def has_fence(work: Reshaping) -> bool:
     return work.fence is not None
 
 
-def has_asked(work: Reshaping) -> bool:
+def has_sent_fence(work: Reshaping) -> bool:
     """Return whether the fence of a split or merge is on its way to the primary."""
-    return is_asked(work.fence)
+    return is_fence_sent(work.fence)
 
 
-def has_closed(work: Reshaping) -> bool:
+def has_fence_answer(work: Reshaping) -> bool:
     """Return whether the answer to the fence of a split or merge is on its way back."""
-    return is_closed(work.fence)
+    return is_fence_answered(work.fence)
 
 
 def fence_of(work: Reshaping) -> Fence:
@@ -244,7 +244,7 @@ def fence_of(work: Reshaping) -> Fence:
     return work.fence
 
 
-def _in_words(reply: CommandReply) -> str:
+def _reply_text(reply: CommandReply) -> str:
     match reply:
         case Created(range_ids):
             return f"{' and '.join(f'r{each.seq}' for each in range_ids)} take over"

@@ -6,19 +6,19 @@ from dataclasses import dataclass
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.model.invariants.table import lost
-from malachi_model.checker.model.mechanisms.rule_variants import PAST, ControlPlane, out_of_reach
-from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.rule_variants import PAST, ControlPlane, offline_plane
+from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.stepping import (
     Outcomes,
     done,
     fault,
-    is_asked,
-    is_closed,
+    is_fence_answered,
+    is_fence_sent,
+    is_not_none,
     is_nothing,
-    is_something,
     step,
 )
-from malachi_model.checker.model.mechanisms.storing import Place, places_of
+from malachi_model.checker.model.mechanisms.storing import LogSlot, log_slots
 from malachi_model.checker.model.mechanisms.variables import (
     RANGE,
     TOPIC,
@@ -39,21 +39,21 @@ from malachi_model.spec.vocabulary import ByteSize, Fencing, Offset, SegmentId, 
 FENCE, RECORD = ("store_fence",), ("record_fence",)
 
 
-def rolling(world: World, rules: Rules) -> Iterator[Step]:
+def roll_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step of every roll, in scopes where frontends roll segments themselves."""
     if world.is_reshaped or world.is_commanded:
         return
-    places = [(place, segment_of(seq)) for seq, place in enumerate(places_of(world))]
+    places = [(place, segment_of(seq)) for seq, place in enumerate(log_slots(world))]
     for name in world.frontends:
         for place, segment_id in places:
-            yield from _Fencing(rules, name, place, segment_id).steps(world)
+            yield from _FenceSteps(rules, name, place, segment_id).steps(world)
     for name in world.sweepers:
-        sweep = _Sweep(rules, name)
+        sweep = _AgeSweep(rules, name)
         yield step(
             f"{name} sweeps", "sweep", (name, "control"), (name,), sweep, makes=["request_rolls"]
         )
-    for place, segment_id in places if world.may(Fault.FAILOVER) else ():
-        parts, failover = ("control", place.part), _Failover(rules, place, segment_id)
+    for place, segment_id in places if world.may(FaultKind.FAILOVER) else ():
+        parts, failover = ("control", place.part), _FailoverRule(rules, place, segment_id)
         yield fault(
             f"{place.part} fails over",
             "fail over",
@@ -65,12 +65,12 @@ def rolling(world: World, rules: Rules) -> Iterator[Step]:
 
 
 @dataclass(frozen=True, slots=True)
-class _Fencing:
+class _FenceSteps:
     """The steps of one frontend's fence of one segment."""
 
     rules: Rules
     name: str
-    place: Place
+    place: LogSlot
     segment_id: SegmentId
 
     def steps(self, world: World) -> Iterator[Step]:
@@ -78,26 +78,26 @@ class _Fencing:
         name, place = self.name, self.place.part
         slot = f"{name}/{place}"
         both, told = (name, slot), (name, slot, "control")
-        free, asked, closed = {slot: is_nothing}, {slot: is_asked}, {slot: is_closed}
+        free, asked, closed = {slot: is_nothing}, {slot: is_fence_sent}, {slot: is_fence_answered}
         yield step(
             f"{name} fences {place}", "fence", both, both, self.send, free, makes=["fences_to_send"]
         )
         stored = (slot, place)
         if not world.has_brokers:
-            yield step(f"{slot} closes", "close", stored, stored, self.close, asked, makes=FENCE)
+            yield step(f"{slot} closes", "close", stored, stored, self.deliver, asked, makes=FENCE)
         yield step(f"{slot} is recorded", "record", told, told, self.record, closed, makes=RECORD)
         yield step(f"{slot} is settled", "settle", both, both, self.settle, closed, makes=RECORD)
-        yield step(f"{slot} is late", "wait", both, (name,), self.wait, free, makes=["wait"])
-        if world.may(Fault.DELAY):
-            under_way = {slot: is_something}
+        yield step(f"{slot} is late", "wait", both, (name,), self.time_out, free, makes=["wait"])
+        if world.may(FaultKind.DELAY):
+            under_way = {slot: is_not_none}
             yield fault(
-                f"{slot} is slow", "delay", both, (name,), self.wait, under_way, makes=["wait"]
+                f"{slot} is slow", "delay", both, (name,), self.time_out, under_way, makes=["wait"]
             )
-        if world.may(Fault.LOSS):
-            under_way = {slot: is_something}
+        if world.may(FaultKind.LOSS):
+            under_way = {slot: is_not_none}
             yield fault(f"{slot} is lost", "lose fence", (slot,), (slot,), self.lose, under_way)
-        if world.may(Fault.SILENCE):
-            unheard = self.record_unheard
+        if world.may(FaultKind.SILENCE):
+            unheard = self.record_unanswered
             yield fault(
                 f"{slot} is unheard",
                 "record unheard",
@@ -107,7 +107,7 @@ class _Fencing:
                 closed,
                 makes=lost(*RECORD),
             )
-        if world.may(Fault.FAILURE):
+        if world.may(FaultKind.FAILURE):
             yield fault(
                 f"{slot} fails", "fail fence", both, both, self.fail, asked, makes=["forget_fence"]
             )
@@ -127,10 +127,10 @@ class _Fencing:
         label = f"{self.name} sends the fence of {self.place.part}{' again' if was_sent else ''}"
         return [done(label, (marked, Fence(roll)), calls)]
 
-    def close(self, fence: Fence, held: Hashable) -> Outcomes:
+    def deliver(self, fence: Fence, held: Hashable) -> Outcomes:
         """Fence the segment's log at its primary."""
         calls = Recorder(self.rules, self.name)
-        answered, closed, stored = close(calls, self.place, fence, held)
+        answered, closed, stored = fence_primary(calls, self.place, fence, held)
         label = f"{self.name}'s fence closes {self.place.part} at {closed.end}"
         return [done(label, (answered, stored), calls)]
 
@@ -143,7 +143,7 @@ class _Fencing:
         label = f"{self.name} records that {self.place.part} ends at {end}"
         return [done(label, (recorded, None, plane.view), calls)]
 
-    def record_unheard(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
+    def record_unanswered(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
         """Send the seal to the control plane, and lose the command or its answer."""
         found: list[Outcome] = []
         for delivery in (Delivery.LOST, Delivery.UNANSWERED):
@@ -160,7 +160,7 @@ class _Fencing:
 
         No command is sent.
         """
-        plane = out_of_reach(self.rules, front.view)
+        plane = offline_plane(self.rules, front.view)
         settled, _, calls = self._record(front, fence, plane)
         if plane.was_asked:
             return ()
@@ -178,7 +178,7 @@ class _Fencing:
         calls = Recorder(self.rules, self.name)
         return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
 
-    def wait(self, front: Frontend, _fence: Fence | None) -> Outcomes:
+    def time_out(self, front: Frontend, _fence: Fence | None) -> Outcomes:
         """Let the timeout of a sent fence pass, whether or not the fence is still under way."""
         range_id = self.segment_id.range_id
         roll, fencing = front.rolling.get(range_id), front.fencing.get(range_id)
@@ -206,18 +206,18 @@ class _Fencing:
         return recorded, end, calls
 
 
-def fenced(
+def fence_log(
     calls: Recorder, segment_id: SegmentId, log: Log, **known: object
 ) -> tuple[Log, Offset, ByteSize]:
     """Fence a copy and record the event; return the new copy, its end and its size in bytes."""
     after, end, byte_size = calls.rules.fence(log)
     latch = Latch(end, byte_size)
-    calls.operate("store_fence", latch, segment=segment_id, start_offset=log.start, **known)
+    calls.add_outer("store_fence", latch, segment=segment_id, start_offset=log.start, **known)
     return after, end, byte_size
 
 
-def close(
-    calls: Recorder, place: Place, fence: Fence, held: Hashable
+def fence_primary(
+    calls: Recorder, place: LogSlot, fence: Fence, held: Hashable
 ) -> tuple[Fence, Closed, Hashable]:
     """Fence a segment's log at its primary.
 
@@ -226,13 +226,13 @@ def close(
     """
     segment_id = fence.roll.segment_id
     copies = place.copies(held, segment_id, fence.roll.start_offset)
-    primary, end, byte_size = fenced(calls, segment_id, copies.primary)
+    primary, end, byte_size = fence_log(calls, segment_id, copies.primary)
     closed, after = Closed(end, byte_size), Copies(primary, copies.majority)
-    return Fence(fence.roll, closed), closed, place.holding(held, segment_id, after)
+    return Fence(fence.roll, closed), closed, place.updated(held, segment_id, after)
 
 
 @dataclass(frozen=True, slots=True)
-class _Sweep:
+class _AgeSweep:
     """The rule in which the periodic check of segment ages requests a roll of the head."""
 
     rules: Rules
@@ -249,11 +249,11 @@ class _Sweep:
 
 
 @dataclass(frozen=True, slots=True)
-class _Failover:
+class _FailoverRule:
     """The rule that fails over a segment whose primary is presumed dead, rightly or wrongly."""
 
     rules: Rules
-    place: Place
+    place: LogSlot
     segment_id: SegmentId
 
     def __call__(self, view: View, held: Hashable) -> Outcomes:

@@ -27,7 +27,7 @@ def keep_the_newest(front: Frontend, segment_id: SegmentId) -> bool:
 
 def keep_the_latch(copies: Copies) -> Copies | None:
     """Delete the records of a segment's copies, but keep whether and where each was fenced."""
-    return Copies(_emptied(copies.primary), _emptied(copies.majority))
+    return Copies(_emptied_log(copies.primary), _emptied_log(copies.majority))
 
 
 def register_above_the_listed(view: View, request: Command) -> tuple[View, CommandReply]:
@@ -45,7 +45,7 @@ def is_oldest_sealed(view: View, segment_id: SegmentId) -> bool:
     return bool(listing) and listing[0][0] == segment_id and edge_of(listing[0][1]) is not None
 
 
-def _emptied(log: Log) -> Log:
+def _emptied_log(log: Log) -> Log:
     closed, _, _ = store.fence(log)
     return Log(closed.end, (), closed.latch)
 
@@ -89,9 +89,7 @@ def in_set_order(healed: Healing) -> tuple[Broker, ...]:
 LATCHED = Rules(remove_copies=keep_the_latch)
 """Rules under which a broker remembers that a deleted copy was fenced."""
 REMEMBERED = Rules(
-    command=register_above_the_listed,
-    may_expire=keep_the_newest,
-    remove_copies=keep_the_latch,
+    command=register_above_the_listed, may_expire=keep_the_newest, remove_copies=keep_the_latch
 )
 """The rules under which an expired segment's end, id and fence are not forgotten."""
 
@@ -138,12 +136,12 @@ class ControlPlane:
         return self.rules.bring(self.view, held, request, reply), reply
 
 
-def out_of_reach(rules: Rules, held: View) -> ControlPlane:
+def offline_plane(rules: Rules, held: View) -> ControlPlane:
     """Return a control plane that loses every command, for a step that must not use it."""
     return ControlPlane(rules, held, Delivery.LOST)
 
 
-def unmarked(front: Frontend) -> Frontend:
+def without_guesses(front: Frontend) -> Frontend:
     """Return a copy of the frontend with its field `guessed` cleared.
 
     That field lists the ranges whose offset counter is a guess. Scopes in which all primaries
@@ -152,7 +150,7 @@ def unmarked(front: Frontend) -> Frontend:
     return replace(front, guessed=frozenset()) if front.guessed else front
 
 
-def give_up(calls: Recorder, front: Frontend, dispatch: Dispatch) -> Frontend:
+def give_up_batch(calls: Recorder, front: Frontend, dispatch: Dispatch) -> Frontend:
     """[PRD-18] Return the frontend after it gives up a failed batch, and record the event."""
     after = calls.rules.give_up(front, dispatch.range_id, dispatch.count)
     return calls.add("give_up", {"segment": dispatch.segment_id}, front, after)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.mechanisms.orders import Order, in_words
+from malachi_model.checker.model.mechanisms.orders import Order, describe
 from malachi_model.checker.model.mechanisms.variables import (
     BROKERS,
     SPARE,
@@ -29,7 +29,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 
-class Fault(Enum):
+class FaultKind(Enum):
     """The kinds of faults that the environment can cause."""
 
     LOSS = "a batch, a fence or an answer is lost"
@@ -57,8 +57,8 @@ class Fault(Enum):
 
 FAULTS_OF_FRONTENDS = frozenset(
     {
-        *(Fault.LOSS, Fault.DELAY, Fault.SILENCE, Fault.FAILURE),
-        *(Fault.MUTENESS, Fault.SHORTAGE, Fault.FAILOVER),
+        *(FaultKind.LOSS, FaultKind.DELAY, FaultKind.SILENCE, FaultKind.FAILURE),
+        *(FaultKind.MUTENESS, FaultKind.SHORTAGE, FaultKind.FAILOVER),
     }
 )
 """The kinds of faults in scopes that do not model each storage broker separately."""
@@ -101,7 +101,7 @@ class World:
     """The frontends that request rolls by age."""
     faults: int = 0
     """The total number of faults that may happen, of any of the allowed `kinds`."""
-    kinds: frozenset[Fault] = FAULTS_OF_FRONTENDS
+    kinds: frozenset[FaultKind] = FAULTS_OF_FRONTENDS
 
     reshapes: tuple[tuple[int, ...], ...] = ()
     """For each frontend, the range that it splits or the two ranges that it merges."""
@@ -197,7 +197,7 @@ class World:
     The module `progress` lists the possible values.
     """
 
-    def may(self, fault: Fault) -> bool:
+    def may(self, fault: FaultKind) -> bool:
         """Return whether this kind of fault can happen at all."""
         return self.faults > 0 and fault in self.kinds
 
@@ -238,7 +238,7 @@ class World:
         """Whether each broker, and each of its copies, is a separate component of the state."""
         return self.duties is not None
 
-    def does(self, duty: Duty) -> bool:
+    def has_duty(self, duty: Duty) -> bool:
         """Return whether the coordinator has a duty."""
         return self.duties is not None and duty in self.duties
 
@@ -281,7 +281,7 @@ class World:
         return f"r{segment_id.range_id.seq}.{short}" if self.is_reshaped else short
 
     @property
-    def slots(self) -> tuple[str, ...]:
+    def batch_variables(self) -> tuple[str, ...]:
         """The names of the state variables that hold the batches: f1.1, f1.2, f2.1."""
         return tuple(self.records)
 
@@ -308,11 +308,11 @@ class World:
         yield from self.idle
         if self.is_reshaped or self.has_brokers or self.is_read or self.is_commanded:
             return
-        leaves_nothing_under_way = {Fault.LOSS, Fault.SILENCE, Fault.FAILURE}
+        leaves_nothing_under_way = {FaultKind.LOSS, FaultKind.SILENCE, FaultKind.FAILURE}
         is_swept_by_two = len(self.sweepers) > 1
         is_rolled_by_two = self.roll_at > 0 or is_swept_by_two
         if not is_swept_by_two and (
-            not self.readers or not (is_rolled_by_two or self.may(Fault.FAILOVER))
+            not self.readers or not (is_rolled_by_two or self.may(FaultKind.FAILOVER))
         ):
             yield "settle"
         if not any(map(self.may, leaves_nothing_under_way)):
@@ -322,7 +322,7 @@ class World:
             for name, batches in zip(self.frontends, self.batches, strict=False)
             if batches and (self.roll_at or name in self.sweepers)
         }
-        ends_a_wait = leaves_nothing_under_way | {Fault.DELAY, Fault.FAILOVER}
+        ends_a_wait = leaves_nothing_under_way | {FaultKind.DELAY, FaultKind.FAILOVER}
         is_let_go = is_swept_by_two or any(map(self.may, ends_a_wait))
         learns = {self.retainer, *(() if is_raft or self.segments == 1 else self.readers)}
         if not holding or not (is_let_go or holding & learns):
@@ -335,27 +335,27 @@ class World:
         if self.is_read:
             return self._reading_in_words()
         kinds = "; ".join(sorted(fault.value for fault in self.kinds))
-        refreshes = _each(self.frontends, map(str, self.refreshes))
+        refreshes = _per_name(self.frontends, map(str, self.refreshes))
         faults = f"at most {self.faults}: {kinds}" if self.faults else "none"
         if self.is_commanded:
-            orders = (", ".join(map(in_words, each)) or "does nothing" for each in self.orders)
+            orders = (", ".join(map(describe, each)) or "does nothing" for each in self.orders)
             return {
-                "orders": _each(self.frontends, orders),
-                "others": ", ".join(map(in_words, self.operator)) or "do nothing",
+                "orders": _per_name(self.frontends, orders),
+                "others": ", ".join(map(describe, self.operator)) or "do nothing",
                 "refreshes": refreshes,
                 "reads under way": f"at most {self.at_once} of a frontend",
                 "faults": faults,
                 "stores": "none: no batch is sent",
             }
         if self.is_reshaped:
-            keys = _each(
+            keys = _per_name(
                 self.frontends, (", ".join(map(str, each)) or "none" for each in self.batches)
             )
-            acts = "; ".join(f"{name} {_act(parents)}" for name, parents in self.reshapers)
+            acts = "; ".join(f"{name} {_reshape_text(parents)}" for name, parents in self.reshapers)
             return {
                 "batches": f"of one record each, by key: {keys}",
                 "keyspace": f"{1 << self.bits} positions",
-                "split before": _ranges(self.splits) or "none",
+                "split before": _format_ranges(self.splits) or "none",
                 "reshapes": f"{acts}; {'1 try' if self.tries == 1 else f'{self.tries} tries'} each",
                 "segments": f"at most {self.segments} in a range",
                 "refreshes": refreshes,
@@ -364,12 +364,12 @@ class World:
                 "replicas": "one a segment, whose broker does not stop",
                 "memory": "no frontend restarts",
             }
-        batches = (", ".join(map(_count, counts)) or "none" for counts in self.batches)
-        restarts = _each(sorted(self.restarts), map(self.restarts.get, sorted(self.restarts)))
+        batches = (", ".join(map(_format_records, counts)) or "none" for counts in self.batches)
+        restarts = _per_name(sorted(self.restarts), map(self.restarts.get, sorted(self.restarts)))
         words = {
-            "batches": _each(self.frontends, batches),
+            "batches": _per_name(self.frontends, batches),
             "segments": f"at most {self.segments}",
-            "size roll": f"at {_count(self.roll_at)}" if self.roll_at else "none",
+            "size roll": f"at {_format_records(self.roll_at)}" if self.roll_at else "none",
             **({} if self.has_brokers else {"refreshes": refreshes}),
             "age rolls": ", ".join(self.sweepers) or "none",
             "fences": "for each frontend and segment one message under way",
@@ -406,8 +406,8 @@ class World:
             "records": f"by key: {', '.join(map(str, future.keys)) or 'none'}",
             "unsent batches": str(future.spares),
             "rolls": str(future.rolls),
-            "reshapes": ", then ".join(map(_parents, future.shapes)) or "none",
-            "reshapes by the reader": ", then ".join(map(_parents, future.own)) or "none",
+            "reshapes": ", then ".join(map(_format_parents, future.shapes)) or "none",
+            "reshapes by the reader": ", then ".join(map(_format_parents, future.own)) or "none",
             "expiries": str(future.expiries),
             "short batches": str(future.shortages),
             "failovers": str(future.failovers),
@@ -427,7 +427,7 @@ class World:
         }
 
 
-def _parents(shape: tuple[int, ...]) -> str:
+def _format_parents(shape: tuple[int, ...]) -> str:
     return " and ".join(f"r{seq}" for seq in shape)
 
 
@@ -437,17 +437,17 @@ def _records_of(name: str, number: int, batch: int | str) -> tuple[Record, ...]:
     return tuple(record_of(name, number, each) for each in range(1, batch + 1))
 
 
-def _count(records: int | str) -> str:
+def _format_records(records: int | str) -> str:
     return f"{records} record{'' if records == 1 else 's'}"
 
 
-def _each(names: Iterable[str], words: Iterable[object]) -> str:
+def _per_name(names: Iterable[str], words: Iterable[object]) -> str:
     return "; ".join(f"{name}: {said}" for name, said in zip(names, words, strict=True))
 
 
-def _ranges(numbers: tuple[int, ...]) -> str:
+def _format_ranges(numbers: tuple[int, ...]) -> str:
     return ", ".join(f"r{number}" for number in numbers)
 
 
-def _act(parents: tuple[int, ...]) -> str:
-    return f"{'splits' if len(parents) == 1 else 'merges'} {_ranges(parents)}"
+def _reshape_text(parents: tuple[int, ...]) -> str:
+    return f"{'splits' if len(parents) == 1 else 'merges'} {_format_ranges(parents)}"

@@ -1,5 +1,5 @@
 """Gives the invariants access to a scope's state, and selects those that apply to the scope."""
-# ruff: noqa: D102, ARG002 # `State` describes the methods that `PartsState` overrides
+# ruff: noqa: D102, ARG002 # `Queries` describes the methods that `SearchedState` overrides
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -9,19 +9,19 @@ from typing import Any
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.invariants import projection
 from malachi_model.checker.model.invariants.bindings import all_invariants
-from malachi_model.checker.model.invariants.for_search import Source, connected
-from malachi_model.checker.model.invariants.projection import Remembering, sources_of
-from malachi_model.checker.model.invariants.queries import Need, State
+from malachi_model.checker.model.invariants.for_search import ModelView, as_search_invariant
+from malachi_model.checker.model.invariants.projection import IdentityCached, sources_of
+from malachi_model.checker.model.invariants.queries import Need, Queries
 from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.mechanisms.stepping import calls_of, events_in
+from malachi_model.checker.model.mechanisms.stepping import event_kinds, events_in
 from malachi_model.checker.model.mechanisms.variables import (
     SPARE,
     Copies,
     Logs,
-    blocks_of,
-    copy_named,
+    acked_in,
+    copy_name,
+    listed_ranges,
     listing_of,
-    past_of,
     position_of,
     stored_in,
 )
@@ -50,7 +50,7 @@ from malachi_model.spec.vocabulary import (
 
 
 @dataclass(frozen=True, slots=True)
-class Layout:
+class VarNames:
     """The names of a scope's state variables, grouped by what they hold."""
 
     rules: Rules
@@ -64,20 +64,20 @@ class Layout:
     """The names of the state variables with each broker's copy, by segment number."""
 
 
-def layout_of(world: World, rules: Rules, initial: Parts) -> Layout:
+def variable_names(world: World, rules: Rules, initial: Parts) -> VarNames:
     """Return the names of a scope's state variables, grouped by what they hold."""
     segments = range(world.segments if world.has_brokers else 0)
-    return Layout(
+    return VarNames(
         rules,
         world.policies,
         tuple(name for name, value in initial.items() if isinstance(value, Frontend)),
-        tuple(each for each in world.slots if each in initial),
+        tuple(each for each in world.batch_variables if each in initial),
         tuple(each for each in world.places if each in initial and each != "logs"),
-        tuple({each: copy_named(each, seq) for each in world.brokers} for seq in segments),
+        tuple({each: copy_name(each, seq) for each in world.brokers} for seq in segments),
     )
 
 
-def parts_by_need(world: World, layout: Layout, initial: Parts) -> dict[Need, tuple[str, ...]]:
+def parts_by_need(world: World, layout: VarNames, initial: Parts) -> dict[Need, tuple[str, ...]]:
     """Return the names of the state variables that hold each kind of data that invariants ask for.
 
     The kinds are the values of `Need`, such as `control` or `frontends`. Kinds that the scope lacks
@@ -105,21 +105,21 @@ def parts_by_need(world: World, layout: Layout, initial: Parts) -> dict[Need, tu
     return {need: names for need, names in found.items() if names} | {"callers": ()}
 
 
-@Remembering
+@IdentityCached
 def _queue_at(view: View, logs: Logs, position: Position) -> Queue:
     copies = {segment_id: projection.copy_of(log) for segment_id, log in logs.items()}
-    return ideal.queue(blocks_of(view), listing_of(view), copies, position)
+    return ideal.queue(listed_ranges(view), listing_of(view), copies, position)
 
 
-class PartsState(State):
-    """The `State` that invariants query, built from some components of a searched state.
+class SearchedState(Queries):
+    """The `Queries` that invariants query, built from some components of a searched state.
 
-    `State` documents the methods.
+    `Queries` documents the methods.
     """
 
     __slots__ = ("earlier", "layout", "parts")
 
-    def __init__(self, layout: Layout, parts: Parts, earlier: Parts | None = None) -> None:
+    def __init__(self, layout: VarNames, parts: Parts, earlier: Parts | None = None) -> None:
         self.layout = layout
         self.parts: Mapping[str, Any] = parts
         self.earlier: Any = earlier
@@ -152,13 +152,13 @@ class PartsState(State):
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
         if self.layout.replicas:
             assert broker is not None, "here any broker may be the primary"
-            return self.held(segment_id).get(broker)
+            return self.copies_by_broker(segment_id).get(broker)
         if not self.layout.places:
             return self.parts["logs"].get(segment_id)  # type: ignore[no-any-return]
         copies = self._copies(segment_id)
         return None if copies is None else copies.primary
 
-    def held(self, segment_id: SegmentId) -> Mapping[Broker, Log]:
+    def copies_by_broker(self, segment_id: SegmentId) -> Mapping[Broker, Log]:
         parts, names = self.parts, self.layout.replicas[segment_id.seq].items()
         return {each: log for each, name in names if name in parts and (log := parts[name])}
 
@@ -170,7 +170,7 @@ class PartsState(State):
 
     def copies(self, segment_id: SegmentId) -> Iterable[Copy]:
         if self.layout.replicas:
-            return [*map(projection.copy_of, self.held(segment_id).values())]
+            return [*map(projection.copy_of, self.copies_by_broker(segment_id).values())]
         return self.stored(segment_id) or ()
 
     def changed_logs(self) -> Iterator[tuple[Log, Log]]:
@@ -205,7 +205,7 @@ class PartsState(State):
         slots = (parts[name] for name in self.layout.slots if name not in expired)
         return [each for each in slots if isinstance(each, Acknowledged)]
 
-    def spans(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
+    def batches_by_range(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
         slots = [self.parts[name] for name in self.layout.slots]
         expired = tuple([each for each in slots if isinstance(each, Expired)])  # of the one range
         found: dict[RangeId, tuple[Acknowledged | Expired, ...]] = {}
@@ -215,25 +215,25 @@ class PartsState(State):
                 found[range_id] = (*found.get(range_id, expired), each)
         return found
 
-    def written(self) -> Iterable[RangeId]:
+    def written_ranges(self) -> Iterable[RangeId]:
         return {each.range_id for each in self.parts["past"]}
 
     def acknowledged(self, range_id: RangeId, offsets: range) -> Iterable[Record]:
-        return [each for each in past_of(self.parts["past"], range_id) if each.offset in offsets]
+        return [each for each in acked_in(self.parts["past"], range_id) if each.offset in offsets]
 
     def expired_end(self, range_id: RangeId) -> int:
         past = self.parts["past"].items()
         gone = (its for each, its in past if each.range_id == range_id and not self.is_listed(each))
         return max((each.offset + 1 for records in gone for each in records), default=0)
 
-    def queued(self) -> Iterator[tuple[Acknowledged, Queue]]:
+    def batches_with_queues(self) -> Iterator[tuple[Acknowledged, Queue]]:
         for batch in self.batches():
             position = position_of(batch.records[0].key, 0)
             yield batch, _queue_at(self.plane, self.parts["logs"], position)
 
     def changed_queues(self) -> Iterator[tuple[None, Queue, Queue]]:
         old, new = ((each["control"], each["logs"]) for each in (self.earlier, self.parts))
-        for position in map(Position, range(blocks_of(self.plane)[0][1].keyspace_size)):
+        for position in map(Position, range(listed_ranges(self.plane)[0][1].keyspace_size)):
             yield None, _queue_at(*old, position), _queue_at(*new, position)
 
     def delivered(self) -> Iterable[Delivered]:
@@ -254,14 +254,14 @@ class PartsState(State):
         return position_of(key, keyspace_size)
 
 
-def source_of(model: Model, world: World, rules: Rules) -> Source:
+def adapter_of(model: Model, world: World, rules: Rules) -> ModelView:
     """Return the adapter that exposes a scope's states and events to the invariants."""
-    layout = layout_of(world, rules, model.initial)
+    layout = variable_names(world, rules, model.initial)
     parts = parts_by_need(world, layout, model.initial)
-    return Source(model.steps, parts, partial(PartsState, layout), calls_of, events_in)
+    return ModelView(model.steps, parts, partial(SearchedState, layout), event_kinds, events_in)
 
 
-def judged(
+def with_invariants(
     model: Model,
     world: World,
     rules: Rules,
@@ -274,9 +274,9 @@ def judged(
     violation is tolerated if one of `findings` explains it. A scope with scripted clients also
     keeps its invariants of harm, which are checked on the answers to those clients.
     """
-    source, left_out = source_of(model, world, rules), exempt(model, world, rules)
+    source, left_out = adapter_of(model, world, rules), exempt_invariants(model, world, rules)
     found = [
-        connected(source, invariant, findings)
+        as_search_invariant(source, invariant, findings)
         for name, invariant in all_invariants().items()
         if name in names or not (name in left_out or is_tempting(invariant))
     ]
@@ -287,7 +287,7 @@ def judged(
     )
 
 
-def exempt(model: Model, world: World, rules: Rules) -> frozenset[str]:
+def exempt_invariants(model: Model, world: World, rules: Rules) -> frozenset[str]:
     """Return the names of the invariants that `idle.toml` excludes from a scope."""
 
     def has(what: str) -> bool:

@@ -38,8 +38,8 @@ def step(
     checked on the step.
     """
     places = tuple((reads.index(part), holds) for part, holds in conditions.items())
-    conditional = Conditional(rule, len(reads), places, frozenset(makes))
-    return Step(name, rule_name, reads, writes, conditional, _guard(conditions))
+    conditional = ConditionalRule(rule, len(reads), places, frozenset(makes))
+    return Step(name, rule_name, reads, writes, conditional, _guard_for(conditions))
 
 
 def fault(
@@ -59,11 +59,11 @@ def fault(
     left = {**conditions, "faults": is_left}
     both = (*reads, "faults"), (*writes, "faults")
     made = step(name, rule_name, *both, rule, left, makes=makes)
-    return replace(made, rule=replace(cast("Conditional", made.rule), is_fault=True))
+    return replace(made, rule=replace(cast("ConditionalRule", made.rule), is_fault=True))
 
 
 @dataclass(frozen=True, slots=True)
-class Conditional:
+class ConditionalRule:
     """A step's rule, wrapped so that it runs only if some conditions on state variables hold."""
 
     rule: Rule
@@ -86,7 +86,7 @@ class Conditional:
         if not self.is_fault:
             return self.rule(*values[: self.reads])
         *read, left = values[: self.reads]
-        return [carried(each, each.label, (*each.values, left - 1)) for each in self.rule(*read)]
+        return [relabel(each, each.label, (*each.values, left - 1)) for each in self.rule(*read)]
 
 
 class Done(Outcome):
@@ -102,7 +102,7 @@ def done(label: str, values: tuple[Hashable, ...], calls: Recorder) -> Outcome:
     return outcome
 
 
-def carried(outcome: Outcome, label: str, values: tuple[Hashable, ...]) -> Outcome:
+def relabel(outcome: Outcome, label: str, values: tuple[Hashable, ...]) -> Outcome:
     """Return a copy of a step's outcome with a new label and new values, keeping its events."""
     if not isinstance(outcome, Done):
         return Outcome(label, values)
@@ -111,9 +111,9 @@ def carried(outcome: Outcome, label: str, values: tuple[Hashable, ...]) -> Outco
     return other
 
 
-def calls_of(step: Step) -> frozenset[str]:
+def event_kinds(step: Step) -> frozenset[str]:
     """Return the kinds of events that a step declares."""
-    return step.rule.makes if isinstance(step.rule, Conditional) else frozenset()
+    return step.rule.makes if isinstance(step.rule, ConditionalRule) else frozenset()
 
 
 def events_in(step: Step, before: Parts, after: Parts) -> Sequence[AnyEvent]:
@@ -134,12 +134,12 @@ def events_in(step: Step, before: Parts, after: Parts) -> Sequence[AnyEvent]:
             after.outcome = outcome
     if isinstance(outcome, Done):
         return outcome.events
-    if calls_of(step):
+    if event_kinds(step):
         raise ModelError(f"step {step.name} declares events, and its outcome carries none")
     return ()
 
 
-def _guard(conditions: Conditions) -> Guard | None:
+def _guard_for(conditions: Conditions) -> Guard | None:
     def holds(*values: object) -> bool:
         return all(map(call, conditions.values(), values))
 
@@ -149,9 +149,9 @@ def _guard(conditions: Conditions) -> Guard | None:
 def owner_of(rule: Callable[..., object]) -> object:
     """Return the object of which a step's rule is a method, or else the rule itself.
 
-    A `Conditional` around the rule is unwrapped first.
+    A `ConditionalRule` around the rule is unwrapped first.
     """
-    if isinstance(rule, Conditional):
+    if isinstance(rule, ConditionalRule):
         return owner_of(rule.rule)
     if isinstance(rule, partial):
         return owner_of(rule.func)
@@ -160,7 +160,7 @@ def owner_of(rule: Callable[..., object]) -> object:
 
 def with_owner(rule: Function, owner: object) -> Function:
     """Return a step's rule rebound to the object `owner`, keeping its conditions."""
-    if isinstance(rule, Conditional):
+    if isinstance(rule, ConditionalRule):
         return replace(rule, rule=with_owner(rule.rule, owner))
     if isinstance(rule, partial):
         held = partial(with_owner(rule.func, owner), *rule.args, **rule.keywords)
@@ -173,7 +173,7 @@ def is_left(number: int) -> bool:
     return number > 0
 
 
-def being(*kinds: type) -> Condition:
+def is_a(*kinds: type) -> Condition:
     """Return a step condition that tests whether a value is an instance of the given classes."""
     return lambda value: isinstance(value, kinds)
 
@@ -181,23 +181,23 @@ def being(*kinds: type) -> Condition:
 is_up: Condition = bool
 """A step condition: the broker is up."""
 is_down: Condition = not_
-is_nothing = being(NoneType)
-is_unplanned = being(NoneType, Held)
+is_nothing = is_a(NoneType)
+is_unplanned = is_a(NoneType, Held)
 """A step condition: the batch has yet to be planned and sent, for the first time or again."""
-is_under_way = being(Sent, Answered)
+is_under_way = is_a(Sent, Answered)
 """A step condition: the batch or its answer is in transit."""
 
 
-def is_something(value: object) -> bool:
+def is_not_none(value: object) -> bool:
     """Return whether a state variable's value is not None."""
     return value is not None
 
 
-def is_asked(fence: Fence | None) -> bool:
+def is_fence_sent(fence: Fence | None) -> bool:
     """Return whether a fence is on its way to the primary."""
     return fence is not None and fence.closed is None
 
 
-def is_closed(fence: Fence | None) -> bool:
+def is_fence_answered(fence: Fence | None) -> bool:
     """Return whether the answer to a fence is on its way back."""
     return fence is not None and fence.closed is not None

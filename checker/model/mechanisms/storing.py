@@ -6,7 +6,7 @@ from typing import Any
 
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import Rules
-from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.stepping import Outcomes, done, fault, step
 from malachi_model.checker.model.mechanisms.variables import (
     Answered,
@@ -27,14 +27,14 @@ def note_append(
     calls: Recorder, sent: Dispatch, reply: object, call: str = "store_append"
 ) -> Recorder:
     """Record the event that a batch has reached its primary, and return the recorder."""
-    calls.operate(
+    calls.add_outer(
         call, reply, segment=sent.segment_id, records=sent.records, base_offset=sent.base_offset
     )
     return calls
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class LogSlot:
     """A component of the state that holds logs.
 
     It holds either all copies of one segment, or the primary's log of every segment.
@@ -61,48 +61,48 @@ class Place:
             return Copies(log, log)
         return held or Copies(Log(start), Log(start))
 
-    def holding(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
+    def updated(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
         """Return `held`, the value of this state variable, with a segment's copies replaced."""
         return copies if self.segment_id is not None else held.set(segment_id, copies.primary)
 
 
-def places_of(world: World) -> tuple[Place, ...]:
+def log_slots(world: World) -> tuple[LogSlot, ...]:
     """Return every state variable that holds copies of segments."""
     if world.is_reshaped:
-        return (Place("logs"),)
-    return tuple(Place(part, segment_of(seq)) for seq, part in enumerate(world.places))
+        return (LogSlot("logs"),)
+    return tuple(LogSlot(part, segment_of(seq)) for seq, part in enumerate(world.places))
 
 
-def primaries(world: World, stores: tuple[Any, ...]) -> Mapping[SegmentId, Log]:
+def primary_logs(world: World, stores: tuple[Any, ...]) -> Mapping[SegmentId, Log]:
     """Return the primary's log of each segment that has been written to or fenced."""
     if world.is_reshaped:
         return dict(stores[0])
     return {segment_of(seq): held.primary for seq, held in enumerate(stores) if held is not None}
 
 
-def appending(world: World, rules: Rules, slot: str) -> Iterator[Step]:
+def append_steps(world: World, rules: Rules, slot: str) -> Iterator[Step]:
     """Yield the steps in which a batch reaches its segment."""
-    places = places_of(world)
+    places = log_slots(world)
     for each in places:
-        parts, append = (slot, each.part), _Append(world, rules, slot, each)
+        parts, append = (slot, each.part), _PrimaryAppend(world, rules, slot, each)
         name = f"{slot} arrives" if world.is_reshaped else f"{slot} reaches {each.part}"
         yield step(name, "append", parts, parts, append.reach, {slot: each.takes}, makes=APPEND)
-    for each in places if world.may(Fault.SHORTAGE) else ():
-        parts, append = (slot, each.part), _Append(world, rules, slot, each)
+    for each in places if world.may(FaultKind.SHORTAGE) else ():
+        parts, append = (slot, each.part), _PrimaryAppend(world, rules, slot, each)
         name = f"{slot} reaches {each.part} alone"
         yield fault(
-            name, "append short", parts, parts, append.fall_short, {slot: each.takes}, makes=APPEND
+            name, "append short", parts, parts, append.store_alone, {slot: each.takes}, makes=APPEND
         )
 
 
 @dataclass(frozen=True, slots=True)
-class _Append:
+class _PrimaryAppend:
     """The rules for a batch that arrives at the primary of its segment."""
 
     world: World
     rules: Rules
     slot: str
-    place: Place
+    place: LogSlot
 
     def reach(self, slot: Sent, held: Hashable) -> Outcomes:
         """Let the primary refuse the batch, or store it and replicate it to a majority.
@@ -114,20 +114,20 @@ class _Append:
         if isinstance(reply, Sealed):
             stored = Copies(primary, copies.majority)
         elif copies.majority.fenced:
-            return self._alone(slot, held, Copies(primary, copies.majority))
+            return self._no_quorum_outcomes(slot, held, Copies(primary, copies.majority))
         else:
             stored = Copies(primary, Log(primary.start, primary.records))
-        return [self._outcome(self._phrase(slot, reply), slot, reply, held, stored)]
+        return [self._outcome(self._label(slot, reply), slot, reply, held, stored)]
 
-    def fall_short(self, slot: Sent, held: Hashable) -> Outcomes:
+    def store_alone(self, slot: Sent, held: Hashable) -> Outcomes:
         """Store the batch at the primary only, without a majority."""
         copies = self.place.copies(held, slot.dispatch.segment_id, slot.dispatch.base_offset)
         primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
         if copies.majority.fenced or isinstance(reply, Sealed):
             return ()
-        return self._alone(slot, held, Copies(primary, copies.majority))
+        return self._no_quorum_outcomes(slot, held, Copies(primary, copies.majority))
 
-    def _alone(self, slot: Sent, held: Hashable, copies: Copies) -> Outcomes:
+    def _no_quorum_outcomes(self, slot: Sent, held: Hashable, copies: Copies) -> Outcomes:
         where = self.world.name_of(slot.dispatch.segment_id)
         label = f"{self.slot} reaches the primary of {where} and no majority"
         return [self._outcome(label, slot, NO_QUORUM, held, copies)]
@@ -136,11 +136,11 @@ class _Append:
         self, label: str, slot: Sent, reply: ReplicateReply, held: Hashable, copies: Copies
     ) -> Outcome:
         answered = Answered(slot.dispatch, reply, slot.is_again)
-        stored = self.place.holding(held, slot.dispatch.segment_id, copies)
+        stored = self.place.updated(held, slot.dispatch.segment_id, copies)
         calls = Recorder(self.rules, self.slot.partition(".")[0])
         return done(label, (answered, stored), note_append(calls, slot.dispatch, reply))
 
-    def _phrase(self, slot: Sent, reply: Appended | Sealed) -> str:
+    def _label(self, slot: Sent, reply: Appended | Sealed) -> str:
         where = self.world.name_of(slot.dispatch.segment_id)
         if isinstance(reply, Sealed):
             if self.world.is_reshaped:

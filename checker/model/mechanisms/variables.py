@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar
 
 from malachi_model.checker.model.invariants import projection
-from malachi_model.checker.model.invariants.projection import Remembering, blocks_in, segments_in
+from malachi_model.checker.model.invariants.projection import IdentityCached, blocks_in, segments_in
 from malachi_model.reference.calling import Healing, PendingRead
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.store import Log
@@ -62,7 +62,7 @@ def stored_at(sent: Dispatch, last: Offset) -> str:
     return f"stored at {' to '.join(ends)}"
 
 
-def blocks_of(view: View) -> Blocks:
+def listed_ranges(view: View) -> Blocks:
     """Return the ranges that a view lists for the topic."""
     return blocks_in(view, TOPIC)
 
@@ -141,7 +141,7 @@ class Copies:
     majority: Log
 
 
-@Remembering
+@IdentityCached
 def stored_in(copies: Copies) -> Stored:
     """Convert a segment's replicas to `Stored`, the type that invariants take as an argument."""
     return Stored(projection.copy_of(copies.primary), projection.copy_of(copies.majority))
@@ -318,7 +318,7 @@ def by_broker(
     return dict(zip(brokers, first, strict=True)), dict(zip(brokers, second, strict=True))
 
 
-def copy_named(broker: Broker, segment: int) -> str:
+def copy_name(broker: Broker, segment: int) -> str:
     """Return the name of the state variable that holds a broker's copy of a segment: `b1.s0`."""
     return f"{broker}.s{segment}"
 
@@ -328,7 +328,7 @@ Past = Map[SegmentId, tuple[Record, ...]]
 """Each segment's acknowledged records, kept even after they expire, for the invariants."""
 
 
-def past_of(past: Past, range_id: RangeId) -> tuple[Record, ...]:
+def acked_in(past: Past, range_id: RangeId) -> tuple[Record, ...]:
     """Return all records that were ever acknowledged in a range, in the order of its segments."""
     return tuple(
         record
@@ -404,7 +404,7 @@ class Troubles:
 Counts = TypeVar("Counts", Left, Troubles)
 
 
-def less(left: Counts, count: str) -> Counts:
+def spend(left: Counts, count: str) -> Counts:
     """Return a copy of the budget `left` with one use of the field named `count` removed.
 
     A number is decremented, and a tuple loses its first item.

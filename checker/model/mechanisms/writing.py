@@ -12,14 +12,14 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, Rules
 from malachi_model.checker.model.invariants.projection import listing_in
-from malachi_model.checker.model.mechanisms.refreshing import recover
-from malachi_model.checker.model.mechanisms.rolling import fenced
+from malachi_model.checker.model.mechanisms.refreshing import recover_ends
+from malachi_model.checker.model.mechanisms.rolling import fence_log
 from malachi_model.checker.model.mechanisms.rule_variants import (
     ControlPlane,
     restart_without_journal,
 )
 from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.mechanisms.stepping import Outcomes, carried, done, step
+from malachi_model.checker.model.mechanisms.stepping import Outcomes, done, relabel, step
 from malachi_model.checker.model.mechanisms.storing import note_append
 from malachi_model.checker.model.mechanisms.variables import (
     BROKERS,
@@ -28,11 +28,11 @@ from malachi_model.checker.model.mechanisms.variables import (
     Left,
     Logs,
     Past,
-    blocks_of,
-    less,
+    listed_ranges,
     place,
     position_of,
     range_of,
+    spend,
 )
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.reference import vnodes
@@ -88,22 +88,22 @@ Act = Callable[[Topic, Left], Iterable[Outcome]]
 """A change to the topic, such as a roll: returns each possible outcome, with the new `Topic`."""
 
 
-def writing(world: World, rules: Rules) -> Iterator[Step]:
+def writer_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step that changes the topic while a consumer reads it."""
     if not world.is_read:
         return
-    writer = _Writing(world, rules)
+    writer = _TopicChanges(world, rules)
     for rule_name, act in writer.acts(world.future):
         name = NAMES.get(rule_name, f"f2 {rule_name}s")
         yield step(name, rule_name, PARTS, PARTS, act, makes=JUDGED.get(rule_name, ()))
     if world.future.own:
         parts = ("f1", "control", "logs", "left")
         yield Step(
-            "f1 reshapes", "reshape here", parts, parts, _Counted("own", writer.reshape_here)
+            "f1 reshapes", "reshape here", parts, parts, _LimitedChange("own", writer.reshape_here)
         )
 
 
-def first_parts(world: World, rules: Rules) -> dict[str, Hashable]:
+def initial_reader_state(world: World, rules: Rules) -> dict[str, Hashable]:
     """Return the initial state of a consumer's scope: two frontends, a topic and the consumer.
 
     The changes in `world.before` are already applied to the topic.
@@ -112,12 +112,12 @@ def first_parts(world: World, rules: Rules) -> dict[str, Hashable]:
     front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
     front = replace(front, options=replace(front.options, position_fun=position_of))
     written: tuple[Any, ...] = (front, view, Map(), Map(), world.before)
-    for _, act in _Writing(world, rules).acts(world.before):
+    for _, act in _TopicChanges(world, rules).acts(world.before):
         while found := act(*written):
             written = found[0].values
     _, view, logs, _, _ = written
     return {
-        "f1": recover(rules, replace(front, view=view), logs),
+        "f1": recover_ends(rules, replace(front, view=view), logs),
         **dict(zip(PARTS, written, strict=True)),
         "left": world.future,
         "troubles": world.troubles,
@@ -126,7 +126,7 @@ def first_parts(world: World, rules: Rules) -> dict[str, Hashable]:
 
 
 @dataclass(frozen=True, slots=True)
-class _Counted:
+class _LimitedChange:
     """The rule for a change to the topic that may happen only a limited number of times."""
 
     count: str
@@ -139,12 +139,12 @@ class _Counted:
         assert isinstance(left, Left), "it is the last part"
         if not getattr(left, self.count):
             return ()
-        found, fewer = self.act(Topic(*topic), left), less(left, self.count)  # type: ignore[arg-type] # parts
-        return [carried(each, each.label, (*each.values[: len(topic)], fewer)) for each in found]
+        found, fewer = self.act(Topic(*topic), left), spend(left, self.count)  # type: ignore[arg-type] # parts
+        return [relabel(each, each.label, (*each.values[: len(topic)], fewer)) for each in found]
 
 
 @dataclass(frozen=True, slots=True)
-class _Writing:
+class _TopicChanges:
     """The rules that change the topic while it is read, such as produce, roll and expire."""
 
     world: World
@@ -158,14 +158,14 @@ class _Writing:
             ("roll", "rolls", self.roll),
             ("reshape", "shapes", self.reshape),
             ("expire", "expiries", self.expire),
-            ("fall short", "shortages", self.fall_short),
+            ("fall short", "shortages", self.store_unacknowledged),
             ("fail over", "failovers", self.fail_over),
             ("restart", "deaths", self.restart),
             ("remake", "remakes", self.remake),
         )
         for rule_name, count, act in acts:
             if getattr(left, count):
-                yield rule_name, _Counted(count, act)
+                yield rule_name, _LimitedChange(count, act)
                 if rule_name == "restart":
                     yield "recover", self.recover
 
@@ -192,7 +192,7 @@ class _Writing:
                 label = f"f2 opens {place(sent.segment_id)}, and its batch is lost"
                 yield done(label, after._replace(logs=logs), calls)
 
-    def fall_short(self, topic: Topic, _: Left) -> Iterator[Outcome]:
+    def store_unacknowledged(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Store a batch at the primary only, without acknowledging it."""
         for after, sent, calls in self._plan(topic, Record(b"0", b"short")):
             log = append_past_latch(_log_for(sent, after), sent.records)
@@ -204,12 +204,12 @@ class _Writing:
         """Fence a head segment, and record its seal."""
         for head in _heads_of(topic.view):
             seq, calls = head.range_id.seq, Recorder(self.rules, "f2")
-            yield done(f"f2 rolls r{seq}", _seal(calls, _refreshed(calls, topic), seq), calls)
+            yield done(f"f2 rolls r{seq}", _seal(calls, _refresh(calls, topic), seq), calls)
 
     def reshape(self, topic: Topic, left: Left) -> Iterator[Outcome]:
         """Seal the head segments of the next parent ranges, and split or merge those ranges."""
         calls = Recorder(self.rules, "f2")
-        return self._reshape(calls, _refreshed(calls, topic), left.shapes[0])
+        return self._reshape(calls, _refresh(calls, topic), left.shapes[0])
 
     def reshape_here(self, topic: Topic, left: Left) -> Iterator[Outcome]:
         """Run a split or a merge on the consumer's frontend, whose view may be stale."""
@@ -224,7 +224,7 @@ class _Writing:
                 f"retention removes {place(each)}",
                 Recorder(self.rules, "", *calls.events),
             )
-            more.operate("store_drop", segment=each)
+            more.add_outer("store_drop", segment=each)
             yield done(
                 f"{label} with its copies", after._replace(logs=topic.logs.delete(each)), more
             )
@@ -250,7 +250,7 @@ class _Writing:
     def recover(self, front: Frontend, view: View, logs: Logs, past: Past, left: Left) -> Outcomes:
         """Let the writing frontend learn its ranges' ends; no outcome if nothing would change."""
         calls = Recorder(self.rules, "f2")
-        recovered = recover(calls, replace(front, view=view), logs)
+        recovered = recover_ends(calls, replace(front, view=view), logs)
         if recovered == front:
             return ()
         return [done("f2 recovers", (recovered, view, logs, past, left), calls)]
@@ -259,9 +259,9 @@ class _Writing:
         """Delete the topic with all that it holds, and create it again."""
         view, calls = self.rules.remake(topic.view, self.world.bits), Recorder(self.rules)
         for command in (DeleteTopic(TOPIC), CreateTopic(TOPIC, self.world.bits)):
-            calls.operate("authority_command", command=command)
+            calls.add_outer("authority_command", command=command)
         for segment_id in sorted(topic.logs):
-            calls.operate("store_drop", segment=segment_id)
+            calls.add_outer("store_drop", segment=segment_id)
         yield done("the topic is deleted and created again", Topic(topic.front, view, Map()), calls)
 
     def _plan(self, topic: Topic, record: Record) -> Iterator[tuple[Topic, Dispatch, Recorder]]:
@@ -270,13 +270,13 @@ class _Writing:
         Nothing is yielded if the frontend refuses the batch.
         """
         plane, calls = ControlPlane(self.rules, topic.view), Recorder(self.rules, "f2")
-        front = _refreshed(calls, topic).front
+        front = _refresh(calls, topic).front
         planned, reply = calls.produce_plan(front, TOPIC, (record,), plane.tell)
         if isinstance(reply, Planned):
             yield topic._replace(front=planned, view=plane.view), reply.dispatches[0], calls
 
     def _reshape(self, calls: Recorder, topic: Topic, shape: tuple[int, ...]) -> Iterator[Outcome]:
-        blocks, parents = dict(blocks_of(topic.view)), tuple(map(range_of, shape))
+        blocks, parents = dict(listed_ranges(topic.view)), tuple(map(range_of, shape))
         if any(each not in blocks or blocks[each].state is State.SEALED for each in parents):
             return
         for seq in shape:
@@ -288,7 +288,7 @@ class _Writing:
         yield done(label, topic._replace(front=reshaped, view=plane.view), calls)
 
     def _expirable(self, view: View) -> Iterator[SegmentId]:
-        for range_id, _ in blocks_of(view):
+        for range_id, _ in listed_ranges(view):
             listed = listing_in(view, range_id)
             sealed = tuple(each for each, segment in listed if edge_of(segment) is not None)
             if self.world.is_retention_orderly:
@@ -297,7 +297,7 @@ class _Writing:
                 yield sealed[-1]
 
 
-def _refreshed(calls: Recorder, topic: Topic) -> Topic:
+def _refresh(calls: Recorder, topic: Topic) -> Topic:
     """Return the `Topic` state after its frontend has refreshed its view."""
     if topic.front.view == topic.view:
         return topic
@@ -309,7 +309,7 @@ def _seal(calls: Recorder, topic: Topic, seq: int) -> Topic:
     roll = calls.active_roll(topic.front, range_of(seq))
     if roll is None or roll.segment_id not in topic.logs:
         return topic
-    log, end, byte_size = fenced(calls, roll.segment_id, topic.logs[roll.segment_id])
+    log, end, byte_size = fence_log(calls, roll.segment_id, topic.logs[roll.segment_id])
     plane = ControlPlane(calls.rules, topic.view)
     front, _ = calls.record_seal(topic.front, roll, end, byte_size, NOW, plane.tell)
     return Topic(front, plane.view, topic.logs.set(roll.segment_id, log), topic.past)
@@ -317,7 +317,7 @@ def _seal(calls: Recorder, topic: Topic, seq: int) -> Topic:
 
 def _heads_of(view: View) -> list[SegmentId]:
     """Return the active segment of each range that has one."""
-    heads = (active_segment(metadata_of(view, TOPIC), each) for each, _ in blocks_of(view))
+    heads = (active_segment(metadata_of(view, TOPIC), each) for each, _ in listed_ranges(view))
     return [head[0] for head in heads if head is not None]
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.invariants.projection import block_in, listing_in, sources_of
 from malachi_model.checker.model.invariants.queries import place_of
-from malachi_model.checker.model.invariants.run_history import Batch, History, record_at, shared
+from malachi_model.checker.model.invariants.run_history import AckedBatch, RunLog, record_at, shared
 from malachi_model.checker.model.invariants.run_state import RunState
 from malachi_model.checker.model.invariants.subjects import effects_of
 from malachi_model.spec.answers import Answer, Consumed, Holding, Receipt, Stream, Written
@@ -41,7 +41,7 @@ UNANSWERED: Mapping[str, str] = {
 
 
 @dataclass(slots=True)
-class Consumer:
+class ConsumerProgress:
     """The records delivered to one consumer so far.
 
     Events do not say which consumer read a page. So a page is assigned to this consumer if it
@@ -53,29 +53,29 @@ class Consumer:
     """For each key, the record that the consumer received last."""
 
 
-class Answers:
+class ClientAnswers:
     """Derives the answers that clients get in each step of one run."""
 
-    def __init__(self, history: History) -> None:
+    def __init__(self, history: RunLog) -> None:
         self.history = history
-        self._consumers: dict[tuple[RangeId, Cursor], Consumer] = {}
+        self._consumers: dict[tuple[RangeId, Cursor], ConsumerProgress] = {}
 
     def of(self, before: RunState, after: RunState) -> Iterator[Answer]:
         """Yield the answers that clients get in the step between two states."""
-        yield from self._holdings(after)
+        yield from self._replica_counts(after)
         event = after.event
         if after.is_made_up:
             return
         if isinstance(event.reply, Produced):
-            yield self._receipt(after)
+            yield self._produce_receipt(after)
         elif (
             isinstance(event, Event)
             and isinstance(event.reply, Page)
             and sources_of(event.before, event.args["range"])
         ):
-            yield self._consumed(before)
+            yield self._consumed_page(before)
 
-    def _holdings(self, state: RunState) -> Iterator[Holding]:
+    def _replica_counts(self, state: RunState) -> Iterator[Holding]:
         """Yield the number of replicas that hold each acknowledged batch the last event affected.
 
         A batch is affected if it is new, or if a copy of its segment lost records.
@@ -100,7 +100,7 @@ class Answers:
                 )
                 yield Holding(fewest, len(segment.replica_set))
 
-    def _receipt(self, state: RunState) -> Receipt:
+    def _produce_receipt(self, state: RunState) -> Receipt:
         reported = (
             (each.range_id, offset)
             for each in state.event.reply.placements
@@ -117,7 +117,7 @@ class Answers:
         )
         return Receipt(frozenset(reported), frozenset(stored))
 
-    def _consumed(self, state: RunState) -> Consumed:
+    def _consumed_page(self, state: RunState) -> Consumed:
         """Return the page that a consumer just read, in the form that the invariants check.
 
         The result also has the consumer's earlier records, if the page repeats them or has more
@@ -146,7 +146,7 @@ class Answers:
             if isinstance(made.answer, Records)
             for record in made.answer.records
         }
-        consumer = self._consumers.pop((range_id, asked), None) or Consumer()
+        consumer = self._consumers.pop((range_id, asked), None) or ConsumerProgress()
         self._consumers[range_id, cursor] = consumer
         new = [read.get(id(each)) or written(range_id, each) for each in page.records]
         earlier = {each.value: each for each in new if each.value in consumer.given}
@@ -168,7 +168,7 @@ class Answers:
             range_id,
             range(block.key_start, block.key_end),
             tuple(each.record for each in (*earlier.values(), *new)),
-            tuple(_known_skips(page.skips, passed)),
+            tuple(_single_skips(page.skips, passed)),
             "paused",
         )
         stored = frozenset((*read.values(), *earlier.values())) | expired
@@ -176,7 +176,7 @@ class Answers:
             (stream,), frozenset(), stored, expired, frozenset(order), event.args["max"], len(new)
         )
 
-    def _batches_at(self, range_id: RangeId, offset: int) -> list[Batch]:
+    def _batches_at(self, range_id: RangeId, offset: int) -> list[AckedBatch]:
         return self.history.of(range_id).by_offset.get(range_id, {}).get(offset, [])
 
     def _has_expired(self, source: RangeId, passed: Passed) -> bool:
@@ -192,7 +192,7 @@ class Answers:
         return is_known and first[0].acknowledged_at < second[0].sent_at
 
 
-def _known_skips(skips: tuple[Skip, ...], passed: list[tuple[RangeId, Passed]]) -> Iterator[Skip]:
+def _single_skips(skips: tuple[Skip, ...], passed: list[tuple[RangeId, Passed]]) -> Iterator[Skip]:
     """Split a page's skips (reports of lost offsets) into one skip for each lost record.
 
     Only records that the run has seen count, because a recorded run may begin above offset 0. A

@@ -11,39 +11,39 @@ from malachi_model.checker.model.calls.rules import NOW, REFERENCE, Rules
 from malachi_model.checker.model.cluster.model import scripted, unmet_faults
 from malachi_model.checker.model.cluster.scripts import mistakes_in
 from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.findings.holes import breaches_of
-from malachi_model.checker.model.findings.today import breaches_today
+from malachi_model.checker.model.findings.holes import broken_by_holes
+from malachi_model.checker.model.findings.today import holes_open_today
 from malachi_model.checker.model.invariants.known_findings import Tolerance
-from malachi_model.checker.model.mechanisms.brokers import serving, storing
+from malachi_model.checker.model.mechanisms.brokers import read_steps, store_steps
 from malachi_model.checker.model.mechanisms.calling import (
-    calling,
-    first_calls,
-    overlapping_refreshes,
+    call_steps,
+    initial_call_state,
+    overlapping_refresh_steps,
 )
-from malachi_model.checker.model.mechanisms.consuming import consuming
-from malachi_model.checker.model.mechanisms.coordinating import coordinating
-from malachi_model.checker.model.mechanisms.goals import goals
-from malachi_model.checker.model.mechanisms.limits import limits
-from malachi_model.checker.model.mechanisms.losing import expiring, restarting
-from malachi_model.checker.model.mechanisms.producing import producing
+from malachi_model.checker.model.mechanisms.consuming import reader_steps
+from malachi_model.checker.model.mechanisms.coordinating import duty_steps
+from malachi_model.checker.model.mechanisms.goals import goals_for
+from malachi_model.checker.model.mechanisms.limits import scope_limits
+from malachi_model.checker.model.mechanisms.losing import expiry_steps, restart_steps
+from malachi_model.checker.model.mechanisms.producing import batch_steps
 from malachi_model.checker.model.mechanisms.progress import with_progress
-from malachi_model.checker.model.mechanisms.refreshing import refreshing
-from malachi_model.checker.model.mechanisms.reshaping import reshaping
-from malachi_model.checker.model.mechanisms.rolling import rolling
+from malachi_model.checker.model.mechanisms.refreshing import refresh_steps
+from malachi_model.checker.model.mechanisms.reshaping import reshape_steps
+from malachi_model.checker.model.mechanisms.rolling import roll_steps
 from malachi_model.checker.model.mechanisms.settings import Duty, World
-from malachi_model.checker.model.mechanisms.state_access import judged
+from malachi_model.checker.model.mechanisms.state_access import with_invariants
 from malachi_model.checker.model.mechanisms.variables import (
     BROKERS,
     TOPIC,
     Reader,
     Reading,
     Reshaping,
-    copy_named,
+    copy_name,
     position_of,
     range_of,
 )
-from malachi_model.checker.model.mechanisms.writing import first_parts, writing
-from malachi_model.checker.model.scopes.scopes_file import mistake
+from malachi_model.checker.model.mechanisms.writing import initial_reader_state, writer_steps
+from malachi_model.checker.model.scopes.scopes_file import error_at
 from malachi_model.checker.search.model import Model, Step
 from malachi_model.reference import refreshing as machine
 from malachi_model.reference import vnodes
@@ -55,8 +55,15 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 
 BEHAVIOURS = (
-    *(producing, rolling, storing, coordinating, serving, reshaping, refreshing),
-    *(restarting, expiring, writing, consuming, calling, overlapping_refreshes),
+    *(batch_steps, roll_steps, store_steps, duty_steps, read_steps, reshape_steps, refresh_steps),
+    *(
+        restart_steps,
+        expiry_steps,
+        writer_steps,
+        reader_steps,
+        call_steps,
+        overlapping_refresh_steps,
+    ),
 )
 """The functions that yield each behaviour's steps, in the order in which the search tries them."""
 
@@ -76,26 +83,28 @@ def model_of(
     """
     if world.script is not None:
         for line, reason in mistakes_in(world.script):
-            raise mistake(name, line, reason)
-        breaches = breaches_today if world.script.callers == "today" else breaches_of
+            raise error_at(name, line, reason)
+        breaches = holes_open_today if world.script.callers == "today" else broken_by_holes
         model = scripted(name, world.script, world.faults, rules, Tolerance(breaches(findings)))
         is_plain = rules.repairs or world.script.acts
-        return model if is_plain else judged(model, world, rules, tempting, findings)
+        return model if is_plain else with_invariants(model, world, rules, tempting, findings)
     steps = [step for behaviour in BEHAVIOURS for step in behaviour(world, rules)]
     if world.is_reshaped:
-        steps = [_watched(step, ("control", *world.places)) for step in steps]
-    initial = initial_parts(world, rules)
+        steps = [_with_more_reads(step, ("control", *world.places)) for step in steps]
+    initial = initial_state(world, rules)
     model = Model(
         name=name,
         initial=initial,
         steps=tuple(steps),
-        goals=goals(world, initial),
+        goals=goals_for(world, initial),
         bounds=world.in_words(),
-        limits=tuple(limits(world, rules)),
+        limits=tuple(scope_limits(world, rules)),
         expected_dead=frozenset(world.dead_rules(is_raft=rules.is_raft)),
     )
     also = {"a_delivered_record_lies_below_the_edge"} if world.is_sure else ()
-    return with_progress(judged(model, world, rules, {*also, *tempting}, findings), world, findings)
+    return with_progress(
+        with_invariants(model, world, rules, {*also, *tempting}, findings), world, findings
+    )
 
 
 def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
@@ -106,10 +115,10 @@ def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
     for task, possible in unmet_faults(world.script or Script(), world.faults, rules).items():
         listed = ", ".join(map(repr, sorted(possible))) or "no fault"
         said = f"{task.words!r} happens in no run: this act can meet {listed}"
-        raise mistake(name, task.fault, said)
+        raise error_at(name, task.fault, said)
 
 
-def _watched(step: Step, parts: tuple[str, ...]) -> Step:
+def _with_more_reads(step: Step, parts: tuple[str, ...]) -> Step:
     """Add `parts` to the state variables that a step reads, if it can affect consumers.
 
     Such a step stores records, or changes the control plane. The invariants need these variables to
@@ -121,15 +130,15 @@ def _watched(step: Step, parts: tuple[str, ...]) -> Step:
     return replace(step, reads=(*step.reads, *more))
 
 
-def initial_parts(world: World, rules: Rules = REFERENCE) -> dict[str, Hashable]:
+def initial_state(world: World, rules: Rules = REFERENCE) -> dict[str, Hashable]:
     """Return the initial value of every component of a scope's state."""
     if world.is_read:
-        return first_parts(world, rules)
+        return initial_reader_state(world, rules)
     if world.is_commanded:
-        return first_calls(world)
-    view = first_view(world)
+        return initial_call_state(world)
+    view = initial_view(world)
     parts: dict[str, Hashable] = {
-        name: first_frontend(
+        name: initial_frontend(
             world, view, name in world.readers or (world.has_brokers and name == world.coordinator)
         )
         for name in world.frontends
@@ -138,17 +147,17 @@ def initial_parts(world: World, rules: Rules = REFERENCE) -> dict[str, Hashable]
     if world.has_brokers:
         segments = range(world.segments)
         parts |= dict.fromkeys(world.brokers, True)
-        parts |= dict.fromkeys(copy_named(each, seq) for seq in segments for each in world.brokers)
+        parts |= dict.fromkeys(copy_name(each, seq) for seq in segments for each in world.brokers)
         parts["coordinator"] = None
     else:
         parts |= {"logs": Map()} if world.is_reshaped else dict.fromkeys(world.places)
-    parts |= dict.fromkeys(world.slots)
+    parts |= dict.fromkeys(world.batch_variables)
     if not world.is_reshaped:
         parts |= dict.fromkeys(f"{name}/{at}" for name in world.frontends for at in world.places)
     parts |= {f"{name}.work": Reshaping(world.tries) for name, _ in world.reshapers}
     reads = zip(world.frontends, world.refreshes, strict=True)
     parts |= {f"{name}.read": Reading(left) for name, left in reads if left}
-    parts |= {"expired": frozenset()} if world.does(Duty.RETENTION) else {}
+    parts |= {"expired": frozenset()} if world.has_duty(Duty.RETENTION) else {}
     parts |= {"consumer": Reader(world.reads)} if world.reads else {}
     parts |= {"faults": world.faults} if world.faults else {}
     parts |= {f"{name}.restarts": times for name, times in sorted(world.restarts.items())}
@@ -159,7 +168,7 @@ def initial_parts(world: World, rules: Rules = REFERENCE) -> dict[str, Hashable]
 PLAIN = World()
 
 
-def first_view(world: World = PLAIN) -> View:
+def initial_view(world: World = PLAIN) -> View:
     """Return the initial control plane, which lists the topic's ranges and no segment."""
     view = vnodes.command(vnodes.single(), CreateTopic(TOPIC, world.bits), NOW)[0]
     for seq in world.splits:
@@ -167,7 +176,7 @@ def first_view(world: World = PLAIN) -> View:
     return view
 
 
-def first_frontend(world: World, view: View, is_reader: bool) -> Frontend:
+def initial_frontend(world: World, view: View, is_reader: bool) -> Frontend:
     """Return a frontend in its initial state.
 
     Set `is_reader` for a frontend that refreshes its view: it then keeps a journal of the commands

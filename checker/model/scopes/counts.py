@@ -117,8 +117,8 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
             }
             for each in (old, new)
         )
-    lost = dict(_lost(old, new))
-    moved = [] if is_resized else [text for name, text in _moved(old, new) if name not in lost]
+    lost = dict(_missing(old, new))
+    moved = [] if is_resized else [text for name, text in _differing(old, new) if name not in lost]
     found = [*lost.values(), *moved]
     if not found:
         return None
@@ -127,7 +127,7 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
     return f"{named} (if that is meant: malachi-model check --record)"
 
 
-def _lost(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
+def _missing(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
     for name, was in old.items():
         if name.startswith(HOLE):
             yield from () if name in new else [(name, f"{name} no longer shows")]
@@ -137,7 +137,7 @@ def _lost(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tupl
             yield name, f"the precondition of {name} is no longer met"
 
 
-def _moved(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
+def _differing(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
     for name, now in new.items():
         if name not in old:
             yield name, f"{name} has no counts on record"

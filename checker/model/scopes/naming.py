@@ -6,9 +6,9 @@ from functools import cache, partial
 from itertools import chain
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls.repairs import REPAIRS, repaired
+from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.calls.rules import REFERENCE, Rules, in_raft
-from malachi_model.checker.model.calls.todays_rules import as_today
+from malachi_model.checker.model.calls.todays_rules import with_todays_behaviour
 from malachi_model.checker.model.cluster.settings import CHOICES, IN_OPEN, KINDS_OF_ACTS, Script
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.mechanisms.calling import COMMANDED
@@ -18,9 +18,9 @@ from malachi_model.checker.model.mechanisms.rule_variants import (
     REMEMBERED,
     serve_what_a_majority_holds,
 )
-from malachi_model.checker.model.mechanisms.settings import Duty, Fault, World
+from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
-from malachi_model.checker.model.scopes.scopes_file import conflicts_in, mistake, read_entries
+from malachi_model.checker.model.scopes.scopes_file import conflicts_in, error_at, read_entries
 from malachi_model.checker.search.model import Model
 from malachi_model.spec.values import replace
 
@@ -62,7 +62,7 @@ They were released that way. All other scopes default to `raft`.
 
 
 SETS: Mapping[str, Callable[[str], object]] = {
-    "kinds": lambda name: Fault[name.upper()],
+    "kinds": lambda name: FaultKind[name.upper()],
     "duties": lambda name: Duty[name.upper()],
     "idle": str,
 }
@@ -85,7 +85,12 @@ SHAPES = ((0,), (1, 2), (3,))
 
 The first range is split, its children are merged, and the result is split again.
 """
-FAULTS = {"breaks": Fault.BREAK, "stops": Fault.STOP, "turns": Fault.TURN, "misses": Fault.MISS}
+FAULTS = {
+    "breaks": FaultKind.BREAK,
+    "stops": FaultKind.STOP,
+    "turns": FaultKind.TURN,
+    "misses": FaultKind.MISS,
+}
 DUTIES = {"fails": Duty.FAILOVER, "cuts": Duty.OVERRUNS}
 """The coordinator duties that a setting in a scope's name can add, by the setting's name."""
 
@@ -95,30 +100,30 @@ SETTING = re.compile(r"([a-z]+)=([0-9](?:\+[0-9])*)")
 
 
 @cache
-def listed() -> Mapping[str, Mapping[str, Any]]:
+def scope_entries() -> Mapping[str, Mapping[str, Any]]:
     """Return the entries of `scopes.toml`, by the name of the scope or world."""
     return read_entries()
 
 
 @cache
-def _unsized() -> Mapping[str, Mapping[str, Any]]:
+def _no_sizes() -> Mapping[str, Mapping[str, Any]]:
     """Return the entries of `scopes.toml` with empty sizes.
 
     Models read this version, so that recording a new size does not invalidate cached verdicts.
     """
     return {
         name: {key: () if key == "size" else value for key, value in entry.items()}
-        for name, entry in listed().items()
+        for name, entry in scope_entries().items()
     }
 
 
 @cache
-def worlds() -> Mapping[str, World]:
+def settings_by_name() -> Mapping[str, World]:
     """Return the `World` settings that `scopes.toml` and `COMMANDED` define, by name."""
     found: dict[str, World] = dict(COMMANDED)
-    for name, entry in listed().items():
+    for name, entry in scope_entries().items():
         if "world" in entry:
-            settings = {key: _frozen(value) for key, value in entry["world"].items()}
+            settings = {key: _lists_to_tuples(value) for key, value in entry["world"].items()}
             for key, kind in SETS.items():
                 if key in settings:
                     settings[key] = frozenset(map(kind, settings[key]))
@@ -130,20 +135,20 @@ def worlds() -> Mapping[str, World]:
                     settings[key] = counts(**settings.get(key, {}))
             like = settings.pop("like", "")
             if like and like not in found:
-                raise mistake(name, "like", f"no world {like!r} is defined earlier in the file")
+                raise error_at(name, "like", f"no world {like!r} is defined earlier in the file")
             found[name] = replace(found.get(like, World()), **settings)
             for word, reason in conflicts_in(found[name]):
-                raise mistake(name, word, reason)
+                raise error_at(name, word, reason)
     return found
 
 
-def _frozen(value: Any) -> Any:  # noqa: ANN401 - of any setting
+def _lists_to_tuples(value: Any) -> Any:  # noqa: ANN401 - of any setting
     if isinstance(value, dict):
-        return {key: _frozen(each) for key, each in value.items()}
-    return tuple(map(_frozen, value)) if isinstance(value, list) else value
+        return {key: _lists_to_tuples(each) for key, each in value.items()}
+    return tuple(map(_lists_to_tuples, value)) if isinstance(value, list) else value
 
 
-class Name(NamedTuple):
+class ScopeName(NamedTuple):
     """A parsed scope name. Equivalent names, such as `roll` and `roll-authoritative`, are equal."""
 
     world: str
@@ -155,7 +160,7 @@ class Name(NamedTuple):
 
 
 @cache
-def parsed(name: str) -> Name:
+def parse_name(name: str) -> ScopeName:
     """Parse a scope's name, filling in the default mode if the name has none."""
     found = NAME.fullmatch(name)
     assert found is not None, "every part of a name is optional"
@@ -170,12 +175,12 @@ def parsed(name: str) -> Name:
             others.append(setting)
     bare = "authoritative" if world in AUTHORITATIVE and not repairs else "raft"
     settings = f":{','.join(others)}" if others else ""
-    return Name(world, stores, mode or bare, settings, frozenset(repairs))
+    return ScopeName(world, stores, mode or bare, settings, frozenset(repairs))
 
 
 def with_repairs(name: str, repairs: Collection[str]) -> str:
     """Return the name of the same scope in the mode `raft`, with these repairs added."""
-    world, _, _, settings, own = parsed(name)
+    world, _, _, settings, own = parse_name(name)
     chosen = [each for each in REPAIRS if each in own or each in repairs]
     left, more = [each for each in REPAIRS if each not in chosen], "," if settings else ":"
     if len(left) < len(chosen):
@@ -183,15 +188,15 @@ def with_repairs(name: str, repairs: Collection[str]) -> str:
     return f"{world}{settings}{more}repairs={'+'.join(chosen)}"
 
 
-def listed_as(name: str) -> Mapping[str, Any]:
+def entry_of(name: str) -> Mapping[str, Any]:
     """Return a scope's entry in `scopes.toml`, under any equivalent name; empty if unlisted."""
-    alike = (entry for each, entry in _unsized().items() if parsed(each) == parsed(name))
-    return _unsized().get(name) or next(alike, {})
+    alike = (entry for each, entry in _no_sizes().items() if parse_name(each) == parse_name(name))
+    return _no_sizes().get(name) or next(alike, {})
 
 
 def mode_of(name: str) -> str:
     """Return the mode of a scope: `raft` or `authoritative`."""
-    return parsed(name).mode
+    return parse_name(name).mode
 
 
 def rules_of(name: str) -> Rules:
@@ -200,12 +205,14 @@ def rules_of(name: str) -> Rules:
     They depend on the mode, the repairs, the suffix for expired segments (`STORES`), and the
     settings for callers and for reads from a majority.
     """
-    world, rules = world_named(name), STORES.get(parsed(name).stores, REFERENCE)
+    world, rules = settings_named(name), STORES.get(parse_name(name).stores, REFERENCE)
     if is_today(world):
-        return as_today(in_raft(rules), parsed(name).repairs)
+        return with_todays_behaviour(in_raft(rules), parse_name(name).repairs)
     if world is not None and world.is_sure:
         rules = replace(rules, serve=serve_what_a_majority_holds)
-    return repaired(in_raft(rules) if mode_of(name) == "raft" else rules, parsed(name).repairs)
+    return add_repairs(
+        in_raft(rules) if mode_of(name) == "raft" else rules, parse_name(name).repairs
+    )
 
 
 def findings_in(name: str) -> tuple[str, ...]:
@@ -215,11 +222,11 @@ def findings_in(name: str) -> tuple[str, ...]:
     every hole that its repairs leave open. A scope with bounds that are not listed tolerates the
     findings of the listed scopes of the same kind and mode.
     """
-    entry, world = listed_as(name), world_named(name)
+    entry, world = entry_of(name), settings_named(name)
     if (
         world is not None
         and world.script is not None
-        and (world.script.acts or (parsed(name).repairs and not is_today(world)))
+        and (world.script.acts or (parse_name(name).repairs and not is_today(world)))
     ):
         repairs = rules_of(name).repairs
         return tuple(it.name for it in CAUSES if not (it.repairs and {*it.repairs} <= repairs))
@@ -227,31 +234,33 @@ def findings_in(name: str) -> tuple[str, ...]:
         return tuple(entry.get("findings", ()))
     alike = (
         each["findings"]
-        for other, each in _unsized().items()
+        for other, each in _no_sizes().items()
         if "findings" in each and mode_of(other) == mode_of(name)
-        if kind_of(world_named(other) or world) == kind_of(world)
+        if kind_of(settings_named(other) or world) == kind_of(world)
     )
     return tuple(dict.fromkeys(chain.from_iterable(alike)))
 
 
-def world_named(name: str) -> World | None:
+def settings_named(name: str) -> World | None:
     """Return the world settings for a scope's name, whatever its mode; None if it is unknown.
 
     Settings after a colon change the bounds. `batches` and `refreshes` have a number for each
     frontend, as in `roll:batches=2+1,faults=0`, and `roll:batches=1+1+1` has three frontends.
     """
-    stem, stores, mode, settings, repairs = parsed(name)
+    stem, stores, mode, settings, repairs = parse_name(name)
     spellings = (
         f"{stem}-{mode}",
         stem,
         f"{stem}-raft",
         *([f"{stem}-{MODES[1]}"] if repairs else ()),
     )
-    world = next((worlds()[each] for each in spellings if each in worlds()), None)
-    if world is None or parsed(stem).world != stem or (repairs and (mode != "raft" or stores)):
+    world = next(
+        (settings_by_name()[each] for each in spellings if each in settings_by_name()), None
+    )
+    if world is None or parse_name(stem).world != stem or (repairs and (mode != "raft" or stores)):
         return None
     if world.script is not None:
-        world = _script_resized(replace(world, is_sure=False) if repairs else world, settings)
+        world = _resize_script(replace(world, is_sure=False) if repairs else world, settings)
         return None if is_today(world) and (mode != "raft" or stores) else world
     if repairs:  # the invariants of the other worlds describe the documented rules
         return None
@@ -261,10 +270,10 @@ def world_named(name: str) -> World | None:
         world = replace(world, idle=frozenset()) if settings else world
     elif (world.settles and settings) or (stores and world.retainer is None):
         return None
-    return resized(replace(world, idle=frozenset(listed_as(name).get("idle", world.idle))), name)
+    return resize(replace(world, idle=frozenset(entry_of(name).get("idle", world.idle))), name)
 
 
-def _script_resized(world: World, settings: str) -> World | None:
+def _resize_script(world: World, settings: str) -> World | None:
     """Apply the settings in a scope's name to its script; return None if one is invalid.
 
     Every script accepts `faults` and the keys of `CHOICES`. An open script, whose acts the
@@ -296,19 +305,19 @@ def is_today(world: World | None) -> bool:
 
 def is_scripted(name: str) -> bool:
     """Return whether a name refers to a scripted scope: one with clients."""
-    world = world_named(name)
+    world = settings_named(name)
     return world is not None and world.script is not None
 
 
-def is_written(name: str) -> bool:
+def is_fixed_script(name: str) -> bool:
     """Return whether a scope's name refers to a fixed script (not an open one) without repairs."""
-    world = world_named(name)
-    return bool(world and world.script and not (world.script.acts or parsed(name).repairs))
+    world = settings_named(name)
+    return bool(world and world.script and not (world.script.acts or parse_name(name).repairs))
 
 
-def resized(world: World | None, name: str) -> World | None:
+def resize(world: World | None, name: str) -> World | None:
     """Apply the settings after the colon in a scope's name; return None if one does not apply."""
-    settings = parsed(name).settings
+    settings = parse_name(name).settings
     for setting in settings[1:].split(",") if settings else ():
         found = SETTING.fullmatch(setting)
         if world is None or found is None:
@@ -346,7 +355,7 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
         case "refreshes", _ if len(numbers) == len(world.frontends) and not world.has_brokers:
             return replace(world, refreshes=numbers)
         case "batches", (_, _) if world.is_reshaped:
-            keys = map(partial(_keys, 1 << world.bits), world.batches, numbers)
+            keys = map(partial(_record_keys, 1 << world.bits), world.batches, numbers)
             return replace(world, batches=tuple(keys))
         case "batches", (_, _, *_) if any(numbers) and not (
             world.is_reshaped or world.is_commanded
@@ -376,7 +385,7 @@ def _with_count(world: World, name: str, number: int) -> World | None:
     return None
 
 
-def _keys(positions: int, keys: tuple[int | str, ...], count: int) -> tuple[str, ...]:
+def _record_keys(positions: int, keys: tuple[int | str, ...], count: int) -> tuple[str, ...]:
     """Return exactly `count` record keys: those of `keys`, cut short or extended.
 
     Each added key is the next position of the keyspace, which has `positions` positions and wraps
@@ -394,7 +403,7 @@ def model_named(name: str, rules: Rules | None = None, findings: tuple[str, ...]
     """
     from malachi_model.checker.model.scopes.building import model_of  # noqa: PLC0415 - a list of scopes does not wait for it
 
-    world = world_named(name)
+    world = settings_named(name)
     assert world is not None, f"{name} names a world"
     return model_of(name, world, rules or rules_of(name), findings)
 

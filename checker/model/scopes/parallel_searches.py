@@ -13,10 +13,10 @@ from malachi_model.checker.search.explore import Engine, Options, search
 from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, collector_paused
-from malachi_model.checker.search.verdict_cache import Verdicts, remove_oldest
+from malachi_model.checker.search.verdict_cache import VerdictCache, remove_oldest
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.output import complain
-from malachi_model.checker.support.processes import side_by_side
+from malachi_model.checker.support.processes import map_in_workers
 
 SWITCH = "MALACHI_MODEL_NO_CACHE"
 RULES = (f"{PROJECT}spec.", f"{PROJECT}reference.")
@@ -68,25 +68,25 @@ class Searches(ExitStack):
         self._said: set[str] = set()
 
     @cached_property
-    def _verdicts(self) -> Verdicts | None:
+    def _verdicts(self) -> VerdictCache | None:
         if not self._is_cached:
             return None
         from malachi_model.checker.model.scopes.building import model_of  # noqa: PLC0415 - slow to import
 
         try:
-            return Verdicts((model_of_scope, model_of), RULES)
+            return VerdictCache((model_of_scope, model_of), RULES)
         except UnknownValueError as error:
-            self._say(str(error))
+            self._warn_uncached(str(error))
             return None
 
     @cached_property
-    def _watching(self) -> Verdicts | None:
+    def _watching(self) -> VerdictCache | None:
         if self._verdicts is not None:
             remove_oldest()
-            self.enter_context(self._verdicts.watching())
+            self.enter_context(self._verdicts.recording_calls())
         return self._verdicts
 
-    def _say(self, reason: str | None) -> None:
+    def _warn_uncached(self, reason: str | None) -> None:
         """Warn that search results are not being cached; each reason is printed only once."""
         if reason is not None and reason not in self._said:
             self._said.add(reason)
@@ -99,26 +99,26 @@ class Searches(ExitStack):
         try:
             key = self._keys[job] = self._verdicts.key(job.build)
         except UnknownValueError as error:
-            self._say(str(error))
+            self._warn_uncached(str(error))
             return None
         stored: Report | None = self._verdicts.read(key)
         return None if stored is None else replace(stored, is_cached=True)
 
-    def searched(self, job: Job, how: Callable[[Model], Report]) -> Report:
+    def run_job(self, job: Job, how: Callable[[Model], Report]) -> Report:
         """Run an uncached job in this process, store its report in the cache, and return it."""
-        report, reason = self._searched(job, how)
-        self._say(reason)
+        report, reason = self._run_and_cache(job, how)
+        self._warn_uncached(reason)
         return report
 
-    def _searched(self, job: Job, how: Callable[[Model], Report]) -> tuple[Report, str | None]:
+    def _run_and_cache(self, job: Job, how: Callable[[Model], Report]) -> tuple[Report, str | None]:
         """Run a job; return its report, and the reason if the report could not be cached."""
         verdicts, key = self._watching, self._keys.get(job)
         if verdicts is None:
             return how(job.build()), None
-        verdicts.forget()
+        verdicts.clear_memos()
         report = how(job.build())
         if key is None or report.stopped_by is not None:
-            return report, verdicts.doubt()
+            return report, verdicts.why_uncacheable()
         return report, verdicts.write(key, report)
 
     def all(self, jobs: Sequence[Job], workers: int) -> Generator[tuple[int, Report], None, None]:
@@ -129,7 +129,7 @@ class Searches(ExitStack):
         left = [at for at, report in enumerate(stored) if report is None]
         if not left:
             return
-        batches = batches_of(jobs, left)
+        batches = group_jobs(jobs, left)
         if not all(jobs[at].is_small for at in left):
             _load_machine_code()
         # Done once, before the forks: watching begins, and a first model fills the common memos.
@@ -137,16 +137,16 @@ class Searches(ExitStack):
         if len(batches) > MANY:
             import_module("malachi_model.checker.search.progress")
         with collector_paused():
-            searched = side_by_side(
-                lambda job: self._searched(job, job.search), jobs, workers, batches
+            searched = map_in_workers(
+                lambda job: self._run_and_cache(job, job.search), jobs, workers, batches
             )
             for at, (report, reason) in searched:
-                self._say(reason)
+                self._warn_uncached(reason)
                 if report.stopped_by is None:
                     yield at, report
 
 
-def batches_of(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
+def group_jobs(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
     """Group the jobs whose indexes are in `left` into lists, each to run in one process.
 
     The lists hold job indexes, and are ordered by their first job.
@@ -170,4 +170,4 @@ def _load_machine_code() -> None:
     with suppress(ImportError, OSError, NoMachineCodeError):
         from malachi_model.checker.search.compiled import kernels, machinecode, search  # noqa: F401, PLC0415 - slow to import
 
-        machinecode.machine_for(kernels.WORDS, complain)
+        machinecode.load_kernels(kernels.WORDS, complain)

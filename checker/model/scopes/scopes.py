@@ -9,26 +9,26 @@ from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.mechanisms.formatting import (
+    format_one_range,
     of_calls,
     of_clients,
     of_copies,
-    of_one_range,
     of_ranges,
     of_reader,
 )
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes.naming import (
+    entry_of,
     is_scripted,
-    listed,
-    listed_as,
     mode_of,
     model_of_scope,
-    parsed,
+    parse_name,
+    scope_entries,
+    settings_named,
     with_repairs,
-    world_named,
 )
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
-from malachi_model.checker.model.scopes.scopes_file import mistake
+from malachi_model.checker.model.scopes.scopes_file import error_at
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.wording import unknown
 
@@ -67,15 +67,15 @@ def scope_with(name: str, sentence: str) -> Scope | None:
 
     The name need not be in `scopes.toml`: it may give other bounds, as in `roll:faults=2`.
     """
-    world = world_named(name)
+    world = settings_named(name)
     if world is None:
         return None
-    show = next((show for applies, show in SHOWN if applies(world)), of_one_range)
+    show = next((show for applies, show in SHOWN if applies(world)), format_one_range)
     return Scope(name, sentence, partial(model_of_scope, name), show=show, mode=mode_of(name))
 
 
 OTHER_SIZES: tuple[tuple[Callable[[str], object], Callable[[str, str], Scope | None]], ...] = (
-    (world_named, scope_with),
+    (settings_named, scope_with),
 )
 """The kinds of scope names that carry their own bounds, such as `roll:faults=2`.
 
@@ -85,12 +85,12 @@ Each is a pair of functions: one recognises such a name, and the other builds it
 
 def listed_scopes() -> Iterator[Scope]:
     """Yield every scope that `scopes.toml` lists."""
-    for name, entry in listed().items():
+    for name, entry in scope_entries().items():
         if "sentence" in entry:
             scope = scope_with(name, entry["sentence"])
             if scope is None:
                 reason = "the name means no world: add a table `world`, or write as `roll:faults=2`"
-                raise mistake(name, "", reason)
+                raise error_at(name, "", reason)
             size = Size(*entry["size"]) if "size" in entry else None
             level = Level(entry["level"]) if "level" in entry else None
             needs, findings = entry.get("needs", {}), tuple(entry.get("findings", ()))
@@ -109,7 +109,7 @@ def scope_named(name: str) -> Scope | None:
     A name may also give other bounds, as in `fencecore-3-1-1` or `roll:faults=2`.
     """
     for scope in SCOPES:
-        if scope.name == name or (scope.mode and parsed(scope.name) == parsed(name)):
+        if scope.name == name or (scope.mode and parse_name(scope.name) == parse_name(name)):
             return scope
     constants = FENCECORE.fullmatch(name)
     if constants is not None:
@@ -151,7 +151,7 @@ class Beyond:
 
 BEYOND = tuple(
     Beyond(scope, bound, *found)
-    for scope, entry in listed().items()
+    for scope, entry in scope_entries().items()
     for bound, found in entry.get("beyond", {}).items()
 )
 
@@ -221,7 +221,7 @@ def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
     A repair cannot be added if the scope's `refused_by` in `scopes.toml` names it. If all are
     added, the second value is an empty string.
     """
-    refusing = listed_as(scope.name).get("refused_by", "")
+    refusing = entry_of(scope.name).get("refused_by", "")
     refusing = refusing if refusing in repairs else ""
     return with_repairs(scope.name, {*repairs} - {refusing}), refusing
 
@@ -229,8 +229,8 @@ def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
 def no_such_scope(name: str) -> str:
     """Return the message for an unknown scope, with similar names or the scope's valid settings."""
     base, colon, given = name.partition(":")
-    world = parsed(name).world
-    if parsed(name).repairs and world_named(world) and not is_scripted(f"{world}-repaired"):
+    world = parse_name(name).world
+    if parse_name(name).repairs and settings_named(world) and not is_scripted(f"{world}-repaired"):
         return (
             f"{world} cannot be searched with repairs, as its invariants describe the documented"
             " rules: name a scope that begins with open- or client-"
@@ -240,7 +240,7 @@ def no_such_scope(name: str) -> str:
             f"there is no scope {name!r}: {_wrong_setting(base, given)}{_settings_of_script(base)}"
         )
     if not colon or scope_named(base) is None:
-        scripts = [each for each in listed() if is_scripted(each)]
+        scripts = [each for each in scope_entries() if is_scripted(each)]
         names = dict.fromkeys([*(each.name for each in SCOPES), *scripts])
         return unknown("scope", base, [*names], "malachi-model scopes")
     if re.search(r"[:,]batches=0(\+0)+(,|$)", name):

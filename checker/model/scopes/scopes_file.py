@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.model.cluster.settings import CHOICES, KINDS_OF_ACTS, UNRELIABLE, Script
-from malachi_model.checker.model.mechanisms.settings import Duty, Fault, World
+from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
 from malachi_model.checker.model.scopes.scope_types import Level, Size
 from malachi_model.checker.support.inputs import UnreadableError, read_text, read_toml
-from malachi_model.checker.support.wording import MistakeError, unknown
+from malachi_model.checker.support.wording import DataFileError, unknown
 
 _CACHE_IGNORES = ("_file", "read_text")  # models use them only to find the line of a mistake
 
@@ -87,14 +87,14 @@ def read_entries() -> Mapping[str, Table]:
     try:
         entries = read_toml(_file())
     except UnreadableError as error:
-        raise MistakeError(error.located(_file())) from None
+        raise DataFileError(error.with_location(_file())) from None
     for name, entry in entries.items():
         for word, reason in mistakes_in(entry):
-            raise mistake(name, word, reason)
+            raise error_at(name, word, reason)
     return entries
 
 
-def mistake(scope: str, words: str, reason: str) -> MistakeError:
+def error_at(scope: str, words: str, reason: str) -> DataFileError:
     """Return an error that points at a line of a scope's entry in `scopes.toml`.
 
     It is the entry's first line that contains `words`, or else its heading.
@@ -108,7 +108,7 @@ def mistake(scope: str, words: str, reason: str) -> MistakeError:
         if is_inside and not line.startswith(("sentence", "#")):
             lines[number] = line
     at = next((at for at, line in lines.items() if words in line), min(lines, default=0))
-    return MistakeError(f"{_file()}{f':{at}' if at else ''}: in {scope}, {reason}")
+    return DataFileError(f"{_file()}{f':{at}' if at else ''}: in {scope}, {reason}")
 
 
 def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
@@ -119,14 +119,14 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
     if not isinstance(entry, dict):
         yield "", "a setting comes before the heading of the first scope"
         return
-    yield from _mistyped(entry, KEYS)
-    yield from _unknown("level", [entry.get("level", Level.QUICK)], [*map(str, Level)])
+    yield from _type_mistakes(entry, KEYS)
+    yield from _misspelt("level", [entry.get("level", Level.QUICK)], [*map(str, Level)])
     if "size" in entry and len(entry["size"]) != len(fields(Size)):
         yield "size", "`size` has to be [states, transitions, depth]"
     if "level" in entry and "sentence" not in entry:
         yield "level", "a scope with a `level` needs a `sentence` that says what it is for"
     needs = entry.get("needs", {})
-    yield from _mistyped(needs, dict.fromkeys(needs, ""))
+    yield from _type_mistakes(needs, dict.fromkeys(needs, ""))
     for bound, found in entry.get("beyond", {}).items():
         if not isinstance(found, list) or [*map(type, found)] not in ([str, int], [str, int, str]):
             yield (
@@ -135,18 +135,18 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
             )
     world = entry.get("world", {})
     if "script" in world:
-        yield from _mistyped(world, BESIDE_A_SCRIPT)
-        yield from _mistyped(world["script"], OF_A_SCRIPT)
-        yield from _of_script(Script(**world["script"]), world.get("faults"))
+        yield from _type_mistakes(world, BESIDE_A_SCRIPT)
+        yield from _type_mistakes(world["script"], OF_A_SCRIPT)
+        yield from _script_mistakes(Script(**world["script"]), world.get("faults"))
         return
-    yield from _mistyped(world, OF_A_WORLD)
+    yield from _type_mistakes(world, OF_A_WORLD)
     for key, examples in TABLES.items():
-        yield from _mistyped(world.get(key, {}), examples)
+        yield from _type_mistakes(world.get(key, {}), examples)
     restarts = world.get("restarts", {})
-    yield from _mistyped(restarts, dict.fromkeys(restarts, 0))
-    for key, kind in (("kinds", Fault), ("duties", Duty)):
+    yield from _type_mistakes(restarts, dict.fromkeys(restarts, 0))
+    for key, kind in (("kinds", FaultKind), ("duties", Duty)):
         named = [str(each).lower() for each in world.get(key, ())]
-        yield from _unknown(kind.__name__.lower(), named, [each.name.lower() for each in kind])
+        yield from _misspelt(kind.__name__.lower(), named, [each.name.lower() for each in kind])
 
 
 def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
@@ -156,30 +156,30 @@ def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
     if not world.segments:
         yield "segments", "`segments` has to be 1 or more"
     named = [*world.sweepers, *world.restarts, *filter(None, [world.retainer])]
-    yield from _unknown("frontend", named, world.frontends)
+    yield from _misspelt("frontend", named, world.frontends)
 
 
-def _of_script(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
-    yield from _unknown("unreliable part", script.unreliable, UNRELIABLE)
+def _script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
+    yield from _misspelt("unreliable part", script.unreliable, UNRELIABLE)
     for key, words in CHOICES.items():
-        yield from _unknown(f"choice of {key}", [getattr(script, key)], words)
+        yield from _misspelt(f"choice of {key}", [getattr(script, key)], words)
     for key, most in (("frontends", 9), ("brokers", 9), ("replicas", 9), ("vnodes", 2)):
         if not 1 <= getattr(script, key) <= most:
             yield key, f"`{key}` has to be from 1 to {most}"
     if script.brokers <= script.replicas // 2:
         yield "replicas", f"{script.replicas} replicas never have a majority: set more `brokers`"
-    yield from _of_open_script(script) if script.acts else _of_written_script(script, faults)
+    yield from _open_mistakes(script) if script.acts else _fixed_mistakes(script, faults)
 
 
-def _of_open_script(script: Script) -> Iterator[tuple[str, str]]:
-    yield from _unknown("kind of act", script.anytime, KINDS_OF_ACTS)
+def _open_mistakes(script: Script) -> Iterator[tuple[str, str]]:
+    yield from _misspelt("kind of act", script.anytime, KINDS_OF_ACTS)
     if script.together or script.last != Script().last:
         yield "acts", "an open script has `first` alone: take out `together` and `last`"
     if script.frontends > MOST_IN_OPEN:
         yield "frontends", f"an open script has at most {MOST_IN_OPEN} frontends"
 
 
-def _of_written_script(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
+def _fixed_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
     if script.anytime:
         yield "anytime", "`anytime` is for an open script: say how many may begin, as in `acts = 3`"
     if faults and not (script.unreliable and any(script.together)):
@@ -190,29 +190,29 @@ def _of_written_script(script: Script, faults: int | None) -> Iterator[tuple[str
         yield "last", "nothing happens: put an act into `first`, `together` or `last`"
 
 
-def _unknown(
+def _misspelt(
     kind: str, words: Collection[str], known: Collection[str]
 ) -> Iterator[tuple[str, str]]:
     return ((each, unknown(kind, each, known)) for each in words if each not in known)
 
 
-def _mistyped(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
-    yield from _unknown("setting", table, examples)
+def _type_mistakes(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
+    yield from _misspelt("setting", table, examples)
     for key, value in table.items():
-        if not _is_like(value, examples[key]):
-            yield key, f"`{key}` has to be a {_type_of(examples[key])}"
+        if not _has_type_of(value, examples[key]):
+            yield key, f"`{key}` has to be a {_type_name(examples[key])}"
 
 
-def _is_like(value: object, example: object) -> bool:
+def _has_type_of(value: object, example: object) -> bool:
     if isinstance(example, tuple):
-        return any(_is_like(value, each) for each in example)
+        return any(_has_type_of(value, each) for each in example)
     if isinstance(value, list) and isinstance(example, list):
-        return all(_is_like(each, example[0]) for each in value)
+        return all(_has_type_of(each, example[0]) for each in value)
     return type(value) is type(example) and not (isinstance(value, int) and value < 0)
 
 
-def _type_of(example: object, plural: str = "") -> str:
+def _type_name(example: object, plural: str = "") -> str:
     if isinstance(example, tuple):
-        return " or ".join(_type_of(each, plural) for each in example)
-    inner = f" of {_type_of(example[0], 's')}" if isinstance(example, list) else ""
+        return " or ".join(_type_name(each, plural) for each in example)
+    inner = f" of {_type_name(example[0], 's')}" if isinstance(example, list) else ""
     return TYPES[type(example)] + plural + inner

@@ -32,7 +32,7 @@ def recorded_layers(scope: Scope) -> tuple[int, ...]:
     return layers if scope.size is not None and sum(layers) == scope.size.states else ()
 
 
-def first_depth(scope: Scope, report: Report) -> str:
+def first_depth_differing(scope: Scope, report: Report) -> str:
     """Return a message that names the first depth whose number of states differs from the record.
 
     The record is `layers.txt`. The result is an empty string if no depth differs.

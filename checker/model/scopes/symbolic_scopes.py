@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.scopes.naming import world_named
+from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scope_types import Scope
 
 IN_THE_END = "what it comes to in the end is judged on the graph of its plain states"
@@ -16,10 +16,7 @@ REFUSALS: tuple[tuple[Callable[[World], object], str], ...] = (
         lambda world: world.is_commanded,
         "nothing is produced in it, so that no integer of it can be any other",
     ),
-    (
-        lambda world: world.is_reshaped,
-        "its records are told apart by their keys, one by one",
-    ),
+    (lambda world: world.is_reshaped, "its records are told apart by their keys, one by one"),
     (lambda world: world.script, "its script names each record, and its clients count them"),
     (lambda world: world.settles, IN_THE_END),
     (lambda world: world.reads, "its consumer takes single records"),
@@ -27,9 +24,9 @@ REFUSALS: tuple[tuple[Callable[[World], object], str], ...] = (
 """The settings that rule out a symbolic search, as pairs of a predicate and a reason."""
 
 
-def refusal(scope: Scope) -> str | None:
+def why_refused(scope: Scope) -> str | None:
     """Return why a scope cannot be searched with symbolic integers, or None if it can."""
-    world = world_named(scope.name)
+    world = settings_named(scope.name)
     if world is None:
         return "it is a model of its own, whose numbers are no data"
     return next(

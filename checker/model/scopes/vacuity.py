@@ -11,7 +11,7 @@ from malachi_model.spec.premises import premises
 
 
 @cache
-def reasons() -> Mapping[tuple[str, str], str]:
+def idle_reasons() -> Mapping[tuple[str, str], str]:
     """Return the reasons in `idle.toml` why preconditions are never met, by (scope, invariant)."""
     found: dict[tuple[str, str], str] = {}
     for each in shipped_toml("malachi_model.checker.model.scopes", "idle.toml")["idle"]:
@@ -26,10 +26,10 @@ def why_idle(scope: str, law: str) -> str:
 
     The reason comes from `idle.toml`.
     """
-    return reasons().get((scope, law), "")
+    return idle_reasons().get((scope, law), "")
 
 
-def may_be_idle(law: str) -> str:
+def why_unmet(law: str) -> str:
     """Return why it is acceptable that no scope meets an invariant's precondition.
 
     The reason is declared with the invariant. The result is an empty string if there is none.
@@ -54,7 +54,7 @@ def idle_problems(scope: Scope, report: Report) -> Iterator[str]:
         return  # a script is about few things; a test sees that each law speaks in one of them
     for law in report.laws:
         is_listed = bool(why_idle(scope.name, law.name))
-        if scope.level is Level.QUICK and law.met == 0 and not (is_listed or may_be_idle(law.name)):
+        if scope.level is Level.QUICK and law.met == 0 and not (is_listed or why_unmet(law.name)):
             yield f"the precondition of {law.name} never holds in {scope.name}"
         if law.met and is_listed:
             yield f"the precondition of {law.name} holds in {scope.name}, and is listed as never"

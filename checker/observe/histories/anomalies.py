@@ -45,7 +45,7 @@ class Spot(NamedTuple):
         return f"line {self.line} of {self.file}" if self.file else f"line {self.line}"
 
 
-class Client(NamedTuple):
+class HistoryClient(NamedTuple):
     """A client's name, and the node that the client asked, if the history names that node."""
 
     name: str
@@ -59,20 +59,20 @@ class Sighting(NamedTuple):
     """One observation of an anomaly: which reader saw it, in which stream, on which line."""
 
     spot: Spot
-    reader: Client
+    reader: HistoryClient
     stream: str
 
 
 class Send(NamedTuple):
     """An attempt to produce a record."""
 
-    producer: Client
+    producer: HistoryClient
     spot: Spot
     outcome: Outcome
     ended: Spot | None = None
 
 
-class Subject(NamedTuple):
+class AffectedRecord(NamedTuple):
     """The record that an anomaly is about."""
 
     topic: str
@@ -101,10 +101,10 @@ class Anomaly:
     """A wrong result that a reader saw, such as a lost, duplicated or reordered record."""
 
     kind: Kind
-    record: Subject | None
+    record: AffectedRecord | None
     how: str
     """The report's description of what the first reader saw of this anomaly."""
-    sightings: dict[Client, Sighting]
+    sightings: dict[HistoryClient, Sighting]
     """For each reader that saw the anomaly, where it first saw it."""
     related: tuple[Spot, ...] = ()
     """The other input lines that the description in `how` refers to."""
@@ -140,7 +140,7 @@ class Anomalies:
         self,
         kind: Kind,
         about: Hashable,
-        record: Subject | None,
+        record: AffectedRecord | None,
         seen: Sighting,
         how: str,
         *related: Spot,
@@ -195,7 +195,7 @@ class Effort:
 
 
 @dataclass(slots=True)
-class Verdict:
+class HistoryVerdict:
     """The result of judging a history."""
 
     events: int = 0

@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
 
-from malachi_model.checker.observe.histories.anomalies import NEVER, Client, Sighting, Spot
-from malachi_model.checker.observe.histories.native import START, Consume, Ended, Promise
-from malachi_model.checker.observe.histories.records import Copy, Queue, Record
+from malachi_model.checker.observe.histories.anomalies import NEVER, HistoryClient, Sighting, Spot
+from malachi_model.checker.observe.histories.native import START, CallOutcome, Consume, Promise
+from malachi_model.checker.observe.histories.records import HistoryRecord, KeyQueue, RecordCopy
 
 
-class Gap(IntEnum):
+class Excuse(IntEnum):
     """A valid reason why a reader may lack records. The reasons are tried in this order."""
 
     RESUMED = auto()
@@ -31,18 +31,18 @@ class Gap(IntEnum):
 
 
 @dataclass(slots=True, eq=False)
-class Page:
+class ReadPage:
     """A consume call and the page of records that it returned."""
 
-    reader: Client
-    stream: "Stream"
+    reader: HistoryClient
+    stream: "PageStream"
     began: int
     is_final: bool
-    parent: "Page | None"
-    gaps: tuple[Gap, ...]
+    parent: "ReadPage | None"
+    gaps: tuple[Excuse, ...]
     """The reasons why records may be missing before or inside this page."""
     line: int = 0
-    records: tuple[Record, ...] = ()
+    records: tuple[HistoryRecord, ...] = ()
     cursor: str | None = None
     skipped: float = 0
     root: int = 0
@@ -52,7 +52,7 @@ class Page:
 
     It does not depend on their order. It is None if records may have been skipped on the way.
     """
-    children: tuple["Page", ...] | list["Page"] = ()
+    children: tuple["ReadPage", ...] | list["ReadPage"] = ()
     is_end: bool = False
     """Whether the reader reached the stream's end with this page, after all produces.
 
@@ -70,30 +70,30 @@ class Page:
 
 
 @dataclass(slots=True, eq=False)
-class Stream:
+class PageStream:
     """The pages that all readers received from one stream, linked by their cursors."""
 
     topic: str
     name: str
     promise: Promise
-    roots: list[Page] = field(default_factory=list)
-    final_readers: dict[Client, None] = field(default_factory=dict)
+    roots: list[ReadPage] = field(default_factory=list)
+    final_readers: dict[HistoryClient, None] = field(default_factory=dict)
     """The readers that began a read to the stream's end after all produces, as an ordered set."""
-    disputes: dict[str, dict[int, Page]] = field(default_factory=dict)
+    disputes: dict[str, dict[int, ReadPage]] = field(default_factory=dict)
     """The cursors that two readers reached although they had received different records.
 
     For each cursor, it maps the hash of each set of records to a page that returned the cursor.
     """
     commits: dict[str, int] = field(default_factory=dict)
     """The last two clients that committed a position, each with the line where its commit began."""
-    _answered: dict[str, Page] = field(default_factory=dict)
+    _answered: dict[str, ReadPage] = field(default_factory=dict)
     """For each cursor, the first page that returned it with no records skipped on the way."""
-    _handed: dict[str | None, Page | None] = field(default_factory=dict)
+    _handed: dict[str | None, ReadPage | None] = field(default_factory=dict)
     """For each cursor, the page that precedes it, for a reader that got it from another reader.
 
     It is None if several pages returned that cursor, and different records came before them.
     """
-    _own: defaultdict[Client, dict[str | None, Page]] = field(
+    _own: defaultdict[HistoryClient, dict[str | None, ReadPage]] = field(
         default_factory=lambda: defaultdict(dict)
     )
     """For each reader and cursor, the last page that returned that cursor to the reader.
@@ -101,59 +101,64 @@ class Stream:
     The cursor None maps to the reader's latest page. Each page is also stored under its client
     without a node, to find it whichever node served it.
     """
-    _begun: dict[tuple[str, Record], Page] = field(default_factory=dict)
+    _begun: dict[tuple[str, HistoryRecord], ReadPage] = field(default_factory=dict)
     """The pages that were requested without a known cursor, by reader name and first record."""
 
-    def committed(self, client: str, line: int) -> None:
+    def note_commit(self, client: str, line: int) -> None:
         """Note that a client begins to commit a position."""
         others = [each for each in self.commits.items() if each[0] != client]
         self.commits = dict([*others[-1:], (client, line)])
 
-    def ask(self, line: int, asked: Consume) -> Page:
+    def begin_page(self, line: int, asked: Consume) -> ReadPage:
         """Return a new, still empty page for a consume call that begins."""
         reader, parent = asked.client, self._parent(asked)
-        gaps: tuple[Gap, ...] = ()
+        gaps: tuple[Excuse, ...] = ()
         if asked.origin is None:
             since = parent.line if parent else 0
             is_moved = any(name != reader.name and at > since for name, at in self.commits.items())
-            gaps = (Gap.RESUMED,) if is_moved or not asked.is_final else ()
+            gaps = (Excuse.RESUMED,) if is_moved or not asked.is_final else ()
         elif parent is None and asked.origin != START:
-            gaps = (Gap.OUTSIDE,)
+            gaps = (Excuse.OUTSIDE,)
         if self.promise.retention == "unreported" and not (parent and parent.is_final):
-            gaps += (Gap.RETENTION,)
+            gaps += (Excuse.RETENTION,)
         if asked.is_final:
             self.final_readers[reader] = None
-            lead_to_final(parent)
-        return Page(reader, self, line, asked.is_final, parent, gaps)
+            mark_final_chain(parent)
+        return ReadPage(reader, self, line, asked.is_final, parent, gaps)
 
-    def _parent(self, asked: Consume) -> Page | None:
+    def _parent(self, asked: Consume) -> ReadPage | None:
         """Return the page that gave a consume call its cursor, preferably the reader's own."""
         origin = asked.origin
         own = self._own[asked.client].get(origin)
         if origin == START:
             return own
-        latest = self._own[Client(asked.client.name)].get(origin)
+        latest = self._own[HistoryClient(asked.client.name)].get(origin)
         if origin is None and asked.is_final and latest is not None and latest.is_final:
             return own
         if latest is not None:
             return own if own is not None and own.root != latest.root else latest
         return self._handed.get(origin)
 
-    def answer(
-        self, line: int, page: Page, origin: str | None, got: Ended, records: tuple[Record, ...]
+    def fill_page(
+        self,
+        line: int,
+        page: ReadPage,
+        origin: str | None,
+        got: CallOutcome,
+        records: tuple[HistoryRecord, ...],
     ) -> None:
         """Fill a page with the answer to its consume call, and link it to the page it continues."""
         page.line, page.records, page.cursor = line, records, got.cursor
         if got.skipped == NEVER:
-            page.gaps += (Gap.UNCOUNTED,)
+            page.gaps += (Excuse.UNCOUNTED,)
         elif got.skipped:
-            page.gaps, page.skipped = (*page.gaps, Gap.COUNTED), got.skipped
+            page.gaps, page.skipped = (*page.gaps, Excuse.COUNTED), got.skipped
         if origin is None and records and not self.promise.is_repeating:
-            self._go_back(page)
+            self._link_repeat(page)
         self._link(page)
         page.is_end = page.is_final and not records
         page.leads_to_final = page.is_final
-        own, anywhere = self._own[page.reader], self._own[Client(page.reader.name)]
+        own, anywhere = self._own[page.reader], self._own[HistoryClient(page.reader.name)]
         own[None] = anywhere[None] = page
         if origin == START:
             own.pop(START, None)
@@ -162,9 +167,9 @@ class Stream:
                 own[START] = page
         elif page.cursor is not None:
             own[page.cursor] = anywhere[page.cursor] = page
-            self._compare(page.cursor, page)
+            self._note_dispute(page.cursor, page)
 
-    def _go_back(self, page: Page) -> None:
+    def _link_repeat(self, page: ReadPage) -> None:
         """Link a page that was requested without a cursor, if it repeats an earlier page.
 
         If an earlier such page of the same reader began with the same record, this page continues
@@ -174,7 +179,8 @@ class Stream:
         if len(first.attempts) == 1:
             page.parent = self._begun.setdefault((page.reader.name, first), page).parent
 
-    def _link(self, page: Page) -> None:
+    def _link(self, page: ReadPage) -> None:
+        """Add a page to its parent's children, or to the roots, and compute its digest."""
         parent = page.parent
         before = 0 if parent is None else parent.digest
         if before is not None and not page.gaps:
@@ -191,7 +197,7 @@ class Stream:
         if parent.reader == page.reader and (page.is_final or page.records):
             parent.is_end = False
 
-    def _compare(self, cursor: str, page: Page) -> None:
+    def _note_dispute(self, cursor: str, page: ReadPage) -> None:
         """Note whether another reader reached the same cursor after receiving other records."""
         handed = self._handed.setdefault(cursor, page)
         if page.digest is None or self.promise.is_repeating:  # there a cursor is several places
@@ -203,23 +209,23 @@ class Stream:
             self._handed[cursor] = page if handed.digest is None else None
 
 
-def lead_to_final(page: Page | None) -> None:
+def mark_final_chain(page: ReadPage | None) -> None:
     """Mark a page and all earlier pages of its chain as part of a read to the stream's end."""
     while page is not None and not page.leads_to_final:
         page.leads_to_final, page = True, page.parent
 
 
 @dataclass(slots=True, eq=False)
-class Delivery:
+class DeliveredCopy:
     """One delivery of a record to a reader, with its place in the reader's chain of pages."""
 
-    copy: Copy
-    page: Page
+    copy: RecordCopy
+    page: ReadPage
     at: int
     """The number of records that the reader received before this one, in this chain of pages."""
-    previous: "Delivery | None"
+    previous: "DeliveredCopy | None"
     """The previous delivery with the same key."""
-    latest: Copy
+    latest: RecordCopy
     """Of the records with this key that the reader has received so far, the one sent last."""
     oldest: float
     """The earliest time by which a received record with this key is known to have been stored.
@@ -232,21 +238,21 @@ class Delivery:
 class Missing:
     """A stored record that a reader should have received by a certain page, but did not."""
 
-    copy: Copy
-    page: Page
-    before: Copy | None = None
+    copy: RecordCopy
+    page: ReadPage
+    before: RecordCopy | None = None
     """The later record whose delivery showed that this one was skipped.
 
     It is None if the record was found missing at a cursor or at the end of the stream.
     """
-    witness: Page | None = None
+    witness: ReadPage | None = None
     """Another reader's page that proves the record's position, if the sends do not prove it."""
-    excuse: Gap | None = None
+    excuse: Excuse | None = None
     came: bool = False
     """Whether the reader did receive the missing record later."""
 
 
-class Reading:
+class ReaderState:
     """The records that a reader has received along one chain of pages, up to the current page.
 
     One instance serves all chains of a stream: `walk` advances it, and rolls it back where chains
@@ -254,23 +260,23 @@ class Reading:
     """
 
     def __init__(self) -> None:
-        self.followed: dict[Copy, tuple[Delivery, ...]] = {}
+        self.followed: dict[RecordCopy, tuple[DeliveredCopy, ...]] = {}
         """For each record, the records of its key that any reader received directly before it.
 
         `restore` does not roll this back.
         """
-        self.got: dict[Copy, Delivery] = {}
-        self.last: dict[Queue, Delivery] = {}
-        self.missing: dict[Copy, Missing] = {}
-        self.passed: dict[tuple[Copy, int] | Page | Delivery, Missing | None] = {}
+        self.got: dict[RecordCopy, DeliveredCopy] = {}
+        self.last: dict[KeyQueue, DeliveredCopy] = {}
+        self.missing: dict[RecordCopy, Missing] = {}
+        self.passed: dict[tuple[RecordCopy, int] | ReadPage | DeliveredCopy, Missing | None] = {}
         """The records that this reader's cursors skipped, keyed by (record copy, nth skip).
 
         The pages and deliveries of other readers that were already searched for skipped records are
         keys too, with the value None.
         """
-        self.repeats: dict[Record, list[int]] = {}
+        self.repeats: dict[HistoryRecord, list[int]] = {}
         """For each record that was sent several times, which copies the reader has got."""
-        self.gaps: dict[Gap, int] = {}
+        self.gaps: dict[Excuse, int] = {}
         """For each valid reason for missing records, the line of the last page with it."""
         self.skips: float = 0
         """How many records pages reported as skipped, minus those already found missing."""
@@ -287,11 +293,8 @@ class Reading:
         The stream's required records are sorted by the time from which they are required.
         """
 
-    def walk(self, stream: Stream) -> Iterator[Page]:
-        """Yield each page of a stream.
-
-        At each, this object holds what its reader had received before.
-        """
+    def walk(self, stream: PageStream) -> Iterator[ReadPage]:
+        """Yield each page of a stream, while this object holds what its reader got before it."""
         stack = [(page, self.state()) for page in reversed(stream.roots)]
         empty = self.state()
         while stack:
@@ -307,17 +310,18 @@ class Reading:
             stack += ((each, state) for each in reversed(page.children))
         self.restore(empty)
 
-    def _enter(self, page: Page) -> None:
+    def _enter(self, page: ReadPage) -> None:
+        """Note the gaps that a page reports, before its records are added."""
         if page.gaps:
             self.gaps = self.gaps | dict.fromkeys(page.gaps, page.line)
             self.skips += page.skipped
             # A reported skip may be anywhere in its page; the other gaps are before it.
-            is_inside = Gap.COUNTED in page.gaps or Gap.UNCOUNTED in page.gaps
+            is_inside = Excuse.COUNTED in page.gaps or Excuse.UNCOUNTED in page.gaps
             self.gapless, self.oldest = NEVER if is_inside else len(self.got), NEVER
         elif self.gapless == NEVER:
             self.gapless = len(self.got)
 
-    def next_copy(self, record: Record, page: Page) -> Copy | None:
+    def next_copy(self, record: HistoryRecord, page: ReadPage) -> RecordCopy | None:
         """Match a delivered record to the earliest of its stored copies that it can be.
 
         Each attempt to send the record may store one copy. Returns None if no copy is left.
@@ -339,7 +343,7 @@ class Reading:
             return None
         return None if copy in self.got or copy.begun > page.line else copy
 
-    def _is_excused(self, copy: Copy, page: Page) -> bool:
+    def _is_excused(self, copy: RecordCopy, page: ReadPage) -> bool:
         """Return whether the reader may have validly skipped `copy`, and received the next copy.
 
         Each attempt to send a record may store one copy. The next attempt must have begun before
@@ -349,8 +353,8 @@ class Reading:
         is_sent = copy.record.copies[copy.number + 1].begun < page.line
         return is_sent and missing is not None and missing.excuse is not None
 
-    def add(self, copy: Copy, page: Page) -> Delivery:
-        """Note that the reader received a copy of a record in a page, and return the `Delivery`."""
+    def add(self, copy: RecordCopy, page: ReadPage) -> DeliveredCopy:
+        """Note that the reader received a copy of a record in a page, and return that."""
         queue, at = copy.record.queue, len(self.got)
         previous, latest, oldest = self.last.get(queue), copy, copy.ended
         if at >= self.gapless and oldest < self.oldest:
@@ -360,7 +364,7 @@ class Reading:
                 latest = previous.latest
             if previous.at >= self.gapless and previous.oldest < oldest:
                 oldest = previous.oldest
-        made = self.got[copy] = self.last[queue] = Delivery(
+        made = self.got[copy] = self.last[queue] = DeliveredCopy(
             copy, page, at, previous, latest, oldest
         )
         if not copy.is_single:
@@ -368,7 +372,7 @@ class Reading:
             numbers.append(max(copy.number, numbers[-1]) if numbers else copy.number)
         return made
 
-    def passes(self, copy: Copy) -> Iterator[Missing]:
+    def skips_of(self, copy: RecordCopy) -> Iterator[Missing]:
         """Yield a `Missing` for each time that the reader skipped this copy of a record."""
         count = 0
         while found := self.passed.get((copy, count)):
@@ -402,9 +406,9 @@ class Reading:
 
         It may if it started at an unknown position, because its group's commit can lie before that.
         """
-        return Gap.RESUMED in self.gaps or Gap.OUTSIDE in self.gaps
+        return Excuse.RESUMED in self.gaps or Excuse.OUTSIDE in self.gaps
 
-    def excuse(self, copy: Copy, page: Page) -> Gap | None:
+    def excuse(self, copy: RecordCopy, page: ReadPage) -> Excuse | None:
         """Return a valid reason why the reader lacks a record, such as retention, or None.
 
         If the reason is a page that reported how many records it skipped, one of those skips is
@@ -414,17 +418,17 @@ class Reading:
             return None
         first = copy.record.copies[0]
         for gap, line in sorted(self.gaps.items()):
-            if first.begun > line or (gap is Gap.RESUMED and first.delivered > line):
+            if first.begun > line or (gap is Excuse.RESUMED and first.delivered > line):
                 continue
-            if gap is Gap.COUNTED:
+            if gap is Excuse.COUNTED:
                 if self.skips < 1:
                     continue
                 self.skips -= 1
-            if gap is not Gap.RETENTION or self._may_have_expired(copy, page):
+            if gap is not Excuse.RETENTION or self._may_have_expired(copy, page):
                 return gap
         return None
 
-    def _follows_the_gaps(self, copy: Copy) -> bool:
+    def _follows_the_gaps(self, copy: RecordCopy) -> bool:
         """Return whether a missing record comes after the reader's last possible skip.
 
         It does if the reader received an earlier record of the same key after that skip.
@@ -438,7 +442,7 @@ class Reading:
         earlier = (self.got.get(each.copy) for each in followed if each.copy.is_single)
         return copy.is_single and any(each and each.at >= self.gapless for each in earlier)
 
-    def _may_have_expired(self, copy: Copy, page: Page) -> bool:
+    def _may_have_expired(self, copy: RecordCopy, page: ReadPage) -> bool:
         """Return whether a record that the reader lacks may have been removed by retention.
 
         It cannot have been if a read shows that this record, or an older one of its stream, still
@@ -449,4 +453,4 @@ class Reading:
         return page.stream.promise.is_repeating or copy.record.copies[0].begun < self.oldest
 
 
-State = tuple[tuple[int, int, int], dict[Gap, int], float, float, float, int]
+State = tuple[tuple[int, int, int], dict[Excuse, int], float, float, float, int]

@@ -11,13 +11,9 @@ from typing import Any
 
 import edn_format
 
+from malachi_model.checker.observe.histories import history_files
 from malachi_model.checker.observe.histories.anomalies import LONGEST, brief
-from malachi_model.checker.observe.histories.history_files import (
-    WHOLE_BYTES,
-    HistoryError,
-    Source,
-    joined,
-)
+from malachi_model.checker.observe.histories.history_files import HistoryError, HistoryFile
 
 PIECE = 1 << 17
 """The approximate number of characters given to the EDN parser in one call.
@@ -38,7 +34,7 @@ CLOSING = {"[": "]", "(": ")"}
 Lines = Iterator[tuple[int, bytes]]
 
 
-def forms(source: Source, lines: Lines | None = None) -> Iterator[tuple[int, Any]]:
+def read_forms(source: HistoryFile, lines: Lines | None = None) -> Iterator[tuple[int, Any]]:
     """Yield each top-level EDN value of a file, with its line number.
 
     If the file is a single vector, yield its elements instead. `lines` replaces the file's own
@@ -46,21 +42,18 @@ def forms(source: Source, lines: Lines | None = None) -> Iterator[tuple[int, Any
     """
     piece: list[tuple[int, str]] = []
     size = 0
-    for line, text in texts(source, lines or source.lines(WHOLE_BYTES)):
+    for line, text in form_texts(source, lines or source.lines(history_files.WHOLE_BYTES)):
         piece.append((line, text))
         size += len(text)
         if size > PIECE:
-            yield from parsed_piece(source, piece)
+            yield from parse_batch(source, piece)
             piece, size = [], 0
-    yield from parsed_piece(source, piece)
+    yield from parse_batch(source, piece)
 
 
-def texts(source: Source, lines: Lines) -> Iterator[tuple[int, str]]:
-    """Yield the line number and unparsed text of each top-level EDN value.
-
-    Raises HistoryError.
-    """
-    text = joined(lines)
+def form_texts(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
+    """Yield the line number and unparsed text of each top-level EDN value. Raises HistoryError."""
+    text = history_files.join_lines(lines)
     at, end = 0, len(text.rstrip())
     if opening := OPENING.match(text):
         closing = CLOSING[opening[1]]
@@ -78,10 +71,7 @@ def texts(source: Source, lines: Lines) -> Iterator[tuple[int, str]]:
 
 
 def form_at(text: str, start: int, end: int) -> tuple[str, int]:
-    """Return the text of the EDN value that begins at index `start`, and its end index.
-
-    Raises ValueError.
-    """
+    """Return the text of the EDN value at index `start`, and its end index. Raises ValueError."""
     parts, copied, depth, stop, dropped = [], start, 0, end, 0
     for token in TOKEN.finditer(text, start, end):
         at, to = token.span()
@@ -93,7 +83,7 @@ def form_at(text: str, start: int, end: int) -> tuple[str, int]:
                 stop = to
                 break
         elif text[at] == '"' and to - at > STRING:
-            parts += [text[copied:at], shortened(token[0])]
+            parts += [text[copied:at], shorten_string(token[0])]
             copied, dropped = to, dropped + to - at - LONGEST
         if to - start - dropped > FORM:
             break
@@ -102,14 +92,14 @@ def form_at(text: str, start: int, end: int) -> tuple[str, int]:
     return "".join([*parts, text[copied:stop]]), stop
 
 
-def shortened(string: str) -> str:
+def shorten_string(string: str) -> str:
     """Return a short EDN string that replaces a long one: its beginning and its hash."""
     digest = blake2b(string.encode("utf-8", "surrogateescape"), digest_size=12).hexdigest()
     begin = re.sub(r'[\\"]', "", string[: LONGEST // 2])
     return f'"{begin}... (hash {digest})"'
 
 
-def parsed_piece(source: Source, piece: list[tuple[int, str]]) -> Iterator[tuple[int, Any]]:
+def parse_batch(source: HistoryFile, piece: list[tuple[int, str]]) -> Iterator[tuple[int, Any]]:
     """Parse the texts of several EDN values at once, and yield each value with its line.
 
     If parsing fails, the batch is bisected to find the invalid value.
@@ -117,7 +107,7 @@ def parsed_piece(source: Source, piece: list[tuple[int, str]]) -> Iterator[tuple
     if not piece:
         return
     try:
-        found = parsed("\n".join(text for _, text in piece))
+        found = parse_forms("\n".join(text for _, text in piece))
     except ValueError as error:
         if len(piece) == 1:
             said = " ".join(str(error).split()).replace("EOF Reached", "a bracket is not closed")
@@ -128,11 +118,11 @@ def parsed_piece(source: Source, piece: list[tuple[int, str]]) -> Iterator[tuple
     elif len(found) == len(piece):
         yield from zip((line for line, _ in piece), found, strict=True)
     else:
-        yield from parsed_piece(source, piece[: len(piece) // 2])
-        yield from parsed_piece(source, piece[len(piece) // 2 :])
+        yield from parse_batch(source, piece[: len(piece) // 2])
+        yield from parse_batch(source, piece[len(piece) // 2 :])
 
 
-def parsed(text: str) -> list[Any]:
+def parse_forms(text: str) -> list[Any]:
     """Parse a text into the list of its top-level EDN values. Raises ValueError."""
     for tag in set(TAG.findall(text)) - BUILT_IN:
         edn_format.add_tag(tag, untagged)

@@ -26,7 +26,7 @@ NAME = re.compile(r"(?<![\w.\[-])(?:([A-Za-z][\w.-]*) +\| |\[(pod/[^\]]+)\] |([\
 WORD = re.compile(r"[\w.=/-]+")
 
 
-class Part(NamedTuple):
+class LinePart(NamedTuple):
     """A JSON object of the tool, or a piece of other text, from one line of a log."""
 
     content: Object | str
@@ -34,17 +34,17 @@ class Part(NamedTuple):
     """The prefixes before the content, and the other fields of the wrappers around it."""
 
 
-def parts(line: bytes, is_wanted: Callable[[Object], bool]) -> Iterator[Part]:
+def split_line(line: bytes, is_wanted: Callable[[Object], bool]) -> Iterator[LinePart]:
     """Split a line into the wanted JSON objects and the remaining text.
 
     Any other object is opened, because each of its fields may hold the line that the tool printed.
     """
-    return in_text(line.decode("utf-8", "surrogateescape"), is_wanted, "", DEPTH)
+    return text_parts(line.decode("utf-8", "surrogateescape"), is_wanted, "", DEPTH)
 
 
-def in_text(
+def text_parts(
     text: str, is_wanted: Callable[[Object], bool], context: str, depth: int
-) -> Iterator[Part]:
+) -> Iterator[LinePart]:
     """Yield the parts of a line, or of a string in a wrapper."""
     text, at = COLOUR.sub("", text), 0
     while depth and (begun := OBJECT.search(text, at)):
@@ -53,12 +53,12 @@ def in_text(
         except (RecursionError, ValueError):
             break
         if before := text[at : begun.start()].strip(", \t"):
-            yield Part(before, context)
+            yield LinePart(before, context)
             context += f" {before} "
-        yield from in_object(found, is_wanted, context, depth)
+        yield from object_parts(found, is_wanted, context, depth)
         at = end
     if text[at:].strip():
-        yield Part(text[at:], context)
+        yield LinePart(text[at:], context)
 
 
 def object_at(text: str, start: int) -> tuple[Object, int]:
@@ -67,12 +67,12 @@ def object_at(text: str, start: int) -> tuple[Object, int]:
     return orjson.loads(text[start:end]), end  # which refuses what is not UTF-8
 
 
-def in_object(
+def object_parts(
     found: Object, is_wanted: Callable[[Object], bool], context: str, depth: int
-) -> Iterator[Part]:
+) -> Iterator[LinePart]:
     """Yield an object if it is wanted, and else the parts of its fields."""
     if is_wanted(found):
-        yield Part(found, context)
+        yield LinePart(found, context)
         return
     inner: list[Object | str] = []
     fields = list(found.items())
@@ -87,9 +87,9 @@ def in_object(
             context += f" {name}={value} "
     for each in inner:
         if isinstance(each, str):
-            yield from in_text(each, is_wanted, context, depth - 1)
+            yield from text_parts(each, is_wanted, context, depth - 1)
         else:
-            yield Part(each, context)
+            yield LinePart(each, context)
 
 
 class Writers:

@@ -12,71 +12,65 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from malachi_model.checker.observe.histories.anomalies import (
-    NEVER,
-    Anomalies,
-    Effort,
-    Verdict,
-    brief,
+from malachi_model.checker.observe.histories import anomalies, cursor_chains
+from malachi_model.checker.observe.histories.anomalies import NEVER, Anomalies, Effort, brief
+from malachi_model.checker.observe.histories.cursor_chains import Excuse, Missing, PageStream
+from malachi_model.checker.observe.histories.records import (
+    HistoryRecord,
+    KeyQueue,
+    Ledger,
+    RecordCopy,
 )
-from malachi_model.checker.observe.histories.cursor_chains import (
-    Gap,
-    Missing,
-    Page,
-    Reading,
-    Stream,
-)
-from malachi_model.checker.observe.histories.records import Copy, Ledger, Queue, Record
 
 
 @dataclass(slots=True)
-class End:
+class StreamEnd:
     """The last page of a read to a stream's end, with the reasons why it may lack records."""
 
-    page: Page
-    gaps: dict[Gap, int]
+    page: cursor_chains.ReadPage
+    gaps: dict[Excuse, int]
     skips: float
     oldest: float
 
 
-class Ends:
+class EndChecker:
     """Tracks the records that readers missed, and checks that final readings are complete.
 
     A final reading reads a stream to its end after all produces.
     """
 
-    def __init__(self, reading: Reading, effort: Effort) -> None:
+    def __init__(self, reading: cursor_chains.ReaderState, effort: Effort) -> None:
         self._reading, self._effort = reading, effort
-        self.known: defaultdict[Stream, dict[Record, None]] = defaultdict(dict)
+        self.known: defaultdict[PageStream, dict[HistoryRecord, None]] = defaultdict(dict)
         """The records that any reader received, for each stream."""
         self.missing: list[Missing] = []
         """The records that a reader missed, with no reported skip or other valid reason."""
-        self._excused: dict[Gap, set[Copy]] = {gap: set() for gap in Gap}
-        self._disputed: set[Copy] = set()
+        self._excused: dict[Excuse, set[RecordCopy]] = {gap: set() for gap in Excuse}
+        self._disputed: set[RecordCopy] = set()
         """The unacknowledged records that some reads to the end received, and others did not."""
-        self._homes: defaultdict[Queue, dict[Stream, None]] = defaultdict(dict)
-        self._due: dict[Stream, list[Copy]] = {}
-        self._strays: defaultdict[str, list[Copy]] = defaultdict(list)
+        self._homes: defaultdict[KeyQueue, dict[PageStream, None]] = defaultdict(dict)
+        self._due: dict[PageStream, list[RecordCopy]] = {}
+        self._strays: defaultdict[str, list[RecordCopy]] = defaultdict(list)
         """For each topic, the records that no reader received, and whose stream is unknown."""
-        self._finals: defaultdict[str, list[Stream]] = defaultdict(list)
+        self._finals: defaultdict[str, list[PageStream]] = defaultdict(list)
         self._open: set[str] = set()
         """The topics in which readers tried to read a stream to its end, and all failed to."""
-        self._ends: defaultdict[Stream, list[End]] = defaultdict(list)
+        self._ends: defaultdict[PageStream, list[StreamEnd]] = defaultdict(list)
 
-    def streams_of(self, queue: Queue) -> Sequence[Stream]:
+    def streams_of(self, queue: KeyQueue) -> Sequence[PageStream]:
         """Return the streams from which readers received records with this key."""
         return list(self._homes.get(queue, ()))
 
-    def prepare(self, streams: Sequence[Stream], ledger: Ledger) -> None:
+    def prepare(self, streams: Sequence[PageStream], ledger: Ledger) -> None:
         """Compute, for each stream, the records that a reader must have when it reaches the end."""
-        due: dict[Stream, list[Record]] = {}
+        due: dict[PageStream, list[HistoryRecord]] = {}
         for stream in streams:
             for record in self.known[stream]:
                 self._homes[record.queue][stream] = None
             if stream.final_readers:
                 self._finals[stream.topic].append(stream)
                 due[stream] = list(self.known[stream])
-                if not any(ends_of(stream)):
+                if not any(final_pages(stream)):
                     self._open.add(stream.topic)
         placed = {record for records in due.values() for record in records}
         homes = {key: [each for each in own if each in due] for key, own in self._homes.items()}
@@ -92,24 +86,25 @@ class Ends:
             copies = (copy for each in records for copy in each.copies if copy.stored < NEVER)
             self._due[stream] = sorted(copies, key=lambda each: each.due)
 
-    def miss(self, missing: Missing) -> None:
+    def note_missing(self, missing: Missing) -> None:
         """Record that the current reader missed a record, and look for a valid reason.
 
-        A valid reason is a `Gap`, such as a reported skip or retention.
+        A valid reason is a `Excuse`, such as a reported skip or retention.
         """
         self._effort.spend(2)
         self._reading.missing[missing.copy] = missing
         missing.excuse = self._reading.excuse(missing.copy, missing.page)
         if missing.excuse is None:
             self._keep(missing)
-        elif missing.page.leads_to_final or missing.excuse is Gap.RETENTION:
+        elif missing.page.leads_to_final or missing.excuse is Excuse.RETENTION:
             self._excused[missing.excuse].add(missing.copy)
 
     def _keep(self, missing: Missing) -> None:
+        """Remember a missing record, and charge that to the work budget."""
         self.missing.append(missing)
         self._effort.spend(Effort.KEPT)
 
-    def after(self, page: Page) -> None:
+    def check_end(self, page: cursor_chains.ReadPage) -> None:
         """If this page ends a read to the end of the stream, check that no record is missing."""
         reading, due = self._reading, self._due.get(page.stream)
         if due is None or not page.leads_to_final:
@@ -124,14 +119,14 @@ class Ends:
         self._effort.spend(len(due) - reading.complete)
         for copy in due[reading.complete :]:
             if copy not in reading.got:
-                self._lacks(copy, page)
-        self._ends[page.stream].append(End(page, reading.gaps, reading.skips, reading.oldest))
+                self._judge_lacking(copy, page)
+        self._ends[page.stream].append(StreamEnd(page, reading.gaps, reading.skips, reading.oldest))
         reading.restore(state)
 
-    def _lacks(self, copy: Copy, page: Page) -> None:
+    def _judge_lacking(self, copy: RecordCopy, page: cursor_chains.ReadPage) -> None:
         """Judge a stored record that the reader has not received by the end of the stream.
 
-        The record is noted as missing, as explained by a `Gap` such as a reported skip, or as
+        The record is noted as missing, as explained by a `Excuse` such as a reported skip, or as
         undecided.
         """
         known = self._reading.missing.get(copy)
@@ -139,11 +134,11 @@ class Ends:
             if known.excuse is None:
                 self._keep(Missing(copy, page))
         elif copy.due < page.began:
-            self.miss(Missing(copy, page))
+            self.note_missing(Missing(copy, page))
         elif copy.due == NEVER and copy.begun < page.began and not self._reading.excuse(copy, page):
             self._disputed.add(copy)
 
-    def judge_strays(self) -> None:
+    def judge_unplaced(self) -> None:
         """Decide whether the undelivered records whose stream is unknown are lost.
 
         Such a record could be in any stream of its topic, so the final pages of all those streams
@@ -162,22 +157,26 @@ class Ends:
                 self._effort.spend(len(gapped))
                 gaps = {gap for end in gapped for gap in end.gaps if may_hide(end, gap, copy)}
                 if skips < 1:
-                    gaps.discard(Gap.COUNTED)
+                    gaps.discard(Excuse.COUNTED)
                 gap = min(gaps, default=None)
                 if gap is None:
                     for page in last.values():
                         if page.began > copy.due:
                             self._keep(Missing(copy, page))
                 else:
-                    skips -= gap is Gap.COUNTED
+                    skips -= gap is Excuse.COUNTED
                     self._excused[gap].add(copy)
 
     def count(
-        self, streams: Sequence[Stream], ledger: Ledger, found: Anomalies, verdict: Verdict
+        self,
+        streams: Sequence[PageStream],
+        ledger: Ledger,
+        found: Anomalies,
+        verdict: anomalies.HistoryVerdict,
     ) -> None:
         """Write into the verdict how many records were judged, and why the others were not."""
-        skipped = self._excused[Gap.COUNTED] | self._excused[Gap.UNCOUNTED]
-        unread: set[Copy] = set()
+        skipped = self._excused[Excuse.COUNTED] | self._excused[Excuse.UNCOUNTED]
+        unread: set[RecordCopy] = set()
         for record in ledger.records.values():
             delivered = sum(each.delivered < NEVER for each in record.copies)
             acknowledged = sum(each.outcome == "ok" for each in record.attempts)
@@ -185,11 +184,11 @@ class Ends:
             verdict.acknowledged += acknowledged
             verdict.confirmed += acknowledged if is_whole else min(acknowledged, delivered)
             if not found.has("lost", record):
-                unread.update(each for each in record.copies if self._is_open(each, skipped))
+                unread.update(each for each in record.copies if self._is_undecided(each, skipped))
         verdict.unread, verdict.skipped = len(unread), len(skipped)
         for stream in streams:
-            ended = {page.reader for page in ends_of(stream)}
-            verdict.unplaced += sum(Gap.OUTSIDE in page.gaps for page in stream.roots)
+            ended = {page.reader for page in final_pages(stream)}
+            verdict.unplaced += sum(Excuse.OUTSIDE in page.gaps for page in stream.roots)
             verdict.final_readings += len(stream.final_readers)
             verdict.finished_readings += len(ended)
             if unread and stream.final_readers and not ended:
@@ -197,38 +196,40 @@ class Ends:
                     f"stream {brief(stream.name)} of {brief(stream.topic)} was not read to the "
                     "end: no final reading ends with an empty page"
                 )
-        if unread & self._excused[Gap.RETENTION]:
+        if unread & self._excused[Excuse.RETENTION]:
             verdict.notes.append("a reading lacks the oldest records, which may have expired")
         if unread & self._disputed:
             verdict.notes.append("final readings differ in records that were never acknowledged")
 
-    def _is_open(self, copy: Copy, skipped: set[Copy]) -> bool:
+    def _is_undecided(self, copy: RecordCopy, skipped: set[RecordCopy]) -> bool:
         """Return whether the history leaves it undecided if a record was stored or lost."""
-        if copy in self._disputed or copy in self._excused[Gap.RETENTION]:
+        if copy in self._disputed or copy in self._excused[Excuse.RETENTION]:
             return True
         if copy.is_in_final:
             return False
         if copy.record.name[0] in self._open:
             return copy.stored < NEVER or copy.is_acknowledged
-        if copy in skipped or copy in self._excused[Gap.RESUMED]:
+        if copy in skipped or copy in self._excused[Excuse.RESUMED]:
             return False
         return (
-            copy.is_acknowledged if copy.delivered == NEVER else copy in self._excused[Gap.OUTSIDE]
+            copy.is_acknowledged
+            if copy.delivered == NEVER
+            else copy in self._excused[Excuse.OUTSIDE]
         )
 
 
-def may_hide(end: End, gap: Gap, copy: Copy) -> bool:
+def may_hide(end: StreamEnd, gap: Excuse, copy: RecordCopy) -> bool:
     """Return whether `gap`, such as a reported skip, can explain why a reader lacks a record.
 
     `end` is the last page of that reader's read to the end of the stream.
     """
     first, line = copy.record.copies[0], end.gaps.get(gap, 0)
-    if gap is Gap.RETENTION and not end.page.stream.promise.is_repeating:
+    if gap is Excuse.RETENTION and not end.page.stream.promise.is_repeating:
         return first.begun < min(line, end.oldest)
-    return (first.delivered if gap is Gap.RESUMED else first.begun) < line
+    return (first.delivered if gap is Excuse.RESUMED else first.begun) < line
 
 
-def ends_of(stream: Stream) -> Iterator[Page]:
+def final_pages(stream: PageStream) -> Iterator[cursor_chains.ReadPage]:
     """Yield each page with which a reader reached the end of a stream after all produces."""
     stack = list(stream.roots)
     while stack:

@@ -9,14 +9,9 @@ from typing import Any
 
 import orjson
 
-from malachi_model.checker.observe.histories import kafka
-from malachi_model.checker.observe.histories.anomalies import Verdict, brief
-from malachi_model.checker.observe.histories.history_files import (
-    HEAD,
-    WHOLE_BYTES,
-    HistoryError,
-    Source,
-)
+from malachi_model.checker.observe.histories import history_files, kafka
+from malachi_model.checker.observe.histories.anomalies import HistoryVerdict, brief
+from malachi_model.checker.observe.histories.history_files import HEAD, HistoryError, HistoryFile
 from malachi_model.checker.observe.histories.history_judge import judge
 from malachi_model.checker.observe.histories.native import FORMAT, events
 from malachi_model.checker.support.inputs import encoding_of
@@ -85,10 +80,7 @@ TEXTS: tuple[tuple[re.Pattern[str], str], ...] = (
     ),
     (re.compile(r"(?m)^\d+\t:(invoke|ok|info|fail)\t"), "Jepsen's history.txt: take history.edn"),
     (re.compile(r"(?m)^(CreateTime|LogAppendTime):\d+\t"), "what kafka-console-consumer prints"),
-    (
-        re.compile(r"(?m)^\[[\d-]+ [\d:,]+\] (TRACE|DEBUG|INFO|WARN|ERROR) "),
-        "the log of a server",
-    ),
+    (re.compile(r"(?m)^\[[\d-]+ [\d:,]+\] (TRACE|DEBUG|INFO|WARN|ERROR) "), "the log of a server"),
     (re.compile(r"\A\s*<(\?xml|!DOCTYPE|\w+[ >])"), "XML or HTML"),
     (re.compile(r"(?m)^format = \"malachi-case/"), OURS["malachi-case"]),
     (re.compile(r"(?m)^(\[[\w.\"-]+\]|\[\[[\w.\"-]+\]\]|[\w-]+ = .*)$"), "TOML"),
@@ -100,7 +92,7 @@ The most specific pattern comes first.
 """
 
 
-def kind_of(source: Source) -> Kind:
+def kind_of(source: HistoryFile) -> Kind:
     """Detect the format of a file. Raises HistoryError for an unsupported format."""
     head = source.head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
@@ -110,9 +102,9 @@ def kind_of(source: Source) -> Kind:
         return kind
     for magic, said in PACKED.items():
         if head.startswith(magic):
-            raise unread(source, said)
+            raise unsupported_error(source, said)
     if "\0" in text:
-        raise unread(source, BINARY)
+        raise unsupported_error(source, BINARY)
     first = next((line for line in text.splitlines() if line.strip()), "").strip()
     if not first.strip("\ufffd"):
         return Kind.NATIVE  # whose reader says what is wrong
@@ -124,15 +116,15 @@ def kind_of(source: Source) -> Kind:
         return kind_of_object(source, found)
     if first.startswith(("{", "[")):
         return kind_of_start(source, text)
-    raise unread(source, kind_of_text(text))
+    raise unsupported_error(source, kind_of_text(text))
 
 
-def kind_of_lines(source: Source) -> Kind | None:
+def kind_of_lines(source: HistoryFile) -> Kind | None:
     """Return the tool whose lines a file has, whatever other lines are among them, or None.
 
     Raises HistoryError if several lines are of a second tool: they would not be judged.
     """
-    clues = (CLUE.search(line) for _, line in source.lines(WHOLE_BYTES))
+    clues = (CLUE.search(line) for _, line in source.lines(history_files.WHOLE_BYTES))
     counts = Counter(each.lastgroup or "" for each in clues if each).most_common()
     if any(count > 1 for _, count in counts[1:]):
         said = "mixes the formats of several tools: put each into a file of its own"
@@ -157,23 +149,25 @@ def objects_in(text: str) -> Iterator[dict[str, Any]]:
             yield found
 
 
-def kind_of_object(source: Source, found: dict[str, Any]) -> Kind:
+def kind_of_object(source: HistoryFile, found: dict[str, Any]) -> Kind:
     """Detect the format of a file from its first JSON object."""
     if "format" in found and "type" not in found:
         for ours, said in OURS.items():
             if str(found["format"]).startswith(ours):
-                raise unread(source, said)
+                raise unsupported_error(source, said)
         return Kind.NATIVE
     if found.keys() >= {"type", "process"}:
         return Kind.JEPSEN_JSON
     if "#meta" in found or found.keys() >= {"vars", "states"}:
-        raise unread(source, "an ITF trace, as Apalache and Quint write it")
+        raise unsupported_error(source, "an ITF trace, as Apalache and Quint write it")
     if found.keys() & {"invoke", "ok", "fail", "lost", "footer"}:
         return Kind.NATIVE  # without its header, which the native reader asks for
-    raise unread(source, f"JSON with {brief(', '.join(list(found)[:3])) or 'nothing in it'}")
+    raise unsupported_error(
+        source, f"JSON with {brief(', '.join(list(found)[:3])) or 'nothing in it'}"
+    )
 
 
-def kind_of_start(source: Source, text: str) -> Kind:
+def kind_of_start(source: HistoryFile, text: str) -> Kind:
     """Detect a file's format from its beginning, `text`, if its first value cannot be parsed.
 
     That value may be invalid, or longer than `text`.
@@ -184,12 +178,14 @@ def kind_of_start(source: Source, text: str) -> Kind:
     if is_json and re.search(r'"type"\s*:\s*":?(invoke|info)"', text):
         return Kind.JEPSEN_JSON
     if '"#meta"' in text or re.search(r'"vars"\s*:', text):
-        raise unread(source, "an ITF trace, as Apalache and Quint write it")
+        raise unsupported_error(source, "an ITF trace, as Apalache and Quint write it")
     if re.match(r"[\[(]?\s*\{\s*:", text):
-        raise unread(source, "EDN without operations: Jepsen's history is in history.edn")
+        raise unsupported_error(
+            source, "EDN without operations: Jepsen's history is in history.edn"
+        )
     looks = kind_of_text(text)
     if text.startswith("[") and looks != "plain text":
-        raise unread(source, looks)
+        raise unsupported_error(source, looks)
     return Kind.NATIVE
 
 
@@ -206,7 +202,7 @@ def kind_of_text(text: str) -> str:
     return "plain text"
 
 
-def unread(source: Source, looks: str) -> HistoryError:
+def unsupported_error(source: HistoryFile, looks: str) -> HistoryError:
     """Return the error for a file in an unsupported format, which `looks` describes."""
     return OtherFormatError(
         f"{source.name} looks like {looks}; it is no client history. "
@@ -216,7 +212,7 @@ def unread(source: Source, looks: str) -> HistoryError:
     )
 
 
-def judge_native(source: Source) -> Verdict:
+def judge_native(source: HistoryFile) -> HistoryVerdict:
     """Judge a history that has to be in our own format. Raises HistoryError."""
     if kind_of(source) is not Kind.NATIVE:
         raise HistoryError(
@@ -226,7 +222,7 @@ def judge_native(source: Source) -> Verdict:
     return judge(events(source))
 
 
-def named_kind(source: Source, tool: str) -> Kind:
+def named_kind(source: HistoryFile, tool: str) -> Kind:
     """Return a file's format when the user has named its tool: `history`, `kafka` or `jepsen`."""
     if tool != "jepsen":
         return Kind.VERIFIABLE if tool == "kafka" else Kind.NATIVE
@@ -238,12 +234,9 @@ def named_kind(source: Source, tool: str) -> Kind:
 
 
 def judge_files(
-    sources: Sequence[Source], *, is_complete: bool = False, tool: str | None = None
-) -> Verdict:
-    """Judge a client history. Its format is detected, unless `tool` names it.
-
-    Raises HistoryError.
-    """
+    sources: Sequence[HistoryFile], *, is_complete: bool = False, tool: str | None = None
+) -> HistoryVerdict:
+    """Judge a client history, detecting its format unless `tool` names it. Raises HistoryError."""
     kinds = [named_kind(source, tool) if tool else kind_of(source) for source in sources]
     if set(kinds) == {Kind.VERIFIABLE}:
         return kafka.judge(sources, is_complete=is_complete)

@@ -9,17 +9,9 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.observe.logs.json_documents import one_a_line
-from malachi_model.checker.support.inputs import (
-    DEPTH,
-    LINE_BYTES,
-    WHOLE,
-    UnreadableError,
-    is_deep,
-    read_lines,
-    rereadable,
-    values_in,
-)
+from malachi_model.checker.observe.logs.json_documents import one_object_per_line
+from malachi_model.checker.support import inputs
+from malachi_model.checker.support.inputs import DEPTH, LINE_BYTES, WHOLE, UnreadableError
 
 WHOLE_BYTES = 256 << 20
 """The maximum length of a line. It is large because a whole history may be on one line."""
@@ -38,7 +30,7 @@ class Cutoff(HistoryError):  # noqa: N818 # it is one of the errors above
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class HistoryFile:
     """An input file, with the name that messages use for it."""
 
     path: Path
@@ -57,7 +49,7 @@ class Source:
     def lines(self, longest: int = LINE_BYTES) -> Iterator[tuple[int, bytes]]:
         """Yield the lines that are not blank, in UTF-8, with their numbers. Raises HistoryError."""
         try:
-            yield from read_lines(self.path, longest)
+            yield from inputs.read_lines(self.path, longest)
         except UnreadableError as error:
             raise self.error(error.line, str(error)) from None
 
@@ -68,21 +60,23 @@ class Source:
         that the numbers keep increasing. Raises HistoryError.
         """
         try:
-            lines = read_lines(self.path, WHOLE_BYTES)
+            lines = inputs.read_lines(self.path, WHOLE_BYTES)
             first = next(lines, None)
             if first is None:
                 return
             if ARRAY.match(first[1]):
-                yield from entries(joined(chain([first], lines)))
+                yield from array_entries(join_lines(chain([first], lines)))
             else:
-                batches = one_a_line([each] for each in short(chain([first], lines)))
-                for number, value, _ in values_in(chain.from_iterable(batches)):
+                batches = one_object_per_line(
+                    [each] for each in check_lengths(chain([first], lines))
+                )
+                for number, value, _ in inputs.parse_json_lines(chain.from_iterable(batches)):
                     yield number, value
         except UnreadableError as error:
             if error.is_cut_off:
                 said = f"line {error.line} ends in the middle"
                 raise Cutoff(f"{self.name} was cut off: {said}") from None
-            raise HistoryError(error.located(Path(self.name))) from None
+            raise HistoryError(error.with_location(Path(self.name))) from None
 
     def error(self, line: int | None, said: str) -> HistoryError:
         """Return a HistoryError that names this file and, if one is given, the line."""
@@ -91,7 +85,7 @@ class Source:
         return HistoryError(f"{self.name}, line {line}: {said}")
 
 
-def short(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
+def check_lengths(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
     """Yield the lines unchanged. Raises UnreadableError for a line longer than `LINE_BYTES`."""
     for each in lines:
         if len(each[1]) > LINE_BYTES:
@@ -99,7 +93,7 @@ def short(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
         yield each
 
 
-def joined(lines: Iterator[tuple[int, bytes]]) -> str:
+def join_lines(lines: Iterator[tuple[int, bytes]]) -> str:
     """Join numbered lines into one string, and restore the blank lines between them."""
     text, last = bytearray(), 0
     for number, line in lines:
@@ -108,7 +102,7 @@ def joined(lines: Iterator[tuple[int, bytes]]) -> str:
     return text.decode("utf-8", "surrogateescape")
 
 
-def entries(text: str) -> Iterator[tuple[int, Any]]:
+def array_entries(text: str) -> Iterator[tuple[int, Any]]:
     """Yield the entries of a JSON array, one at a time. Raises UnreadableError."""
     at, counted, line, number = text.index("["), 0, 1, 0
     start, window = 0, text[:LINE_BYTES]
@@ -120,7 +114,7 @@ def entries(text: str) -> Iterator[tuple[int, Any]]:
             start, window = at, text[at : at + LINE_BYTES]
         try:
             value, end = WHOLE.raw_decode(window, at - start)
-            if is_deep(window[at - start : end].encode("utf-8", "surrogateescape")):
+            if inputs.is_too_deep(window[at - start : end].encode("utf-8", "surrogateescape")):
                 raise UnreadableError(f"nested more than {DEPTH} deep")  # noqa: TRY301 - gets its line
         except json.JSONDecodeError as error:
             is_cut_off = not text.rstrip().endswith("]")
@@ -147,9 +141,9 @@ def after_space(text: str, at: int) -> int:
 
 
 @contextmanager
-def opened(
+def open_sources(
     paths: Sequence[Path], copies: Mapping[Path, Path] | None = None
-) -> Iterator[list[Source]]:
+) -> Iterator[list[HistoryFile]]:
     """Open the paths as sources that can be read repeatedly.
 
     Raises HistoryError. `-` is standard input. `copies` has a file with the content of each pipe
@@ -166,8 +160,8 @@ def opened(
         for path, label in zip(paths, labels, strict=True):
             name, brief = ("standard input",) * 2 if str(path) == "-" else (str(path), label)
             try:
-                kept = stack.enter_context(rereadable((copies or {}).get(path, path)))
+                kept = stack.enter_context(inputs.rereadable((copies or {}).get(path, path)))
             except UnreadableError as error:
                 raise HistoryError(f"{name} cannot be read: {error}") from None
-            sources.append(Source(kept, name, brief if len(paths) > 1 else ""))
+            sources.append(HistoryFile(kept, name, brief if len(paths) > 1 else ""))
         yield sources

@@ -3,30 +3,13 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from malachi_model.checker.observe.histories.anomalies import (
-    NEVER,
-    Anomalies,
-    Outcome,
-    Sighting,
-    Spot,
-    Verdict,
-    brief,
-)
-from malachi_model.checker.observe.histories.cursor_chains import Page, Stream
+from malachi_model.checker.observe.histories import anomalies, native
+from malachi_model.checker.observe.histories.anomalies import Anomalies, HistoryVerdict, Spot, brief
+from malachi_model.checker.observe.histories.cursor_chains import PageStream, ReadPage
 from malachi_model.checker.observe.histories.history_files import Cutoff
-from malachi_model.checker.observe.histories.native import (
-    Commit,
-    Committed,
-    Consume,
-    Ended,
-    Event,
-    Fault,
-    Invoked,
-    Produce,
-    Promise,
-)
+from malachi_model.checker.observe.histories.native import CommitCall, Committed, Consume, Event
 from malachi_model.checker.observe.histories.records import Attempt, Ledger
-from malachi_model.checker.observe.histories.streams import Judge
+from malachi_model.checker.observe.histories.streams import StreamJudge
 from malachi_model.checker.search.report import collector_paused
 
 Group = tuple[str, str, str]
@@ -40,12 +23,12 @@ class Commits:
     possible: int = 0
     """How many of these commits may have taken effect, because they were not clearly refused."""
     acknowledged: int = 0
-    last_acknowledged: float = NEVER
+    last_acknowledged: float = anomalies.NEVER
 
     @property
     def ended(self) -> float:
         """The input line by which all these commits had taken effect; `NEVER` if it is unknown."""
-        return self.last_acknowledged if self.acknowledged == self.possible else NEVER
+        return self.last_acknowledged if self.acknowledged == self.possible else anomalies.NEVER
 
 
 @dataclass(slots=True)
@@ -57,11 +40,11 @@ class Positions:
     own: dict[tuple[str | None, Group], int] = field(default_factory=dict)
     """The input line on which the last acknowledged commit began, by node and consumer group."""
 
-    def begin(self, asked: Commit) -> None:
+    def begin(self, asked: CommitCall) -> None:
         """Note that a commit begins."""
         self.commits.setdefault((group_of(asked), asked.cursor), Commits()).possible += 1
 
-    def end(self, line: int, began: int, asked: Commit, outcome: Outcome) -> None:
+    def end(self, line: int, began: int, asked: CommitCall, outcome: anomalies.Outcome) -> None:
         """Record the outcome of a commit call."""
         group = group_of(asked)
         commits = self.commits[group, asked.cursor]
@@ -74,11 +57,11 @@ class Positions:
                 place = asked.client.node, group
                 self.own[place] = max(began, self.own.get(place, 0))
 
-    def own_before(self, asked: Committed) -> int:
+    def last_own_commit(self, asked: Committed) -> int:
         """Return the line where the group's last acknowledged commit at this node began, or 0."""
         return self.own.get((asked.client.node, group_of(asked)), 0)
 
-    def answered(self, line: int, own: int, asked: Committed, cursor: str) -> None:
+    def check_position(self, line: int, own: int, asked: Committed, cursor: str) -> None:
         """Check the committed position that a node reports for a consumer group.
 
         It must have been committed, and no later commit at the same node may have replaced it.
@@ -87,7 +70,7 @@ class Positions:
         is_known = commits is not None and commits.possible > 0
         if commits is not None and is_known and commits.ended >= own:
             return
-        seen = Sighting(Spot(line), asked.client, asked.stream)
+        seen = anomalies.Sighting(Spot(line), asked.client, asked.stream)
         how = f"group {brief(asked.group)!r} is at {brief(cursor)} in stream {brief(asked.stream)}"
         how += f" of {brief(asked.topic)}, as {asked.client} is answered, and "
         if is_known:
@@ -97,89 +80,90 @@ class Positions:
             self.found.add("position", line, None, seen, how + "nobody committed that")
 
 
-def group_of(asked: Commit | Committed) -> Group:
+def group_of(asked: CommitCall | Committed) -> Group:
     """Return the group, topic and stream whose position a call is about."""
     return asked.group, asked.topic, asked.stream
 
 
-class History:
+class NativeHistory:
     """Collects the events of a native history one by one, and then judges them."""
 
     def __init__(self) -> None:
-        self._verdict = Verdict()
+        self._verdict = HistoryVerdict()
         self._found = Anomalies()
-        self._promise = Promise()
+        self._promise = native.Promise()
         self._ledger = Ledger(self._promise)
-        self._streams: dict[tuple[str, str], Stream] = {}
+        self._streams: dict[tuple[str, str], PageStream] = {}
         self._positions = Positions(self._found)
-        self._open: dict[int, tuple[Invoked, Attempt | Page | int]] = {}
+        self._open: dict[int, tuple[native.Invoked, Attempt | ReadPage | int]] = {}
         """The calls that have not ended, by id, each with the data noted when it began."""
 
-    def take(self, line: int, event: Event) -> None:
+    def add_event(self, line: int, event: Event) -> None:
         """Process the next event of the history."""
-        if isinstance(event, Promise):
+        if isinstance(event, native.Promise):
             self._promise, self._ledger = event, Ledger(event)
             return
         self._verdict.events += 1
         match event:
-            case Ended():
-                self._ended(line, event)
-            case Produce():
+            case native.CallOutcome():
+                self._end_call(line, event)
+            case native.Produce():
                 self._verdict.produced += len(event.records)
                 self._open[event.id] = event, self._ledger.begin(line, event)
             case Consume():
-                self._open[event.id] = event, self._stream(event).ask(line, event)
-            case Commit():
+                self._open[event.id] = event, self._stream(event).begin_page(line, event)
+            case CommitCall():
                 self._positions.begin(event)
-                self._stream(event).committed(event.client.name, line)
+                self._stream(event).note_commit(event.client.name, line)
                 self._open[event.id] = event, line
             case Committed():
-                self._open[event.id] = event, self._positions.own_before(event)
-            case Fault(fields):
+                self._open[event.id] = event, self._positions.last_own_commit(event)
+            case native.FaultNote(fields):
                 self._verdict.faults += fields.get("phase") != "end"
 
-    def _stream(self, asked: Consume | Commit) -> Stream:
+    def _stream(self, asked: Consume | CommitCall) -> PageStream:
+        """Return the stream that a call is about, creating it if needed."""
         name = asked.topic, asked.stream
         if name not in self._streams:
-            self._streams[name] = Stream(*name, self._promise)
+            self._streams[name] = PageStream(*name, self._promise)
         return self._streams[name]
 
-    def _ended(self, line: int, got: Ended) -> None:
+    def _end_call(self, line: int, got: native.CallOutcome) -> None:
+        """Record the outcome of a call, with its page or position."""
         asked, noted = self._open.pop(got.id)
         self._verdict.calls[asked.op][got.outcome] += 1
         if isinstance(noted, Attempt):
             noted.outcome, noted.ended = got.outcome, line
-        elif isinstance(noted, Page):
+        elif isinstance(noted, ReadPage):
             if got.outcome == "ok" and isinstance(asked, Consume):
                 self._verdict.delivered += len(got.records)
                 records = [self._ledger.record(asked.topic, *each) for each in got.records]
-                noted.stream.answer(line, noted, asked.origin, got, tuple(records))
-        elif isinstance(asked, Commit):
+                noted.stream.fill_page(line, noted, asked.origin, got, tuple(records))
+        elif isinstance(asked, CommitCall):
             self._positions.end(line, noted, asked, got.outcome)
         elif isinstance(asked, Committed) and got.cursor is not None:
-            self._positions.answered(line, noted, asked, got.cursor)
+            self._positions.check_position(line, noted, asked, got.cursor)
 
-    def end(self) -> Verdict:
+    def end(self) -> HistoryVerdict:
         """Judge the events collected so far, and return the verdict."""
         verdict = self._verdict
         for asked, _ in self._open.values():
             verdict.calls[asked.op]["lost"] += 1
-        Judge(self._ledger, self._promise, self._found, verdict).judge(list(self._streams.values()))
+        StreamJudge(self._ledger, self._promise, self._found, verdict).judge(
+            list(self._streams.values())
+        )
         verdict.anomalies = self._found.in_order()
         return verdict
 
 
-def judge(events: Iterable[tuple[int, Event]]) -> Verdict:
-    """Judge a client history; if it is truncated, judge the part that exists.
-
-    Raises HistoryError.
-    """
-    history = History()
+def judge(events: Iterable[tuple[int, Event]]) -> HistoryVerdict:
+    """Judge a client history, or the part that exists if it is truncated. Raises HistoryError."""
+    history = NativeHistory()
     cut = ""
     with collector_paused():
         try:
             for line, event in events:
-                history.take(line, event)
+                history.add_event(line, event)
         except Cutoff as error:
             cut = str(error)
         verdict = history.end()

@@ -3,17 +3,8 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
-from malachi_model.checker.observe.histories.anomalies import (
-    Anomaly,
-    Client,
-    Kind,
-    Outcome,
-    Sighting,
-    Spot,
-    Subject,
-    Verdict,
-    brief,
-)
+from malachi_model.checker.observe.histories import anomalies
+from malachi_model.checker.observe.histories.anomalies import Kind, Outcome, Sighting, Spot, brief
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.wording import counted
 
@@ -29,13 +20,13 @@ RESULTS = {
 }
 
 
-def lines(verdict: Verdict, shown: int = SHOWN) -> Iterator[str]:
+def lines(verdict: anomalies.HistoryVerdict, shown: int = SHOWN) -> Iterator[str]:
     """Yield the lines of the text report on a history.
 
     It lists at most `shown` readers, and `shown` anomalies of each kind.
     """
     counts: Counter[Kind] = Counter()
-    readers: defaultdict[Client, Counter[Kind]] = defaultdict(Counter)
+    readers: defaultdict[anomalies.HistoryClient, Counter[Kind]] = defaultdict(Counter)
     for each in verdict.anomalies:
         counts[each.kind] += 1
         for reader in each.sightings:
@@ -46,23 +37,23 @@ def lines(verdict: Verdict, shown: int = SHOWN) -> Iterator[str]:
         if count > shown:
             yield f"and {count - shown:,} more {kind}"
     for reader, own in list(readers.items())[:shown]:
-        yield f"seen by {reader}: {listed(own)}"
+        yield f"seen by {reader}: {format_counts(own)}"
     if len(readers) > shown:
         yield f"and by {len(readers) - shown:,} more readers"
     yield from reasons(verdict)
     yield from verdict.notes
     yield from summary(verdict)
-    result = listed(counts) or RESULTS[verdict.exit()]
-    yield f"{counted(verdict.events, 'event')}: {traffic(verdict)}; {result}"
+    result = format_counts(counts) or RESULTS[verdict.exit()]
+    yield f"{counted(verdict.events, 'event')}: {traffic_sentence(verdict)}; {result}"
 
 
-def traffic(verdict: Verdict) -> str:
+def traffic_sentence(verdict: anomalies.HistoryVerdict) -> str:
     """Say how many records were sent, and how often any reader got one."""
     deliveries = "1 delivery" if verdict.delivered == 1 else f"{verdict.delivered:,} deliveries"
     return f"{counted(verdict.produced, 'record')} sent, {deliveries} across all readers"
 
 
-def reasons(verdict: Verdict) -> list[str]:
+def reasons(verdict: anomalies.HistoryVerdict) -> list[str]:
     """Return the reasons why the verdict is undecided.
 
     If there are anomalies, a mere lack of evidence is not listed.
@@ -78,7 +69,7 @@ CALLS_SAID = {
 """How the summary names the calls whose own names are easy to confuse."""
 
 
-def summary(verdict: Verdict) -> Iterator[str]:
+def summary(verdict: anomalies.HistoryVerdict) -> Iterator[str]:
     """Yield summary lines: the outcomes of the calls, and how many records were judged."""
     for op in sorted(verdict.calls, key=lambda each: (each != "produce", each != "consume", each)):
         words = OUTCOMES if op in {"produce", "commit"} else OUTCOMES | {"ok": "answered"}
@@ -102,12 +93,12 @@ def summary(verdict: Verdict) -> Iterator[str]:
     yield "judged: " + "; ".join(parts)
 
 
-def listed(counts: Counter[Kind]) -> str:
+def format_counts(counts: Counter[Kind]) -> str:
     """Format the counts of anomalies, as in `2 lost, 1 phantom`."""
     return ", ".join(f"{count:,} {kind}" for kind, count in sorted(counts.items()))
 
 
-def content(verdict: Verdict) -> dict[str, object]:
+def content(verdict: anomalies.HistoryVerdict) -> dict[str, object]:
     """Return the content of the JSON report on a history."""
     return {
         "result": RESULTS[verdict.exit()],
@@ -137,7 +128,7 @@ def content(verdict: Verdict) -> dict[str, object]:
     }
 
 
-def anomaly_content(anomaly: Anomaly) -> dict[str, object]:
+def anomaly_content(anomaly: anomalies.Anomaly) -> dict[str, object]:
     """Return an anomaly as JSON.
 
     Its first observation is at the top level, and all its observations are in `seen`.
@@ -153,7 +144,7 @@ def anomaly_content(anomaly: Anomaly) -> dict[str, object]:
     }
 
 
-def record_content(record: Subject) -> dict[str, object]:
+def record_content(record: anomalies.AffectedRecord) -> dict[str, object]:
     """Return a record, with the attempts to produce it, as JSON."""
     return {
         "topic": brief(record.topic),

@@ -10,22 +10,15 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from malachi_model.checker.observe.histories import offsets
-from malachi_model.checker.observe.histories.anomalies import (
-    Client,
-    Outcome,
-    Sighting,
-    Spot,
-    Verdict,
-    brief,
-)
-from malachi_model.checker.observe.histories.edn import forms, name_of
-from malachi_model.checker.observe.histories.envelopes import Object, parts
-from malachi_model.checker.observe.histories.history_files import WHOLE_BYTES, HistoryError, Source
-from malachi_model.checker.observe.histories.offsets import Log, Page, Run, Sent
+from malachi_model.checker.observe.histories import anomalies, history_files, offsets
+from malachi_model.checker.observe.histories.anomalies import HistoryClient, Sighting, Spot, brief
+from malachi_model.checker.observe.histories.edn import name_of, read_forms
+from malachi_model.checker.observe.histories.envelopes import Object, split_line
+from malachi_model.checker.observe.histories.history_files import HistoryError, HistoryFile
+from malachi_model.checker.observe.histories.offsets import PolledPage, ReadRun, SentRecord
 from malachi_model.checker.support.wording import counted
 
-OUTCOMES: Mapping[str, Outcome] = {"ok": "ok", "fail": "fail", "info": "lost"}
+OUTCOMES: Mapping[str, anomalies.Outcome] = {"ok": "ok", "fail": "fail", "info": "lost"}
 TRANSACTIONS = frozenset({"send", "poll", "txn"})
 ASSIGNMENTS = frozenset({"assign", "subscribe"})
 KNOWN = TRANSACTIONS | ASSIGNMENTS | {"crash", "debug-topic-partitions"}
@@ -44,50 +37,50 @@ PUNCTUATION = re.compile(r"[\s\[\](),]*(#[\w./-]+\s*)?")
 Operation = Mapping[str, Any]
 
 
-def judge_file(source: Source, *, is_edn: bool, is_complete: bool) -> Verdict:
+def judge_file(source: HistoryFile, *, is_edn: bool, is_complete: bool) -> anomalies.HistoryVerdict:
     """Judge a history, or a log that has one operation a line. Raises HistoryError."""
     try:
-        found = in_edn(forms(source)) if is_edn else source.values()
+        found = edn_operations(read_forms(source)) if is_edn else source.values()
         return judge(source, found, is_complete=is_complete)
     except HistoryError:
-        log = Printed(source)
+        log = PrintedOperations(source)
         if not (log.has_other_text and (log.edn if is_edn else log.json)):
             raise
     if log.damaged:
         raise source.error(log.damaged, "it has only a part of an operation, or a damaged one")
-    found = in_edn(forms(source, iter(log.edn))) if is_edn else iter(log.json)
+    found = edn_operations(read_forms(source, iter(log.edn))) if is_edn else iter(log.json)
     verdict = judge(source, found, is_complete=is_complete)
     if skipped := log.lines - len({line for line, _ in (log.edn if is_edn else log.json)}):
         verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an operation")
     return verdict
 
 
-def in_edn(found: Iterable[tuple[int, Any]]) -> Iterator[tuple[int, Any]]:
+def edn_operations(found: Iterable[tuple[int, Any]]) -> Iterator[tuple[int, Any]]:
     """Yield EDN values with their lines. The keys of each operation become strings."""
     for line, form in found:
         is_map = isinstance(form, Mapping)
         yield line, {name_of(key): value for key, value in form.items()} if is_map else form
 
 
-class Printed:
+class PrintedOperations:
     """The operations in a log that has prefixes, wrappers or other lines. Raises HistoryError."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: HistoryFile) -> None:
         self.json: list[tuple[int, Object]] = []
         self.edn: list[tuple[int, bytes]] = []
         self.lines = 0
         self.damaged = 0
         """The first line that has a part of an operation, or 0."""
         self.has_other_text = False
-        for number, line in source.lines(WHOLE_BYTES):
+        for number, line in source.lines(history_files.WHOLE_BYTES):
             self.lines += 1
             if line.lstrip().startswith(b";") or line.strip() in {b"[", b"("}:
                 continue  # a comment, or the beginning of a history that is one list
             before = len(self.json) + len(self.edn)
-            for content, context in parts(line, is_operation):
+            for content, context in split_line(line, is_operation):
                 self.has_other_text |= not PUNCTUATION.fullmatch(context)
                 if isinstance(content, str):
-                    self._take(number, content, is_last=not line.endswith(b"\n"))
+                    self._add_text(number, content, is_last=not line.endswith(b"\n"))
                 else:
                     self.json.append((number, content))
             if before == len(self.json) + len(self.edn):
@@ -95,7 +88,8 @@ class Printed:
                     self.damaged = self.damaged or number
                 self.has_other_text |= self.damaged != number
 
-    def _take(self, number: int, text: str, *, is_last: bool) -> None:
+    def _add_text(self, number: int, text: str, *, is_last: bool) -> None:
+        """Keep the EDN operation in a piece of text, and note a damaged one or other text."""
         begun = BEGINNING.search(text)
         if begun and set(FIELD.findall(text, begun.start())) == {"type", "process"}:
             end = len(text) if text.rfind("{") > text.rfind("}") else text.rfind("}") + 1
@@ -108,13 +102,15 @@ class Printed:
             self.has_other_text |= not PUNCTUATION.fullmatch(text)
 
 
-def judge(source: Source, operations: Iterable[tuple[int, Any]], *, is_complete: bool) -> Verdict:
+def judge(
+    source: HistoryFile, operations: Iterable[tuple[int, Any]], *, is_complete: bool
+) -> anomalies.HistoryVerdict:
     """Judge the operations of a history. Raises HistoryError."""
-    history = History(source)
+    history = JepsenHistory(source)
     try:
         for line, operation in operations:
             try:
-                history.take(line, operation)
+                history.add_entry(line, operation)
             except (AttributeError, IndexError, KeyError, TypeError, ValueError) as error:
                 named = f"{error} is missing" if isinstance(error, KeyError) else str(error)
                 said = f"it is not an operation of the kafka workload: {brief(named)}"
@@ -127,10 +123,10 @@ def judge(source: Source, operations: Iterable[tuple[int, Any]], *, is_complete:
 
 
 @dataclass(slots=True, eq=False)
-class Position:
+class ReadProgress:
     """The progress of one process in reading one key."""
 
-    run: Run
+    run: ReadRun
     polls: list[tuple[int, Spot]]
     """The start time and the last line of each poll, while the process has this position.
 
@@ -143,26 +139,26 @@ class Position:
 
 
 @dataclass(slots=True)
-class Consumer:
+class ProcessPositions:
     """The positions of one process, until it is reassigned keys or an operation fails."""
 
-    positions: dict[str, Position] = field(default_factory=dict)
+    positions: dict[str, ReadProgress] = field(default_factory=dict)
     polls: list[tuple[int, Spot]] = field(default_factory=list)
 
 
 @dataclass(slots=True)
-class Key:
+class JepsenKey:
     """The sends and readings of one Jepsen key, which corresponds to a partition."""
 
-    sent: list[Sent] = field(default_factory=list)
-    runs: list[Run] = field(default_factory=list)
+    sent: list[SentRecord] = field(default_factory=list)
+    runs: list[ReadRun] = field(default_factory=list)
     acknowledged: int = 0
     """The time of the latest successful send."""
-    finals: dict[Client, Position] = field(default_factory=dict)
+    finals: dict[HistoryClient, ReadProgress] = field(default_factory=dict)
     """For each process, how far its latest read from the beginning of the key has come."""
 
-    def log(self, name: str, *, unlogged: bool) -> Log:
-        """Return the sends and reads of this key as a `Log`.
+    def log(self, name: str, *, unlogged: bool) -> offsets.PartitionLog:
+        """Return the sends and reads of this key as a `PartitionLog`.
 
         A read counts as complete only if it ended with `EMPTY_POLLS` empty polls after the last
         successful send.
@@ -171,27 +167,27 @@ class Key:
             is_idle = len(each.polls) - each.since >= EMPTY_POLLS
             if is_idle and (began := each.polls[each.since][0]) > self.acknowledged:
                 each.run.end, each.run.ended = each.polls[-1][1], began
-        return Log(f"key {name}", self.sent, self.runs, unlogged)
+        return offsets.PartitionLog(f"key {name}", self.sent, self.runs, unlogged)
 
 
-class History:
+class JepsenHistory:
     """Collects the entries of a Jepsen history one by one, and then judges them."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: HistoryFile) -> None:
         self._source = source
-        self._keys: defaultdict[str, Key] = defaultdict(Key)
+        self._keys: defaultdict[str, JepsenKey] = defaultdict(JepsenKey)
         self._open: dict[str, tuple[int, int, Operation]] = {}
-        self._consumers: defaultdict[str, Consumer] = defaultdict(Consumer)
+        self._consumers: defaultdict[str, ProcessPositions] = defaultdict(ProcessPositions)
         self._subscribed: set[str] = set()
         self._others: dict[str, int] = {}
         """The names of the operations that the workload does not have, with their first lines."""
         self._is_kafka = False
         self._time = 0
-        self._verdict = Verdict()
-        self._last: dict[Client, Sighting] = {}
+        self._verdict = anomalies.HistoryVerdict()
+        self._last: dict[HistoryClient, Sighting] = {}
         """The last poll of each process."""
 
-    def take(self, line: int, entry: object) -> None:
+    def add_entry(self, line: int, entry: object) -> None:
         """Process the next entry. Raises KeyError, IndexError, TypeError or ValueError."""
         if not isinstance(entry, Mapping):
             raise TypeError("it is not a map")
@@ -210,53 +206,56 @@ class History:
             raise ValueError(f"its type is {kind}, and not one of invoke, {', '.join(OUTCOMES)}")
         if who not in self._open:
             raise ValueError(f"process {who} ends an operation that it did not begin")
-        self._ended(who, line, kind, entry)
+        self._end_operation(who, line, kind, entry)
 
-    def _ended(self, who: str, line: int, kind: str, entry: Operation) -> None:
+    def _end_operation(self, who: str, line: int, kind: str, entry: Operation) -> None:
+        """Process the entry that ends a process's open operation."""
         began_line, began, asked = self._open.pop(who)
         name = name_of(asked["f"])
         if name not in KNOWN:
             self._others.setdefault(name, began_line)
-            self._leave(who)
+            self._forget_positions(who)
         elif name_of(entry.get("f", name)) != name:
             raise ValueError(f"process {who} began {name} and ends {name_of(entry['f'])}")
         elif name in TRANSACTIONS:
             self._is_kafka = True
             steps = steps_of(asked, entry)
-            self._sent(Spot(began_line), began, asked, kind, steps, Spot(line))
+            self._record_sends(Spot(began_line), began, asked, kind, steps, Spot(line))
             if kind != "ok" and name != "send":
-                self._leave(who)
+                self._forget_positions(who)
             if name == "poll" or any(name_of(each[0]) == "poll" for each in steps):
-                self._polled(who, Spot(line), began, kind, {**asked, **entry, "value": steps})
-            elif any(rebalanced(entry)):
-                self._leave(who)
+                self._record_polls(who, Spot(line), began, kind, {**asked, **entry, "value": steps})
+            elif any(rebalanced_keys(entry)):
+                self._forget_positions(who)
         elif name in ASSIGNMENTS or name == "crash":
-            self._assigned(who, name, kind, asked)
+            self._record_assignment(who, name, kind, asked)
 
-    def _assigned(self, who: str, name: str, kind: str, asked: Operation) -> None:
+    def _record_assignment(self, who: str, name: str, kind: str, asked: Operation) -> None:
         """Record an operation after which a process reads other keys, or from other offsets."""
-        self._leave(who)
+        self._forget_positions(who)
         if name == "subscribe":
             self._subscribed.add(who)
         elif name == "assign" and kind == "ok":
             self._subscribed.discard(who)
             if asked.get("seek-to-beginning?"):
-                self._begin(who, client_of(asked), map(name_of, asked["value"]))
+                self._start_reading(who, client_of(asked), map(name_of, asked["value"]))
 
-    def _begin(self, who: str, reader: Client, keys: Iterable[str]) -> None:
+    def _start_reading(self, who: str, reader: HistoryClient, keys: Iterable[str]) -> None:
         """Note that a process starts to read each of these keys from its beginning."""
         consumer = self._consumers[who]
         for key in keys:
-            position = Position(Run(reader, is_from_start=True), consumer.polls, time=self._time)
+            position = ReadProgress(
+                ReadRun(reader, is_from_start=True), consumer.polls, time=self._time
+            )
             consumer.positions[key] = position
             self._keys[key].runs.append(position.run)
             self._keys[key].finals[reader] = position
 
-    def _leave(self, who: str) -> None:
+    def _forget_positions(self, who: str) -> None:
         """Forget a process's positions, because its next poll may start at any offset."""
         self._consumers.pop(who, None)
 
-    def _sent(
+    def _record_sends(
         self,
         spot: Spot,
         began: int,
@@ -276,17 +275,17 @@ class History:
                 continue
             if name != "send":
                 raise ValueError(f"{name} is neither send nor poll")
-            offset, value = pair_of(each[2])
-            sent = Sent(client_of(asked), name_of(value), spot, OUTCOMES[kind], offset)
+            offset, value = offset_and_value(each[2])
+            sent = SentRecord(client_of(asked), name_of(value), spot, OUTCOMES[kind], offset)
             sent.began, sent.answered, sent.index = began, end, at
             key = self._keys[name_of(each[1])]
             key.sent.append(sent)
             if kind == "ok":
                 sent.ended = key.acknowledged = self._time
 
-    def _polled(self, who: str, spot: Spot, began: int, kind: str, entry: Operation) -> None:
+    def _record_polls(self, who: str, spot: Spot, began: int, kind: str, entry: Operation) -> None:
         """Record the polls of an operation. After a failure, the process's position is unknown."""
-        moved, reader = set(rebalanced(entry)), client_of(entry)
+        moved, reader = set(rebalanced_keys(entry)), client_of(entry)
         consumer = self._consumers[who]
         positions = consumer.positions
         if kind == "ok":
@@ -295,24 +294,26 @@ class History:
         for key, cells in polls(entry):
             runs = self._keys[key].runs
             if key in moved:
-                runs += (Run(reader, pages=[Page(spot, [one], self._time)]) for one in cells)
+                runs += (
+                    ReadRun(reader, pages=[PolledPage(spot, [one], self._time)]) for one in cells
+                )
             else:
                 if key not in positions:
-                    positions[key] = Position(Run(reader), consumer.polls)
+                    positions[key] = ReadProgress(ReadRun(reader), consumer.polls)
                     runs.append(positions[key].run)
-                positions[key].run.pages.append(Page(spot, cells, self._time))
+                positions[key].run.pages.append(PolledPage(spot, cells, self._time))
             if key in positions:
                 positions[key].since = len(consumer.polls)
         if moved or who in self._subscribed or kind != "ok":
-            self._leave(who)
+            self._forget_positions(who)
 
-    def verdict(self, *, is_complete: bool) -> Verdict:
+    def verdict(self, *, is_complete: bool) -> anomalies.HistoryVerdict:
         """Judge the entries collected so far. Raises HistoryError."""
         for line, began, asked in self._open.values():
             try:
                 if (name := name_of(asked["f"])) in TRANSACTIONS:
                     self._is_kafka = True
-                    self._sent(Spot(line), began, asked, "info", steps_of(asked, {}), None)
+                    self._record_sends(Spot(line), began, asked, "info", steps_of(asked, {}), None)
                 elif name not in KNOWN:
                     self._others.setdefault(name, line)
             except (LookupError, RecursionError, TypeError, ValueError):
@@ -348,15 +349,17 @@ class History:
         return verdict
 
 
-def is_finished(position: Position) -> bool:
+def is_finished(position: ReadProgress) -> bool:
     """Return whether a process has read its key, which is a partition, to the end."""
     return position.run.end is not None
 
 
-def client_of(entry: Operation) -> Client:
+def client_of(entry: Operation) -> HistoryClient:
     """Return the process of an operation, with its node if the entry names one."""
     node = entry.get("node")
-    return Client(f"process {name_of(entry['process'])}", None if node is None else name_of(node))
+    return HistoryClient(
+        f"process {name_of(entry['process'])}", None if node is None else name_of(node)
+    )
 
 
 def is_operation(found: Object) -> bool:
@@ -382,10 +385,14 @@ def steps_of(asked: Operation, entry: Operation) -> list[Any]:
 def subject_of(step: Sequence[Any]) -> str:
     """Return what a step does, without its result."""
     name = name_of(step[0])
-    return f"send {name_of(step[1])} {name_of(pair_of(step[2])[1])}" if name == "send" else name
+    return (
+        f"send {name_of(step[1])} {name_of(offset_and_value(step[2])[1])}"
+        if name == "send"
+        else name
+    )
 
 
-def rebalanced(entry: Operation) -> Iterator[str]:
+def rebalanced_keys(entry: Operation) -> Iterator[str]:
     """Yield the keys that were assigned to or revoked from a process during an operation."""
     for change in entry.get("rebalance-log") or ():
         for name, keys in change.items():
@@ -399,18 +406,21 @@ def polls(entry: Operation) -> Iterator[tuple[str, list[tuple[int, str]]]]:
         if name_of(each[0]) == "poll" and len(each) > 1 and each[1]:
             for key, pairs in each[1].items():
                 if pairs:
-                    yield name_of(key), [(whole(at), name_of(value)) for at, value in pairs]
+                    yield (
+                        name_of(key),
+                        [(require_integer(at), name_of(value)) for at, value in pairs],
+                    )
 
 
-def pair_of(term: Any) -> tuple[int | None, Any]:  # noqa: ANN401 # whatever the file holds
+def offset_and_value(term: Any) -> tuple[int | None, Any]:  # noqa: ANN401 # whatever the file holds
     """Return the offset and value of a sent record. The offset is None until it is stored."""
     if isinstance(term, Sequence) and not isinstance(term, str):
         offset, value = term
-        return None if offset is None else whole(offset), value
+        return None if offset is None else require_integer(offset), value
     return None, term
 
 
-def whole(offset: object) -> int:
+def require_integer(offset: object) -> int:
     """Return an offset unchanged. Raises TypeError if it is not an integer."""
     if type(offset) is not int:
         raise TypeError(f"the offset {offset} is not an integer")

@@ -11,19 +11,12 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from malachi_model.checker.observe.histories import offsets
-from malachi_model.checker.observe.histories.anomalies import (
-    NEVER,
-    Client,
-    Sighting,
-    Spot,
-    Verdict,
-    brief,
-)
-from malachi_model.checker.observe.histories.envelopes import Object, Writers, parts
-from malachi_model.checker.observe.histories.history_files import HistoryError, Source
-from malachi_model.checker.observe.histories.native import content, shown
-from malachi_model.checker.observe.histories.offsets import Log, Page, Run, Sent
+from malachi_model.checker.observe.histories import anomalies, offsets
+from malachi_model.checker.observe.histories.anomalies import NEVER, HistoryVerdict, Sighting, Spot
+from malachi_model.checker.observe.histories.envelopes import Object, Writers, split_line
+from malachi_model.checker.observe.histories.history_files import HistoryError, HistoryFile
+from malachi_model.checker.observe.histories.native import as_string, quote
+from malachi_model.checker.observe.histories.offsets import PartitionLog, ReadRun, SentRecord
 from malachi_model.checker.support.wording import counted
 
 Partition = tuple[str, int]
@@ -37,7 +30,7 @@ BOTH = frozenset({"startup_complete", "shutdown_complete", "tool_data"})
 NAMES = PRODUCER | CONSUMER | BOTH
 SHARED = "offsets_acknowledged"
 """The event name that shows a consumer to be in a Kafka share group, which keeps no order."""
-PRODUCING = Client("a producer")
+PRODUCING = anomalies.HistoryClient("a producer")
 EVENT = r'"name\\*"\s*:\s*\\*"(?:{})\\*"'.format("|".join([*NAMES, SHARED]))
 """The pattern of the event name in a log line, even if its JSON is escaped inside a string."""
 REMAINS = re.compile(
@@ -47,17 +40,17 @@ REMAINS = re.compile(
 OF_RECORD = frozenset({"timestamp", "name", "key", "value", "topic", "partition", "offset"})
 
 
-def judge(sources: Iterable[Source], *, is_complete: bool) -> Verdict:
+def judge(sources: Iterable[HistoryFile], *, is_complete: bool) -> HistoryVerdict:
     """Judge the logs of producers and consumers together. Raises HistoryError."""
     logs = Logs()
     for source in sources:
         read(logs, source)
-    return logs.judged(is_complete=is_complete)
+    return logs.to_verdict(is_complete=is_complete)
 
 
-def read(logs: "Logs", source: Source) -> None:
+def read(logs: "Logs", source: HistoryFile) -> None:
     """Read every event of a file into `logs`. The file may mix the logs of several containers."""
-    tools: dict[str, OneLog] = {}
+    tools: dict[str, ClientLogParser] = {}
     writers, skipped = Writers(), 0
     for number, line in source.lines():
         found = list(events_in(source, number, line))
@@ -65,7 +58,7 @@ def read(logs: "Logs", source: Source) -> None:
         for context, event in found:
             writer = writers.name(context, number, is_start=event["name"] == "startup_complete")
             if writer not in tools:
-                tools[writer] = OneLog(logs, source, writer)
+                tools[writer] = ClientLogParser(logs, source, writer)
             try:
                 tools[writer].take(number, event)
             except (AttributeError, KeyError, TypeError) as error:
@@ -85,20 +78,20 @@ def read(logs: "Logs", source: Source) -> None:
         logs.verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an event")
 
 
-def events_in(source: Source, number: int, line: bytes) -> Iterator[tuple[str, Object]]:
+def events_in(source: HistoryFile, number: int, line: bytes) -> Iterator[tuple[str, Object]]:
     """Yield each event of a line, after the context that tells who wrote it.
 
     The tools log other text between their events. Raises HistoryError for a damaged event, unless
     the file ends in the middle of it.
     """
-    for found, context in parts(line, lambda each: is_event(each) or is_record(each)):
+    for found, context in split_line(line, lambda each: is_event(each) or is_record(each)):
         if isinstance(found, str):
             if REMAINS.search(found) and (line.endswith(b"\n") or line.rstrip().endswith(b"}")):
                 raise source.error(number, "it is not JSON")
         elif is_event(found):
             yield context, found
         else:
-            said = f"it has a record, and {shown(found.get('name'))} is no event"
+            said = f"it has a record, and {quote(found.get('name'))} is no event"
             raise source.error(number, f"{said} of Kafka's verifiable tools")
 
 
@@ -113,10 +106,10 @@ def is_record(found: Object) -> bool:
     return {"topic", "value"} <= found.keys() <= OF_RECORD
 
 
-class Stop(NamedTuple):
+class ConsumerStop(NamedTuple):
     """Where a Kafka consumer stopped in one of its partitions, and what it had read there."""
 
-    run: Run
+    run: ReadRun
     spot: Spot
     time: int
     is_orderly: bool
@@ -130,17 +123,21 @@ class Stop(NamedTuple):
 class Logs:
     """The sends, reads and consumer stops that were collected from all files so far."""
 
-    sent: defaultdict[Partition, list[Sent]] = field(default_factory=lambda: defaultdict(list))
-    uncertain: defaultdict[str, list[Sent]] = field(default_factory=lambda: defaultdict(list))
+    sent: defaultdict[Partition, list[SentRecord]] = field(
+        default_factory=lambda: defaultdict(list)
+    )
+    uncertain: defaultdict[str, list[SentRecord]] = field(default_factory=lambda: defaultdict(list))
     """The sends that ended with an error.
 
     They are grouped by topic, as their partition is unknown.
     """
-    runs: defaultdict[Partition, list[Run]] = field(default_factory=lambda: defaultdict(list))
-    stops: defaultdict[Partition, list[Stop]] = field(default_factory=lambda: defaultdict(list))
+    runs: defaultdict[Partition, list[ReadRun]] = field(default_factory=lambda: defaultdict(list))
+    stops: defaultdict[Partition, list[ConsumerStop]] = field(
+        default_factory=lambda: defaultdict(list)
+    )
     acknowledged: dict[Partition, int] = field(default_factory=dict)
     """The time of the last acknowledgement in each partition that has one."""
-    verdict: Verdict = field(default_factory=Verdict)
+    verdict: HistoryVerdict = field(default_factory=HistoryVerdict)
     sessions: int = 0
     producers: set[int] = field(default_factory=set)
     """The ids of the producer sessions that sent a record. A session is one start of the tool."""
@@ -151,7 +148,7 @@ class Logs:
     open_topics: set[str | None] = field(default_factory=set)
     """The topics of those producers; None for a producer that logged no send."""
 
-    def judged(self, *, is_complete: bool) -> Verdict:
+    def to_verdict(self, *, is_complete: bool) -> HistoryVerdict:
         """Judge the partitions. Raises HistoryError."""
         if not self.producers:
             raise HistoryError(
@@ -168,7 +165,7 @@ class Logs:
         unclear: list[str] = []
         for partition in sorted(self.sent.keys() | self.runs.keys()):
             name = f"{partition[0]}-{partition[1]}"
-            log = Log(name, self.sent[partition], self.runs[partition], topic=partition[0])
+            log = PartitionLog(name, self.sent[partition], self.runs[partition], topic=partition[0])
             log.unlogged = not self.open_topics.isdisjoint((partition[0], None))
             log.counted_alike = len(self.producers) > 1
             logs.append(log)
@@ -181,7 +178,7 @@ class Logs:
                 f"{min(unclear)}{more}: if it had a group of its own, judge it without the other "
                 "consumers; if not, leave out --complete"
             )
-        logs += (Log(topic, left) for topic, left in self.uncertain.items())
+        logs += (PartitionLog(topic, left) for topic, left in self.uncertain.items())
         offsets.judge(logs, verdict, self.consumers if is_complete else [])
         if is_complete:
             verdict.final_readings = verdict.finished_readings = 1
@@ -234,10 +231,10 @@ class Logs:
             self.uncertain[topic] = left
 
 
-def judge_stops(log: Log, stops: list[Stop], acknowledged: int) -> list[str]:
+def judge_stops(log: PartitionLog, stops: list[ConsumerStop], acknowledged: int) -> list[str]:
     """Decide for each stopped consumer whether it should have read a partition to its end.
 
-    If so, its `Run` is marked as ended. Returns a sentence for each stop that stays undecided. Each
+    If so, its read is marked as ended. Returns a sentence for each stop that stays undecided. Each
     stop is compared with all reads of the partition, so the order of the files does not matter.
     `acknowledged` is the time of the partition's last acknowledgement.
     """
@@ -259,20 +256,20 @@ def judge_stops(log: Log, stops: list[Stop], acknowledged: int) -> list[str]:
         else:
             got = f"stops after offset {run.last}" if run.pages else "gets no record"
             unclear.append(
-                f"{run.reader} {got} of {brief(log.name)}, and another consumer got more"
+                f"{run.reader} {got} of {anomalies.brief(log.name)}, and another consumer got more"
             )
     return unclear
 
 
-class OneLog:
+class ClientLogParser:
     """Parses the log of one Kafka producer or consumer, which may have been restarted."""
 
-    def __init__(self, logs: Logs, source: Source, container: str) -> None:
+    def __init__(self, logs: Logs, source: HistoryFile, container: str) -> None:
         self._logs, self._source = logs, source
         file = source.label or source.name
-        self._client = Client(f"{container} in {file}" if container else file)
-        self._runs: dict[Partition, Run] = {}
-        self._revoked: dict[Partition, Run] = {}
+        self._client = anomalies.HistoryClient(f"{container} in {file}" if container else file)
+        self._runs: dict[Partition, ReadRun] = {}
+        self._revoked: dict[Partition, ReadRun] = {}
         """The consumer's reads of the partitions that were revoked since the last assignment.
 
         They are kept because a consumer also revokes its partitions when it shuts down.
@@ -293,9 +290,10 @@ class OneLog:
         """Whether a producer has sent something, and has not ended yet."""
         self._is_ended = False
         self._session = self._line = self._time = 0
-        self._begin()
+        self._start_session()
 
-    def _begin(self) -> None:
+    def _start_session(self) -> None:
+        """Give the tool's next session a new number."""
         self._session = self._logs.sessions = self._logs.sessions + 1
 
     def take(self, line: int, found: dict[str, Any]) -> None:
@@ -309,20 +307,20 @@ class OneLog:
             said = "it is the log of a share group, whose consumers are promised no order"
             raise self._source.error(line, said)
         if name in PRODUCER:
-            self._sent(line, found)
+            self._record_send(line, found)
         elif name == "record_data":
-            self._delivered(line, found)
+            self._record_delivery(line, found)
         elif name == "records_consumed":
-            self._summed(line, found)
+            self._check_summary(line, found)
         elif name == "tool_data":
-            self._totalled(line, found)
+            self._check_totals(line, found)
         elif name in {"partitions_assigned", "partitions_revoked"}:
             moved = [partition_of(each) for each in found["partitions"]]
-            self._rebalanced(moved, is_assigned=name == "partitions_assigned")
+            self._on_rebalance(moved, is_assigned=name == "partitions_assigned")
         elif name == "offsets_committed":
             self._is_commit_refused = found.get("success") is False
         elif name in {"startup_complete", "shutdown_complete"}:
-            self._turn(line, is_end=name == "shutdown_complete")
+            self._on_start_or_stop(line, is_end=name == "shutdown_complete")
 
     def end(self) -> None:
         """Process the end of the log file. Raises HistoryError."""
@@ -337,60 +335,61 @@ class OneLog:
         if self._is_consumer:
             logs.consumers.append(Sighting(Spot(self._line, source.label), self._client, ""))
         if self.is_sending:
-            self._left_open()
-        self._stop(is_orderly=False)
+            self._note_unlogged()
+        self._record_stops(is_orderly=False)
 
-    def _left_open(self) -> None:
+    def _note_unlogged(self) -> None:
         """Note that the producer may have sent records that it did not log."""
         self._logs.open_producers.add(self._source.name)
         self._logs.open_topics |= self._topics or {None}
 
-    def _rebalanced(self, moved: list[Partition], *, is_assigned: bool) -> None:
+    def _on_rebalance(self, moved: list[Partition], *, is_assigned: bool) -> None:
         """End the consumer's current read of each partition that a rebalance assigns or revokes."""
         self._revoked |= {each: self._runs.pop(each) for each in moved if each in self._runs}
         if is_assigned:
             self._revoked.clear()
             if not self._is_assigned:  # a partition that comes later may have been read by then
-                self._runs |= {each: Run(self._client) for each in moved}
+                self._runs |= {each: ReadRun(self._client) for each in moved}
             self._is_assigned = True
 
-    def _stop(self, *, is_orderly: bool) -> None:
+    def _record_stops(self, *, is_orderly: bool) -> None:
         """Note where the consumer is in each of its partitions when its session ends."""
         spot = Spot(self._line, self._source.label)
         is_orderly = is_orderly and not self._is_commit_refused
         for partition, run in (self._revoked | self._runs).items():
-            self._logs.stops[partition].append(Stop(run, spot, self._time, is_orderly))
+            self._logs.stops[partition].append(ConsumerStop(run, spot, self._time, is_orderly))
         self._runs, self._revoked = {}, {}
         self._is_assigned = self._is_commit_refused = False
 
-    def _turn(self, line: int, *, is_end: bool) -> None:
-        """Handle an event in which the Kafka tool starts or shuts down.
-
-        A tool that is killed logs no shutdown.
-        """
+    def _on_start_or_stop(self, line: int, *, is_end: bool) -> None:
+        """Handle the start or the shutdown of the Kafka tool. A killed tool logs no shutdown."""
         if is_end and self._is_ended:
             said = "a second tool ends where one had begun: give the log of each by itself"
             raise self._source.error(line, said)
         if not is_end:
             if self.is_sending:
-                self._left_open()
+                self._note_unlogged()
             self._sends.clear()
             self._topics.clear()
         self._is_ended, self.is_sending = is_end, False
-        self._begin()
-        self._stop(is_orderly=is_end)
+        self._start_session()
+        self._record_stops(is_orderly=is_end)
         self._unsummed.clear()
 
-    def _sent(self, line: int, found: dict[str, Any]) -> None:
+    def _record_send(self, line: int, found: dict[str, Any]) -> None:
         """Record a finished send. After an error, the record may still have been stored."""
         logs, spot = self._logs, Spot(line, self._source.label)
         self.is_sending = True
         self._sends[found["name"]] += 1
         self._topics.add(topic_of(found))
         logs.producers.add(self._session)
-        sent = Sent(PRODUCING, content(found["value"]), spot, clock=self._session, answered=spot)
+        sent = SentRecord(
+            PRODUCING, as_string(found["value"]), spot, clock=self._session, answered=spot
+        )
         is_error = found["name"] == "producer_send_error"
-        if is_error or whole(found, "offset") < 0:  # with acks=0 nobody said that it is stored
+        if (
+            is_error or integer_field(found, "offset") < 0
+        ):  # with acks=0 nobody said that it is stored
             logs.uncertain[topic_of(found)].append(sent)
         else:
             sent.outcome, sent.offset, sent.began, sent.ended = "ok", found["offset"], line, line
@@ -399,7 +398,7 @@ class OneLog:
             logs.acknowledged[partition] = max(self._time, logs.acknowledged.get(partition, 0))
         logs.verdict.calls["produce"][sent.outcome] += 1
 
-    def _totalled(self, line: int, found: dict[str, Any]) -> None:
+    def _check_totals(self, line: int, found: dict[str, Any]) -> None:
         """Check a producer's totals against its logged sends, to detect missing lines."""
         acknowledged, successes = found.get("acked"), self._sends["producer_send_success"]
         self._logs.producers.update(() if self._sends else [self._session])
@@ -407,28 +406,32 @@ class OneLog:
             said = f"it counts {acknowledged} acknowledged, and the lines before it show"
             raise self._source.error(line, f"{said} {successes}: lines are missing")
         if type(found.get("sent")) is int and found["sent"] > self._sends.total():
-            self._left_open()
+            self._note_unlogged()
 
-    def _delivered(self, line: int, found: dict[str, Any]) -> None:
+    def _record_delivery(self, line: int, found: dict[str, Any]) -> None:
         """Add a record that the consumer received to its current read of that partition."""
         self._is_verbose = True
-        partition, offset = partition_of(found), whole(found, "offset")
+        partition, offset = partition_of(found), integer_field(found, "offset")
         run = self._runs.get(partition)
         if run is None or not run.pages:
-            run = self._runs[partition] = Run(self._client, began=self._time)
+            run = self._runs[partition] = ReadRun(self._client, began=self._time)
             self._logs.runs[partition].append(run)
-        run.pages.append(Page(Spot(line, self._source.label), [(offset, content(found["value"]))]))
+        run.pages.append(
+            offsets.PolledPage(
+                Spot(line, self._source.label), [(offset, as_string(found["value"]))]
+            )
+        )
         self._unsummed[partition] += 1
 
-    def _summed(self, line: int, found: dict[str, Any]) -> None:
+    def _check_summary(self, line: int, found: dict[str, Any]) -> None:
         """Check a `records_consumed` summary against the logged records, to find lost lines."""
-        count = whole(found, "count")
+        count = integer_field(found, "count")
         self._counted += count
         self._logs.verdict.calls["consume"]["ok"] += 1
         counts = []
         for each in found.get("partitions", ()):
             topic, number = partition = partition_of(each)
-            of = f" of {brief(topic)}-{number}"
+            of = f" of {anomalies.brief(topic)}-{number}"
             counts.append((of, each.get("count"), self._unsummed[partition]))
         for of, due, got in counts or [("", count, self._unsummed.total())]:
             if type(due) is int and due != got and self._hole is None:
@@ -441,18 +444,18 @@ def topic_of(found: dict[str, Any]) -> str:
     """Return the topic of an event. Raises TypeError if it is not a string."""
     topic = found["topic"]
     if not isinstance(topic, str):
-        raise TypeError(f"topic is {shown(topic)}, and not a string")
+        raise TypeError(f"topic is {quote(topic)}, and not a string")
     return topic
 
 
 def partition_of(found: dict[str, Any]) -> Partition:
     """Return the topic and the partition number of an event."""
-    return topic_of(found), whole(found, "partition")
+    return topic_of(found), integer_field(found, "partition")
 
 
-def whole(found: dict[str, Any], name: str) -> int:
+def integer_field(found: dict[str, Any], name: str) -> int:
     """Return an integer field of an event. Raises TypeError if it has another type."""
     value = found[name]
     if type(value) is not int:
-        raise TypeError(f"{name} is {shown(value)}, and not an integer")
+        raise TypeError(f"{name} is {quote(value)}, and not an integer")
     return value

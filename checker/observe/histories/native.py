@@ -7,8 +7,8 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, ClassVar, Literal, cast, get_args
 
-from malachi_model.checker.observe.histories.anomalies import Client, Outcome
-from malachi_model.checker.observe.histories.history_files import Cutoff, HistoryError, Source
+from malachi_model.checker.observe.histories.anomalies import HistoryClient, Outcome
+from malachi_model.checker.observe.histories.history_files import Cutoff, HistoryError, HistoryFile
 
 FORMAT = "malachi-history/1"
 START = "start"
@@ -32,10 +32,7 @@ SETTINGS = {
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """The guarantees that the tested system claims, as the history's header declares them.
-
-    This is the first event of a history.
-    """
+    """The first event of a history: the guarantees that its header claims for the tested system."""
 
     delivery: Delivery = "exactly-once"
     """Whether a reader may receive the same record more than once."""
@@ -58,7 +55,7 @@ class Produce:
 
     op: ClassVar[str] = "produce"
     id: int
-    client: Client
+    client: HistoryClient
     topic: str
     records: tuple[tuple[str | None, str], ...]
     """The key and the value of each record."""
@@ -70,7 +67,7 @@ class Consume:
 
     op: ClassVar[str] = "consume"
     id: int
-    client: Client
+    client: HistoryClient
     topic: str
     stream: str
     origin: str | None
@@ -80,12 +77,12 @@ class Consume:
 
 
 @dataclass(frozen=True, slots=True)
-class Commit:
+class CommitCall:
     """The start of a call in which a consumer group commits its position in a stream."""
 
     op: ClassVar[str] = "commit"
     id: int
-    client: Client
+    client: HistoryClient
     group: str
     topic: str
     stream: str
@@ -98,17 +95,17 @@ class Committed:
 
     op: ClassVar[str] = "committed"
     id: int
-    client: Client
+    client: HistoryClient
     group: str
     topic: str
     stream: str
 
 
-Invoked = Produce | Consume | Commit | Committed
+Invoked = Produce | Consume | CommitCall | Committed
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class CallOutcome:
     """The end of a call: it succeeded, certainly failed, or has an unknown outcome."""
 
     outcome: Outcome
@@ -120,13 +117,13 @@ class Ended:
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class FaultNote:
     """A line of a history that belongs to no call, such as a note that a node was killed."""
 
     fields: Mapping[str, Any]
 
 
-Event = Promise | Invoked | Ended | Fault
+Event = Promise | Invoked | CallOutcome | FaultNote
 """An event of a history.
 
 The start and the end of a call are two events with the same unique `id`, which has no other
@@ -134,9 +131,9 @@ meaning.
 """
 
 
-def events(file: Path | Source) -> Iterator[tuple[int, Event]]:
+def events(file: Path | HistoryFile) -> Iterator[tuple[int, Event]]:
     """Yield the events of a file with the numbers of their lines. Raises HistoryError."""
-    source = Source(file, str(file)) if isinstance(file, Path) else file
+    source = HistoryFile(file, str(file)) if isinstance(file, Path) else file
     return read(source.values(), source.name)
 
 
@@ -147,24 +144,24 @@ def read(
     calls, count, faults = Calls(), -1, 0
     for number, found in lines:
         try:
-            event = promise(found) if count < 0 else event_of(found, calls)
+            event = parse_promise(found) if count < 0 else parse_event(found, calls)
         except HistoryError as error:
             raise HistoryError(f"{name}, line {number}: {error}") from None
         if isinstance(event, int):
             if event not in {count, count - faults}:
-                said = f"its footer counts {shown(event)} events, and there are {count}"
+                said = f"its footer counts {quote(event)} events, and there are {count}"
                 raise Cutoff(f"{name} was cut off: {said}")
             if next(lines, None) is not None:
                 raise HistoryError(f"{name}, line {number}: something follows the footer")
             return
         count += 1
-        faults += isinstance(event, Fault)
+        faults += isinstance(event, FaultNote)
         yield number, event
     said = "it is empty" if count < 0 else f"it has no footer after {count} events"
     raise Cutoff(f"{name} was cut off: {said}")
 
 
-def promise(header: object) -> Promise:
+def parse_promise(header: object) -> Promise:
     """Parse the guarantees that the header of a history declares."""
     if not isinstance(header, dict) or header.get("format") != FORMAT:
         raise HistoryError(f"it is not a header of {FORMAT}")
@@ -172,7 +169,7 @@ def promise(header: object) -> Promise:
     for name, value in given.items():
         known = get_args(SETTINGS[name])
         if value not in known:
-            raise HistoryError(f"{name} is {shown(value)}, and not one of {', '.join(known)}")
+            raise HistoryError(f"{name} is {quote(value)}, and not one of {', '.join(known)}")
     return Promise(**given)
 
 
@@ -186,29 +183,29 @@ class Calls:
     def __init__(self) -> None:
         self._open: dict[int, list[tuple[int, object, object]]] = {}
         self._count = 0
-        self._clients: dict[Client, Client] = {}
+        self._clients: dict[HistoryClient, HistoryClient] = {}
 
-    def client(self, name: str, node: str | None) -> Client:
-        """Return the shared `Client` object for a client name and a node."""
-        client = Client(name, node)
+    def client(self, name: str, node: str | None) -> HistoryClient:
+        """Return the shared `HistoryClient` object for a client name and a node."""
+        client = HistoryClient(name, node)
         return self._clients.setdefault(client, client)
 
     def begin(self, found: dict[str, Any]) -> int:
         """Register the start of a call, and return a unique id for it."""
-        number = number_of(found["invoke"], "invoke")
+        number = parse_count(found["invoke"], "invoke")
         client, process = found.get("client"), found.get("process")
         same = self._open.get(number)
         if same is None:
             same = self._open[number] = []
         elif any(each[1:] == (client, process) for each in same):
-            raise HistoryError(f"invoke {number} of {shown(client)} is there, and has not ended")
+            raise HistoryError(f"invoke {number} of {quote(client)} is there, and has not ended")
         self._count += 1
         same.append((self._count, client, process))
         return self._count
 
     def end(self, outcome: str, found: dict[str, Any]) -> int:
         """Find the open call that a line ends, close it, and return its id."""
-        number = number_of(found[outcome], outcome)
+        number = parse_count(found[outcome], outcome)
         same = self._open.get(number, [])
         if len(same) == 1 and "client" not in found and "process" not in found:
             return self._open.pop(number)[0][0]
@@ -220,7 +217,7 @@ class Calls:
         if not own:
             raise HistoryError(f"{outcome} {number} ends a call that is not open")
         if len(own) > 1:
-            clients = " or ".join(shown(each[1]) for each in own)
+            clients = " or ".join(quote(each[1]) for each in own)
             said = f"{outcome} {number} may end a call of {clients}"
             raise HistoryError(f"{said}: say `client` (or `process`) in it")
         if len(same) > 1:
@@ -230,25 +227,29 @@ class Calls:
         return own[0][0]
 
 
-def event_of(found: object, calls: Calls) -> Event | int:
+def parse_event(found: object, calls: Calls) -> Event | int:
     """Parse a line into an event, or into the count of a footer. Unknown fields are ignored."""
     if not isinstance(found, dict):
         raise HistoryError("it is not an object")
     if "footer" in found:
-        return footer(found)
+        return parse_footer(found)
     kinds = KINDS & found.keys()
     if not kinds and is_fault(found):
-        return Fault(found)
+        return FaultNote(found)
     if len(kinds) != 1:
         both = " and ".join(each for each in found if each in KINDS)
         said = f"has both {both}" if both else f"has none of invoke, {', '.join(OUTCOMES)}, footer"
-        named = f": it has {', '.join(map(shown, list(found)[:9]))}" if found and not kinds else ""
+        named = f": it has {', '.join(map(quote, list(found)[:9]))}" if found and not kinds else ""
         raise HistoryError(f"it {said}{named}")
     (kind,) = kinds
-    return invoked(found, calls) if kind == "invoke" else ended(cast("Outcome", kind), found, calls)
+    return (
+        parse_invoke(found, calls)
+        if kind == "invoke"
+        else parse_outcome(cast("Outcome", kind), found, calls)
+    )
 
 
-def footer(found: dict[str, Any]) -> int:
+def parse_footer(found: dict[str, Any]) -> int:
     """Return the number of events that a history's footer declares."""
     match found:
         case {"footer": {"events": int(count), **more}, **others} if not more and not others:
@@ -270,19 +271,19 @@ def is_fault(found: dict[str, Any]) -> bool:
     return not any(get_close_matches(name, KINDS, cutoff=0.65) for name in numbered)
 
 
-def invoked(found: dict[str, Any], calls: Calls) -> Invoked:
+def parse_invoke(found: dict[str, Any], calls: Calls) -> Invoked:
     """Parse an `invoke` line into the event that begins a call."""
     if "op" not in found:
-        raise HistoryError(missing("op", found))
+        raise HistoryError(missing_field_message("op", found))
     op = found["op"]
     if not isinstance(op, str) or op not in INVOKED:
-        raise HistoryError(f"op is {shown(op)}, and not one of {', '.join(INVOKED)}")
+        raise HistoryError(f"op is {quote(op)}, and not one of {', '.join(INVOKED)}")
     make, needed, optional = INVOKED[op]
     try:
-        name = text(found["client"], "client")
+        name = parse_name(found["client"], "client")
         given = [READERS[each](found[each], each) for each in needed]
     except KeyError as error:
-        raise HistoryError(missing(error.args[0], found)) from None
+        raise HistoryError(missing_field_message(error.args[0], found)) from None
     given += (
         default if found.get(each) is None else READERS[each](found[each], each)
         for each, default in optional.items()
@@ -290,82 +291,84 @@ def invoked(found: dict[str, Any], calls: Calls) -> Invoked:
     node = found.get("frontend")
     if node is None and isinstance(found.get("node"), str | int):
         node = found["node"]
-    client = calls.client(name, None if node is None else text(node, "frontend"))
+    client = calls.client(name, None if node is None else parse_name(node, "frontend"))
     return make(calls.begin(found), client, *given)
 
 
-def missing(name: str, found: dict[str, Any]) -> str:
+def missing_field_message(name: str, found: dict[str, Any]) -> str:
     """Return the error message for a missing field. It names any field that may be a typo of it."""
     strange = next((each for each in found if each not in FIELDS), None)
-    return f"{name} is missing" + ("" if strange is None else f", and {shown(strange)} is unknown")
+    return f"{name} is missing" + ("" if strange is None else f", and {quote(strange)} is unknown")
 
 
-def ended(outcome: Outcome, found: dict[str, Any], calls: Calls) -> Ended:
+def parse_outcome(outcome: Outcome, found: dict[str, Any], calls: Calls) -> CallOutcome:
     """Parse an `ok`, `fail` or `lost` line into the event that ends a call."""
     number = calls.end(outcome, found)
     if outcome != "ok" or len(found) == 1:
-        return Ended(outcome, number)
-    got = () if found.get("records") is None else records(found["records"], "records")
+        return CallOutcome(outcome, number)
+    got = () if found.get("records") is None else parse_records(found["records"], "records")
     to = found.get("cursor")
     skipped = 0 if found.get("skipped") is None else found["skipped"]
     if skipped == UNKNOWN:
         skipped = float("inf")
     elif type(skipped) is not int or not 0 <= skipped < 1 << 64:
-        raise HistoryError(f"skipped is {shown(skipped)}, and neither a count nor {UNKNOWN!r}")
-    return Ended(outcome, number, got, None if to is None else cursor(to, "cursor"), skipped)
+        raise HistoryError(f"skipped is {quote(skipped)}, and neither a count nor {UNKNOWN!r}")
+    return CallOutcome(
+        outcome, number, got, None if to is None else parse_cursor(to, "cursor"), skipped
+    )
 
 
-def records(value: object, name: str) -> tuple[tuple[str | None, str], ...]:
+def parse_records(value: object, name: str) -> tuple[tuple[str | None, str], ...]:
     """Parse a list of records into pairs of key and value."""
     if not isinstance(value, list):
-        raise HistoryError(f"{name} is {shown(value)}, and not a list")
+        raise HistoryError(f"{name} is {quote(value)}, and not a list")
     made = []
     for each in value:
         if not isinstance(each, dict) or "value" not in each:
-            raise HistoryError(f"a record is {shown(each)}, and has no value")
+            raise HistoryError(f"a record is {quote(each)}, and has no value")
         key = each.get("key")
-        made.append((None if key is None else content(key), content(each["value"])))
+        made.append((None if key is None else as_string(key), as_string(each["value"])))
     return tuple(made)
 
 
-def content(value: object) -> str:
+def as_string(value: object) -> str:
     """Return a key or a value as a string, using its JSON if it is not a string."""
     return value if isinstance(value, str) else json.dumps(value, sort_keys=True)
 
 
-def number_of(value: object, name: str) -> int:
+def parse_count(value: object, name: str) -> int:
     """Return the value as a non-negative integer, or raise HistoryError."""
     if type(value) is not int or value < 0:
-        raise HistoryError(f"{name} is {shown(value)}, and not an integer of 0 or more")
+        raise HistoryError(f"{name} is {quote(value)}, and not an integer of 0 or more")
     return value
 
 
-def flag(value: object, name: str) -> bool:
+def parse_flag(value: object, name: str) -> bool:
     """Return the value as a boolean, or raise HistoryError."""
     if not isinstance(value, bool):
-        raise HistoryError(f"{name} is {shown(value)}, and neither true nor false")
+        raise HistoryError(f"{name} is {quote(value)}, and neither true nor false")
     return value
 
 
-def text(value: object, name: str) -> str:
+def parse_name(value: object, name: str) -> str:
     """Convert a name, which may be a string or an integer, to a string. Raises HistoryError."""
     if not isinstance(value, str) and type(value) is not int:
-        raise HistoryError(f"{name} is {shown(value)}, and neither a string nor an integer")
+        raise HistoryError(f"{name} is {quote(value)}, and neither a string nor an integer")
     return str(value)
 
 
-def cursor(value: object, name: str) -> str:
+def parse_cursor(value: object, name: str) -> str:
     """Return a cursor as an opaque string, or `START` if it denotes the beginning."""
     if isinstance(value, str):
         return START if value == "0" else value
     numbers = value if isinstance(value, list) else [value]
     if any(type(each) is not int for each in numbers):
         said = "a cursor is a string, an integer or a list of integers"
-        raise HistoryError(f"{name} is {shown(value)}: {said}")
+        raise HistoryError(f"{name} is {quote(value)}: {said}")
     return str(value) if any(numbers) or not numbers else START
 
 
-def shown(value: object) -> str:
+def quote(value: object) -> str:
     """Format a value as JSON for an error message, truncated if it is long."""
     said = json.dumps(value, ensure_ascii=False)
     return said if len(said) <= WIDTH else said[: WIDTH - 3] + "..."
@@ -375,14 +378,14 @@ POSITION = ("group", "topic", "stream")
 INVOKED: Mapping[str, tuple[Callable[..., Invoked], tuple[str, ...], Mapping[str, object]]] = {
     "produce": (Produce, ("topic", "records"), {}),
     "consume": (Consume, ("topic", "stream"), {"from": None, "final": False}),
-    "commit": (Commit, (*POSITION, "cursor"), {}),
+    "commit": (CommitCall, (*POSITION, "cursor"), {}),
     "committed": (Committed, POSITION, {}),
 }
 """For each operation: its event class, its required fields, and its optional fields' defaults."""
 READERS: Mapping[str, Callable[[object, str], Any]] = {
-    **dict.fromkeys(("topic", "group", "stream"), text),
-    **dict.fromkeys(("from", "cursor"), cursor),
-    "records": records,
-    "final": flag,
+    **dict.fromkeys(("topic", "group", "stream"), parse_name),
+    **dict.fromkeys(("from", "cursor"), parse_cursor),
+    "records": parse_records,
+    "final": parse_flag,
 }
 FIELDS = {"invoke", "op", "client", "frontend", "node", *READERS}

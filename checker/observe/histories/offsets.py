@@ -12,17 +12,17 @@ from itertools import groupby
 
 from malachi_model.checker.observe.histories.anomalies import (
     NEVER,
+    AffectedRecord,
     Anomalies,
-    Client,
     Effort,
+    HistoryClient,
+    HistoryVerdict,
     Kind,
     Outcome,
     Send,
     Sighting,
     Spot,
-    Subject,
     TooMuchWorkError,
-    Verdict,
     brief,
 )
 from malachi_model.checker.support.wording import counted
@@ -32,10 +32,10 @@ Cell = tuple[int, str]
 
 
 @dataclass(slots=True, eq=False)
-class Sent:
+class SentRecord:
     """An attempt to append one record."""
 
-    client: Client
+    client: HistoryClient
     value: str
     spot: Spot
     outcome: Outcome = "lost"
@@ -53,7 +53,7 @@ class Sent:
 
 
 @dataclass(slots=True)
-class Page:
+class PolledPage:
     """The records that one poll returned from one partition."""
 
     spot: Spot
@@ -63,13 +63,13 @@ class Page:
 
 
 @dataclass(slots=True, eq=False)
-class Run:
+class ReadRun:
     """A continuous read: one reader's polls of one partition, with no jump in its position."""
 
-    reader: Client
+    reader: HistoryClient
     is_from_start: bool = False
     """Whether this read certainly starts at the beginning of the partition."""
-    pages: list[Page] = field(default_factory=list)
+    pages: list[PolledPage] = field(default_factory=list)
     end: Spot | None = None
     """The line at which this read reached the partition's end after the last send, or None."""
     ended: float = NEVER
@@ -94,12 +94,12 @@ class Run:
 
 
 @dataclass(slots=True)
-class Log:
+class PartitionLog:
     """All sends to one partition, and all reads of it."""
 
     name: str
-    sent: list[Sent] = field(default_factory=list)
-    runs: list[Run] = field(default_factory=list)
+    sent: list[SentRecord] = field(default_factory=list)
+    runs: list[ReadRun] = field(default_factory=list)
     """The continuous reads of the partition. The reads of each reader are in time order."""
     unlogged: bool = False
     """Whether a producer may have sent records that are missing from its log."""
@@ -110,12 +110,12 @@ class Log:
 
 
 @dataclass(slots=True, eq=False)
-class Record:
+class PartitionRecord:
     """A record that was acknowledged or delivered."""
 
     offset: int | None
     value: str
-    sent: Sent | None
+    sent: SentRecord | None
     seen: Sighting | None = None
     """The record's first delivery."""
     due: float = NEVER
@@ -134,7 +134,9 @@ class Record:
     """Whether `sent` is the only send that can have stored the record."""
 
 
-def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> Verdict:
+def judge(
+    logs: Iterable[PartitionLog], verdict: HistoryVerdict, everybody: list[Sighting]
+) -> HistoryVerdict:
     """Judge the sends and reads of each partition, and write the result into the verdict.
 
     If the readers are known to have read everything between them, `everybody` holds the last line
@@ -146,9 +148,9 @@ def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> V
         len(page.cells) for log in logs for run in log.runs for page in run.pages
     )
     effort = Effort(verdict.events + verdict.produced + verdict.delivered)
-    earlier: list[tuple[Log, int]] = []
+    earlier: list[tuple[PartitionLog, int]] = []
     for log in logs:
-        partition = Partition(log, found, effort)
+        partition = PartitionJudge(log, found, effort)
         try:
             partition.judge(everybody)
         except TooMuchWorkError as error:
@@ -161,7 +163,7 @@ def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> V
     return verdict
 
 
-def count_earlier(earlier: list[tuple[Log, int]], verdict: Verdict) -> None:
+def count_earlier(earlier: list[tuple[PartitionLog, int]], verdict: HistoryVerdict) -> None:
     """Count the records that no send explains, and that no acknowledged record precedes.
 
     They are left out if their topic is known to be used: one of its partitions has such records
@@ -178,55 +180,56 @@ def count_earlier(earlier: list[tuple[Log, int]], verdict: Verdict) -> None:
             )
 
 
-class Partition:
+class PartitionJudge:
     """Checks the sends and the reads of one partition for anomalies."""
 
-    def __init__(self, log: Log, found: Anomalies, effort: Effort) -> None:
+    def __init__(self, log: PartitionLog, found: Anomalies, effort: Effort) -> None:
         self._log, self._found, self._effort = log, found, effort
-        self._cells: dict[Cell, Record] = {}
-        self._records: list[Record] = []
+        self._cells: dict[Cell, PartitionRecord] = {}
+        self._records: list[PartitionRecord] = []
         """The records that match a logged send.
 
         If two were acknowledged at the same offset, both are listed, and one of them is lost.
         """
-        self._unplaced: defaultdict[str, list[Sent]] = defaultdict(list)
+        self._unplaced: defaultdict[str, list[SentRecord]] = defaultdict(list)
         """For each value, its sends whose offset is unknown.
 
         The send that most likely stored the value comes last.
         """
         for each in sorted(log.sent, key=lambda each: ("fail", "lost", "ok").index(each.outcome)):
             if each.outcome == "ok" and each.offset is not None:
-                self._records.append(Record(each.offset, each.value, each, due=0))
+                self._records.append(PartitionRecord(each.offset, each.value, each, due=0))
                 self._cells.setdefault((each.offset, each.value), self._records[-1])
             else:
                 self._unplaced[each.value].append(each)
         self.earlier: list[Cell] = []
         """The records that may be from an earlier test."""
-        self._strangers: list[Record] = []
-        self._disputed: set[Record] = set()
-        self._identify()
+        self._strangers: list[PartitionRecord] = []
+        self._disputed: set[PartitionRecord] = set()
+        self._match_sends()
         self._ordered = sorted(
             (each for each in self._records if each.offset is not None), key=offset_of
         )
 
-    def _deliveries(self) -> Iterator[tuple[Run, Page, Cell]]:
+    def _deliveries(self) -> Iterator[tuple[ReadRun, PolledPage, Cell]]:
+        """Yield each delivered record with its read and its page."""
         for run in self._log.runs:
             for page in run.pages:
                 for cell in page.cells:
                     yield run, page, cell
 
-    def _identify(self) -> None:
+    def _match_sends(self) -> None:
         """Match each delivered (offset, value) pair to the send that stored it."""
         first = min((at for at, _ in self._cells), default=NEVER)
         others = sorted({cell for _, _, cell in self._deliveries()} - self._cells.keys())
         below = [cell for cell in others if cell[0] < first]
-        if self._log.topic is not None and not self._explains(below):
+        if self._log.topic is not None and not self._can_explain(below):
             self.earlier, others = below, others[len(below) :]
-            self._cells |= {cell: Record(*cell, None) for cell in below}
+            self._cells |= {cell: PartitionRecord(*cell, None) for cell in below}
         for record in self._records:
             assert record.sent
             record.began, record.stored = record.sent.began, record.sent.ended
-        self._place(others)
+        self._match_unplaced(others)
         for run, page, cell in self._deliveries():
             record = self._cells[cell]
             if record.seen is None or 0 < page.time < record.delivered:
@@ -234,7 +237,7 @@ class Partition:
             if run.end is None or not run.is_from_start:
                 record.due = min(record.due, page.time)
 
-    def _place(self, cells: list[Cell]) -> None:
+    def _match_unplaced(self, cells: list[Cell]) -> None:
         """Match records, in the order of their offsets, to the sends whose offset is unknown."""
         begins = {
             value: sorted((each.began for each in attempts if each.outcome != "fail"), reverse=True)
@@ -244,7 +247,7 @@ class Partition:
         for offset, value in cells:
             attempts = self._unplaced.get(value)
             sent = attempts.pop() if attempts else None
-            record = self._cells[offset, value] = Record(offset, value, sent)
+            record = self._cells[offset, value] = PartitionRecord(offset, value, sent)
             if sent is None or sent.outcome == "fail":
                 self._strangers.append(record)
                 continue
@@ -254,10 +257,12 @@ class Partition:
             record.due = 0 if sent.outcome == "ok" else NEVER
         for attempts in self._unplaced.values():
             self._records += (
-                Record(None, each.value, each, due=0) for each in attempts if each.outcome == "ok"
+                PartitionRecord(None, each.value, each, due=0)
+                for each in attempts
+                if each.outcome == "ok"
             )
 
-    def _explains(self, cells: list[Cell]) -> bool:
+    def _can_explain(self, cells: list[Cell]) -> bool:
         """Return whether all these records can come from sends whose offset is unknown."""
         needed: defaultdict[str, int] = defaultdict(int)
         for _, value in cells:
@@ -274,14 +279,14 @@ class Partition:
                 self._effort.spend(len(everybody))
                 for each in everybody:
                     how = f"is missing where {each.reader} stops, and no other reader got it"
-                    self._add("lost", record, each._replace(stream=self._log.name), how)
+                    self._report("lost", record, each._replace(stream=self._log.name), how)
         self._judge_times()
-        self._judge_strangers()
+        self._judge_unexplained()
 
-    def _judge_run(self, run: Run) -> None:
+    def _judge_run(self, run: ReadRun) -> None:
         """Check that a continuous read gets every record between its offsets once, and in order."""
-        got: dict[Record, Spot] = {}
-        at_offset: dict[int, Record] = {}
+        got: dict[PartitionRecord, Spot] = {}
+        at_offset: dict[int, PartitionRecord] = {}
         steps: list[tuple[int, Spot]] = []
         """Each new highest offset of this read, with the input line that shows it."""
         for page in run.pages:
@@ -291,7 +296,7 @@ class Partition:
                 if is_ahead:
                     steps.append((offset, page.spot))
                 else:
-                    self._went_back(run, page, record, got, at_offset.get(offset), steps[-1])
+                    self._report_backwards(run, page, record, got, at_offset.get(offset), steps[-1])
                 got.setdefault(record, page.spot)
                 at_offset[offset] = record
         last = steps[-1][0] if steps else -1
@@ -302,17 +307,17 @@ class Partition:
             if record not in got:
                 offset, spot = steps[bisect_left(steps, offset_of(record), key=lambda at: at[0])]
                 what = "another record there" if offset == record.offset else f"offset {offset}"
-                self._lost(record, run, spot, f"is given {what}")
+                self._report_lost(record, run, spot, f"is given {what}")
         if run.end is not None:
             self._judge_end(run, run.end, self._ordered[stop:])
 
-    def _went_back(
+    def _report_backwards(
         self,
-        run: Run,
-        page: Page,
-        record: Record,
-        got: dict[Record, Spot],
-        replaced: Record | None,
+        run: ReadRun,
+        page: PolledPage,
+        record: PartitionRecord,
+        got: dict[PartitionRecord, Spot],
+        replaced: PartitionRecord | None,
         highest: tuple[int, Spot],
     ) -> None:
         """Report a record that a reader got at an offset that it had already reached or passed.
@@ -322,14 +327,14 @@ class Partition:
         seen = self._sighting(run, page.spot)
         if record in got:
             how = f"is delivered to {run.reader} again without a rebalance: first on {got[record]}"
-            self._add("duplicated", record, seen, how, got[record])
+            self._report("duplicated", record, seen, how, got[record])
         elif replaced is not None:
-            self._lost(replaced, run, page.spot, "is given another record there")
+            self._report_lost(replaced, run, page.spot, "is given another record there")
         else:
             how = f"is delivered to {run.reader} after offset {highest[0]}"
-            self._add("reordered", record, seen, how, highest[1])
+            self._report("reordered", record, seen, how, highest[1])
 
-    def _judge_end(self, run: Run, end: Spot, beyond: list[Record]) -> None:
+    def _judge_end(self, run: ReadRun, end: Spot, beyond: list[PartitionRecord]) -> None:
         """Report stored records as lost if a reader reached the end before their offsets.
 
         A record counts as stored if it was acknowledged, or delivered earlier in a read that does
@@ -338,7 +343,7 @@ class Partition:
         self._effort.spend(len(self._records) - len(self._ordered) + len(beyond))
         for record in (*beyond, *self._records[len(self._ordered) :]):
             if record.due < run.ended:
-                self._lost(record, run, end, "reaches the end")
+                self._report_lost(record, run, end, "reaches the end")
             elif record.due == NEVER and record.sent and record.sent.began < run.ended:
                 self._disputed.add(record)
 
@@ -349,23 +354,23 @@ class Partition:
             if others and not any(self._found.has("lost", each) for each in (*others, last)):
                 for each in others:
                     how = f"has the same offset as {self._subject(last)}"
-                    self._add("lost", each, self._witness(last), how)
+                    self._report("lost", each, self._witness(last), how)
 
     def _judge_times(self) -> None:
         """Report a record that was read before it was sent, or is stored after a later one.
 
         Offsets and times show this, whichever clients sent and read the records.
         """
-        latest: dict[int, Record] = {}
+        latest: dict[int, PartitionRecord] = {}
         """For each clock, the record that was sent last among those at lower offsets."""
-        batches: dict[Spot, tuple[int, Record]] = {}
+        batches: dict[Spot, tuple[int, PartitionRecord]] = {}
         for record in self._ordered:
             sent = record.sent
             assert sent
             if record.delivered < record.began:
                 seen = self._witness(record)
                 how = f"is delivered to {seen.reader} before it was sent"
-                self._add("phantom", record, seen, how)
+                self._report("phantom", record, seen, how)
                 continue
             if self._found.has("lost", record):
                 continue
@@ -381,22 +386,22 @@ class Partition:
                     is_late, other = True, ahead
             if is_late and other.offset != record.offset:
                 how = f"is stored after {self._subject(other)}, which was sent later"
-                self._add("reordered", record, self._witness(record), how)
+                self._report("reordered", record, self._witness(record), how)
 
-    def _witness(self, record: Record) -> Sighting:
+    def _witness(self, record: PartitionRecord) -> Sighting:
         """Return where a client learned a record's offset: its first reader, or its producer."""
         sent = record.sent
         assert sent
         return record.seen or Sighting(sent.answered or sent.spot, sent.client, self._log.name)
 
-    def _judge_strangers(self) -> None:
+    def _judge_unexplained(self) -> None:
         """Report the delivered records that no send explains, as phantoms or duplicates."""
         log = self._log
-        namesakes: defaultdict[str, list[Record]] = defaultdict(list)
+        namesakes: defaultdict[str, list[PartitionRecord]] = defaultdict(list)
         for record in self._records if self._strangers else ():
             namesakes[record.value].append(record)
         strangers = set(self._strangers)
-        values: defaultdict[tuple[Client, str], set[int]] = defaultdict(set)
+        values: defaultdict[tuple[HistoryClient, str], set[int]] = defaultdict(set)
         for run, _, (offset, value) in self._deliveries() if strangers else ():
             values[run.reader, value].add(offset)
         for run, page, cell in self._deliveries() if strangers else ():
@@ -408,14 +413,16 @@ class Partition:
             own = [each for each in others if each.offset in values[run.reader, record.value]]
             lost = any(self._found.has("lost", each) for each in others)
             if record.sent is not None:
-                self._add("phantom", record, seen, how + "its send was refused for certain")
+                self._report("phantom", record, seen, how + "its send was refused for certain")
             elif own or (not lost and any(each.seen for each in others)):
                 other = (own or [each for each in others if each.seen])[0]
-                self._add("duplicated", record, seen, how + f"is a copy of {self._subject(other)}")
+                self._report(
+                    "duplicated", record, seen, how + f"is a copy of {self._subject(other)}"
+                )
             elif not lost:
-                self._add("phantom", record, seen, how + "nobody had sent it at that offset")
+                self._report("phantom", record, seen, how + "nobody had sent it at that offset")
 
-    def count(self, verdict: Verdict) -> None:
+    def count(self, verdict: HistoryVerdict) -> None:
         """Add this partition's counts of judged and unjudged records to the verdict."""
         for each in self._records:
             is_acknowledged = each.sent is not None and each.sent.outcome == "ok"
@@ -424,27 +431,33 @@ class Partition:
             is_open = each.seen is None or each in self._disputed
             verdict.unread += is_open and not self._found.has("lost", each)
 
-    def _lost(self, record: Record, run: Run, spot: Spot, where: str) -> None:
+    def _report_lost(self, record: PartitionRecord, run: ReadRun, spot: Spot, where: str) -> None:
+        """Report a record that is missing at a place where a reader had to get it."""
         self._effort.spend(Effort.KEPT)
         how, seen = f"is missing where {run.reader} {where}", record.seen
         if seen is None:
-            self._add("lost", record, self._sighting(run, spot), how)
+            self._report("lost", record, self._sighting(run, spot), how)
         else:
             how += f"; it was delivered on {seen.spot}"
-            self._add("lost", record, self._sighting(run, spot), how, seen.spot)
+            self._report("lost", record, self._sighting(run, spot), how, seen.spot)
 
-    def _sighting(self, run: Run, spot: Spot) -> Sighting:
+    def _sighting(self, run: ReadRun, spot: Spot) -> Sighting:
+        """Return the observation of an anomaly by the reader of `run`, at an input line."""
         return Sighting(spot, run.reader, self._log.name)
 
-    def _subject(self, record: Record) -> Subject:
+    def _subject(self, record: PartitionRecord) -> AffectedRecord:
+        """Return a record with its send, for use in an anomaly."""
         sent = record.sent
         sends = () if sent is None else (Send(sent.client, sent.spot, sent.outcome, sent.answered),)
-        return Subject(self._log.name, None, record.value, sends, record.offset)
+        return AffectedRecord(self._log.name, None, record.value, sends, record.offset)
 
-    def _add(self, kind: Kind, record: Record, seen: Sighting, how: str, *related: Spot) -> None:
+    def _report(
+        self, kind: Kind, record: PartitionRecord, seen: Sighting, how: str, *related: Spot
+    ) -> None:
+        """Report an anomaly of a record."""
         self._found.add(kind, record, self._subject(record), seen, how, *related)
 
 
-def offset_of(record: Record) -> int:
+def offset_of(record: PartitionRecord) -> int:
     """Return the offset of a record that has one."""
     return record.offset or 0

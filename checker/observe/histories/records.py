@@ -7,14 +7,8 @@ attempt may store one copy. A time is a line number.
 from bisect import bisect_left
 from dataclasses import dataclass, field
 
-from malachi_model.checker.observe.histories.anomalies import (
-    NEVER,
-    Client,
-    Outcome,
-    Send,
-    Spot,
-    Subject,
-)
+from malachi_model.checker.observe.histories import anomalies
+from malachi_model.checker.observe.histories.anomalies import NEVER, AffectedRecord, Send, Spot
 from malachi_model.checker.observe.histories.native import Produce, Promise
 
 SENDS = 10
@@ -26,10 +20,10 @@ Name = tuple[str, str | None, str]
 class Attempt:
     """One produce call: an attempt to store each of its records."""
 
-    client: Client
+    client: anomalies.HistoryClient
     begun: int
-    records: list["Record"]
-    outcome: Outcome = "lost"
+    records: list["HistoryRecord"]
+    outcome: anomalies.Outcome = "lost"
     ended: int = 0
 
     def send(self) -> Send:
@@ -39,36 +33,36 @@ class Attempt:
 
 
 @dataclass(slots=True, eq=False)
-class Queue:
+class KeyQueue:
     """The records that have the same key, and so must keep their order."""
 
-    stored: list["Copy"] = field(default_factory=list)
+    stored: list["RecordCopy"] = field(default_factory=list)
     """This key's records that are known to be stored, sorted by the time by which each was."""
 
 
 @dataclass(slots=True, eq=False)
-class Record:
+class HistoryRecord:
     """A record that was sent or delivered."""
 
     name: Name
-    queue: Queue
+    queue: KeyQueue
     attempts: tuple[Attempt, ...] | list[Attempt] = ()
-    copies: tuple["Copy", ...] = ()
+    copies: tuple["RecordCopy", ...] = ()
     """The copies of this record that the log may hold: one for each send that was not refused.
 
     They are in the order of the sends.
     """
 
-    def subject(self) -> Subject:
-        """Return the record as a `Subject`, for use in an anomaly."""
-        return Subject(*self.name, tuple(each.send() for each in self.attempts[:SENDS]))
+    def subject(self) -> AffectedRecord:
+        """Return the record in the form that an anomaly uses."""
+        return AffectedRecord(*self.name, tuple(each.send() for each in self.attempts[:SENDS]))
 
 
 @dataclass(slots=True, eq=False)
-class Copy:
+class RecordCopy:
     """One possible occurrence of a record in the log: each attempt to send it may store a copy."""
 
-    record: Record
+    record: HistoryRecord
     number: int
     """The index of this copy among the record's copies, from 0."""
     begun: int
@@ -79,7 +73,7 @@ class Copy:
     """The produce call that stored this copy of the record, if only one call can have done so."""
     index: int = 0
     """The record's index in the batch of the produce call that stored it."""
-    previous: "Copy | None" = None
+    previous: "RecordCopy | None" = None
     """The stored record with the same key that comes before this one in its batch, if known."""
     is_acknowledged: bool = False
     delivered: float = NEVER
@@ -102,7 +96,7 @@ class Copy:
         """The time by which all copies of the record had been stored; `NEVER` if it is unknown."""
         return self.stored if self.is_single else NEVER
 
-    def precedes(self, other: "Copy") -> bool:
+    def precedes(self, other: "RecordCopy") -> bool:
         """Return whether the produce calls prove that this record was stored before `other`.
 
         It was if it comes first in the same batch, or was stored before the other record was first
@@ -118,25 +112,23 @@ class Ledger:
 
     def __init__(self, promise: Promise) -> None:
         self._promise = promise
-        self.records: dict[Name, Record] = {}
-        self._queues: dict[tuple[str, str | None], Queue] = {}
+        self.records: dict[Name, HistoryRecord] = {}
+        self._queues: dict[tuple[str, str | None], KeyQueue] = {}
         self._attempts: list[Attempt] = []
 
-    def record(self, topic: str, key: str | None, value: str) -> Record:
-        """Return the record with this topic, key and value, creating it if needed.
-
-        A record that nobody sent has no attempts.
-        """
+    def record(self, topic: str, key: str | None, value: str) -> HistoryRecord:
+        """Return the record with this topic, key and value; a new one has no attempts."""
         name = topic, key, value
         record = self.records.get(name)
         if record is None:
             queue = self._queues.get((topic, key))
             if queue is None or self._is_spread(name):
-                queue = self._queues[topic, key] = Queue()
-            record = self.records[name] = Record(name, queue)
+                queue = self._queues[topic, key] = KeyQueue()
+            record = self.records[name] = HistoryRecord(name, queue)
         return record
 
     def _is_spread(self, name: Name) -> bool:
+        """Return whether a record has no key, and so may go to any stream."""
         return name[1] is None and self._promise.without_key == "spread"
 
     def begin(self, line: int, asked: Produce) -> Attempt:
@@ -159,14 +151,12 @@ class Ledger:
         for record in self.records.values():
             begins = [each.begun for each in record.attempts if each.outcome != "fail"]
             record.copies = tuple(
-                Copy(record, number, begun, len(begins) == 1) for number, begun in enumerate(begins)
+                RecordCopy(record, number, begun, len(begins) == 1)
+                for number, begun in enumerate(begins)
             )
 
     def settle(self) -> None:
-        """Compute the time by which each copy of each record was certainly stored.
-
-        Call this once all deliveries are known.
-        """
+        """Once all deliveries are known, compute by when each copy was certainly stored."""
         for record in self.records.values():
             self._acknowledge(record)
             for copy in record.copies:
@@ -181,7 +171,7 @@ class Ledger:
             if attempt.outcome != "fail" and len(attempt.records) > 1:
                 link_batch(attempt)
 
-    def _acknowledge(self, record: Record) -> None:
+    def _acknowledge(self, record: HistoryRecord) -> None:
         """Mark as stored as many copies of a record as its acknowledged sends prove.
 
         Each acknowledged send proves one more copy than had been delivered before it began.
@@ -203,7 +193,7 @@ class Ledger:
 
 def link_batch(attempt: Attempt) -> None:
     """Note the order of the records of one produce call."""
-    last: dict[Queue, Copy] = {}
+    last: dict[KeyQueue, RecordCopy] = {}
     for index, record in enumerate(attempt.records):
         copy = record.copies[0]
         if copy.is_single:

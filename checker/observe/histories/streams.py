@@ -9,52 +9,36 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
-from malachi_model.checker.observe.histories.anomalies import (
-    ADVICE,
-    NEVER,
-    Anomalies,
-    Effort,
-    Kind,
-    Spot,
-    TooMuchWorkError,
-    Verdict,
-    brief,
-)
-from malachi_model.checker.observe.histories.cursor_chains import (
-    Delivery,
-    Gap,
-    Missing,
-    Page,
-    Reading,
-    Stream,
-)
-from malachi_model.checker.observe.histories.final_reads import Ends
+from malachi_model.checker.observe.histories import anomalies, cursor_chains, records
+from malachi_model.checker.observe.histories.anomalies import ADVICE, NEVER, Anomalies, Effort, Kind
+from malachi_model.checker.observe.histories.cursor_chains import Excuse, Missing, ReadPage
+from malachi_model.checker.observe.histories.final_reads import EndChecker
 from malachi_model.checker.observe.histories.native import Promise
-from malachi_model.checker.observe.histories.records import Copy, Ledger, Queue, Record
+from malachi_model.checker.observe.histories.records import HistoryRecord, Ledger, RecordCopy
 
 
-class Judge:
+class StreamJudge:
     """Checks the pages that all readers of a history received, and fills in the verdict."""
 
     def __init__(
-        self, ledger: Ledger, promise: Promise, found: Anomalies, verdict: Verdict
+        self, ledger: Ledger, promise: Promise, found: Anomalies, verdict: anomalies.HistoryVerdict
     ) -> None:
         self._ledger, self._promise, self._found, self._verdict = ledger, promise, found, verdict
         self._effort = Effort(verdict.events + verdict.produced + verdict.delivered)
-        self._reading = Reading()
-        self._ends = Ends(self._reading, self._effort)
-        self._next: dict[Copy | Queue, Delivery] = {}
+        self._reading = cursor_chains.ReaderState()
+        self._ends = EndChecker(self._reading, self._effort)
+        self._next: dict[RecordCopy | records.KeyQueue, cursor_chains.DeliveredCopy] = {}
         """Maps each record to the next delivery with the same key.
 
         It also maps each key to its first delivery. Each entry comes from the first reader that got
         that far without any possible skip.
         """
-        self._forks: list[tuple[Delivery, Delivery]] = []
+        self._forks: list[tuple[cursor_chains.DeliveredCopy, cursor_chains.DeliveredCopy]] = []
         """Pairs of deliveries in which two readers disagree on the next record of a key.
 
         Neither reader had a valid reason to skip records.
         """
-        self._copies: defaultdict[Page, list[Copy]] = defaultdict(list)
+        self._copies: defaultdict[ReadPage, list[RecordCopy]] = defaultdict(list)
         """The records of each page.
 
         They are kept only for streams in which two readers got different records before the same
@@ -62,12 +46,12 @@ class Judge:
         """
         self._passed: list[Missing] = []
         """The records that one reader received before a cursor, and another reader did not."""
-        self._blamed: set[Queue] = set()
+        self._blamed: set[records.KeyQueue] = set()
         """The record keys for which an anomaly has already been reported."""
-        self._earlier: set[Record] = set()
+        self._earlier: set[HistoryRecord] = set()
         self._advice: dict[str, None] = {}
 
-    def judge(self, streams: Sequence[Stream]) -> None:
+    def judge(self, streams: Sequence[cursor_chains.PageStream]) -> None:
         """Check the pages that readers received from these streams, and report the anomalies."""
         verdict, reading = self._verdict, self._reading
         self._ledger.make_copies()
@@ -79,22 +63,22 @@ class Judge:
             self._ends.prepare(streams, self._ledger)
             for stream in streams:
                 for page in reading.walk(stream):
-                    self._judge(page)
-            self._ends.judge_strays()
-        except TooMuchWorkError as error:
+                    self._judge_page(page)
+            self._ends.judge_unplaced()
+        except anomalies.TooMuchWorkError as error:
             verdict.unfinished = str(error)
             for each in reading.missing.values():
                 each.came |= not each.page.is_end  # the rest of its reading was not looked at
-        self._report(self._ends.missing)
+        self._report_missing(self._ends.missing)
         if not verdict.unfinished:
             if not self._blamed:  # a reading that goes on shows more clearly what is wrong
-                self._report(self._passed)
+                self._report_missing(self._passed)
             self._report_forks()
         self._ends.count(streams, self._ledger, self._found, verdict)
         verdict.earlier = len(self._earlier)
         verdict.notes += self._advice
 
-    def _collect(self, page: Page) -> None:
+    def _collect(self, page: ReadPage) -> None:
         """Record what a page shows of its records: by when they were stored, and in which order."""
         reading, known = self._reading, self._ends.known[page.stream]
         is_ordered = not (self._promise.is_repeating and reading.may_go_back)
@@ -120,11 +104,8 @@ class Judge:
                 if first.copy is not copy:
                     self._forks.append((first, got))
 
-    def _note_order(self, copy: Copy, previous: Delivery) -> None:
-        """Note that a reader got `previous` and then `copy` as consecutive records of one key.
-
-        Each pair is noted only once.
-        """
+    def _note_order(self, copy: RecordCopy, previous: cursor_chains.DeliveredCopy) -> None:
+        """Note, once, that a reader got `previous` and `copy` as consecutive records of a key."""
         known = self._reading.followed.get(copy, ())
         self._effort.spend(len(known))
         for each in known:
@@ -132,28 +113,29 @@ class Judge:
                 return
         self._reading.followed[copy] = (*known, previous)
 
-    def _judge(self, page: Page) -> None:
+    def _judge_page(self, page: ReadPage) -> None:
+        """Check each record of a page against what its reader has received before."""
         reading = self._reading
         for record in page.records:
             copy = reading.next_copy(record, page)
             if copy is None:
-                self._surplus(record, page)
+                self._judge_surplus(record, page)
             else:
-                self._look_before(copy, page)
+                self._check_predecessors(copy, page)
                 reading.add(copy, page)
                 copy.is_in_final |= page.leads_to_final
         if self._promise.is_repeating:
-            self._twice_in(page)
+            self._check_repeats(page)
         if page.digest is not None and page.cursor in page.stream.disputes:
             self._compare_cursor(page, page.stream.disputes[page.cursor])
-        self._ends.after(page)
+        self._ends.check_end(page)
 
-    def _surplus(self, record: Record, page: Page) -> None:
+    def _judge_surplus(self, record: HistoryRecord, page: ReadPage) -> None:
         """Judge a record that is delivered more often than it was sent."""
         if record.copies and record.copies[0].begun < page.line:
             if not self._promise.is_repeating:
                 first = self._reading.got.get(record.copies[0])
-                self._duplicated(record, page, first.page if first else page)
+                self._report_duplicate(record, page, first.page if first else page)
             return
         is_sent = bool(record.attempts) and record.attempts[0].begun < page.line
         if not is_sent and record.queue not in self._reading.last:
@@ -162,41 +144,42 @@ class Judge:
                 return
             self._advise("the topics had records before the history began", '"topics": "used"')
         why = "every attempt was refused for certain" if is_sent else "nobody had sent it"
-        self._add("phantom", record, page, f"is delivered to {page.reader}, and {why}")
+        self._report_anomaly("phantom", record, page, f"is delivered to {page.reader}, and {why}")
 
-    def _twice_in(self, page: Page) -> None:
+    def _check_repeats(self, page: ReadPage) -> None:
         """Report a record that one page holds more often than it was sent.
 
         This is wrong even with at-least-once delivery: a reader that goes back to a commit gets
         records again in a later page, never twice in one.
         """
         for record, count in Counter(page.records).items():
-            if count > 1 and 0 < bisect_left(record.copies, page.line, key=begun) < count:
-                self._duplicated(record, page, page)
+            if count > 1 and 0 < bisect_left(record.copies, page.line, key=earliest_time) < count:
+                self._report_duplicate(record, page, page)
 
-    def _duplicated(self, record: Record, page: Page, first: Page) -> None:
-        how = f"is delivered to {page.reader} more often than it was sent, in {name_of(page)}"
+    def _report_duplicate(self, record: HistoryRecord, page: ReadPage, first: ReadPage) -> None:
+        """Report a record that a reader got more often than it was sent."""
+        how = f"is delivered to {page.reader} more often than it was sent, in {stream_name(page)}"
         if first is page:
-            self._add("duplicated", record, page, how)
+            self._report_anomaly("duplicated", record, page, how)
             return
         whom = "" if first.reader.name == page.reader.name else f" to {first.reader}"
         whom += whom and ", whose cursor this reading continues,"
         how += f": first{whom} on line {first.line}"
-        self._add("duplicated", record, page, how, first.line)
+        self._report_anomaly("duplicated", record, page, how, first.line)
         self._advise("a reader may be given again what it had", '"delivery": "at-least-once"')
 
-    def _look_before(self, copy: Copy, page: Page) -> None:
+    def _check_predecessors(self, copy: RecordCopy, page: ReadPage) -> None:
         """Check that a delivered record is in order, and no earlier one of its key is missing."""
         reading = self._reading
         last = reading.last.get(copy.record.queue)
         if last is not None:
             self._check_order(copy, page, last)
-        for passed in reading.passes(copy) if reading.passed else ():
+        for passed in reading.skips_of(copy) if reading.passed else ():
             passed.came = True
         stored = copy.record.queue.stored
         since = 0 if last is None else last.latest.begun
         # Many short readings would each list all that is before their beginning.
-        free = max(reading.gaps.get(Gap.OUTSIDE, 0), reading.gaps.get(Gap.UNCOUNTED, 0))
+        free = max(reading.gaps.get(Excuse.OUTSIDE, 0), reading.gaps.get(Excuse.UNCOUNTED, 0))
         is_after_gap = free == page.line and (last is None or last.at < reading.gapless)
         if is_after_gap:
             return
@@ -205,12 +188,12 @@ class Judge:
                 if stored[at].stored >= copy.begun:
                     break
                 if stored[at] not in reading.got and stored[at] not in reading.missing:
-                    self._ends.miss(Missing(stored[at], page, copy))
+                    self._ends.note_missing(Missing(stored[at], page, copy))
         if copy.previous is not None or copy in reading.followed:
             for each in self._skipped_before(copy, page):
-                self._ends.miss(each)
+                self._ends.note_missing(each)
 
-    def _skipped_before(self, copy: Copy, page: Page) -> Iterator[Missing]:
+    def _skipped_before(self, copy: RecordCopy, page: ReadPage) -> Iterator[Missing]:
         """Yield the records that the reader lacks, though they must come before `copy`.
 
         They precede it in the same produce call, or in what another reader received.
@@ -224,7 +207,7 @@ class Judge:
         yield from reversed(found)
         for first in self._reading.followed.get(copy, ()):
             found = []
-            each: Delivery | None = first
+            each: cursor_chains.DeliveredCopy | None = first
             while each is not None and each.copy not in got and each not in searched:
                 if copy.precedes(each.copy):
                     break  # it is the witness that has the wrong order
@@ -235,7 +218,9 @@ class Judge:
                 each = each.previous
             yield from reversed(found)
 
-    def _check_order(self, copy: Copy, page: Page, last: Delivery) -> None:
+    def _check_order(
+        self, copy: RecordCopy, page: ReadPage, last: cursor_chains.DeliveredCopy
+    ) -> None:
         """Report a record that is delivered after a record of its key that it should precede."""
         reading = self._reading
         missing = reading.missing.get(copy)
@@ -263,10 +248,10 @@ class Judge:
             how += " of the same produce" if is_together else ", which was sent later"
             other = copy
         # Two orders are one anomaly, however many records one of them overtakes.
-        about = copy.record, page, f"{how}, in {name_of(page)}"
-        self._add("reordered", *about, *lines, about=other.record)
+        about = copy.record, page, f"{how}, in {stream_name(page)}"
+        self._report_anomaly("reordered", *about, *lines, about=other.record)
 
-    def _compare_cursor(self, page: Page, others: dict[int, Page]) -> None:
+    def _compare_cursor(self, page: ReadPage, others: dict[int, ReadPage]) -> None:
         """Note the records that this reader lacks, but others got before the same cursor."""
         reading = self._reading
         self._effort.spend(len(others))
@@ -277,38 +262,40 @@ class Judge:
                 self._effort.spend(1 + len(other.records))
                 for copy in self._copies.get(other, ()):
                     if copy not in reading.got and copy not in reading.missing:
-                        count = sum(1 for _ in reading.passes(copy))
+                        count = sum(1 for _ in reading.skips_of(copy))
                         self._effort.spend(count + Effort.KEPT)
                         missing = reading.passed[copy, count] = Missing(copy, page, witness=other)
                         self._passed.append(missing)
                 other = other.parent
 
-    def _report(self, missing: list[Missing]) -> None:
+    def _report_missing(self, missing: list[Missing]) -> None:
+        """Report each missing record that did not come later as lost."""
         for each in missing:
             if not each.came:
-                self._lost(each)
+                self._report_lost(each)
 
-    def _lost(self, missing: Missing) -> None:
+    def _report_lost(self, missing: Missing) -> None:
         """Report a stored copy of a record that a reader should have received and did not."""
         copy, page, witness = missing.copy, missing.page, missing.witness
         how = "is missing" if not copy.number else f"is missing for the {ordinal(copy)} time"
         lines = [] if copy.delivered == NEVER else [int(copy.delivered)]
         if missing.before is not None:
             how += f" where {page.reader} is given {missing.before.record.subject()}"
-            how += f" in {name_of(page)}"
+            how += f" in {stream_name(page)}"
         elif witness is not None:
-            how += f" before the cursor that {page.reader} is answered in {name_of(page)}"
+            how += f" before the cursor that {page.reader} is answered in {stream_name(page)}"
         else:
-            how += f" where {page.reader} reaches the end of {name_of(page)}"
+            how += f" where {page.reader} reaches the end of {stream_name(page)}"
         if witness is not None:
             how += f"; {witness.reader} got it before that, on line {witness.line}"
             lines = [witness.line]
         elif lines:
             how += f"; it was delivered on line {lines[0]}"
-        self._add("lost", copy.record, page, how, *lines)
+        self._report_anomaly("lost", copy.record, page, how, *lines)
         self._advise_on_loss(missing)
 
     def _advise_on_loss(self, missing: Missing) -> None:
+        """Suggest the settings of the header that could explain a lost record."""
         record, page = missing.copy.record, missing.page
         if page.parent is None and missing.before and self._promise.retention == "reported":
             self._advise("retention ran and pages do not report it", '"retention": "unreported"')
@@ -325,43 +312,45 @@ class Judge:
             if first.copy.record.queue in self._blamed:
                 continue
             how = f"is missing where {second.page.reader} is given {second.copy.record.subject()}"
-            how += f" in {name_of(second.page)}; {first.page.reader} got it in that place"
+            how += f" in {stream_name(second.page)}; {first.page.reader} got it in that place"
             how += f", on line {first.page.line}"
-            self._add("lost", first.copy.record, second.page, how, first.page.line)
+            self._report_anomaly("lost", first.copy.record, second.page, how, first.page.line)
             self._advise_on_loss(Missing(first.copy, second.page))
 
-    def _add(
+    def _report_anomaly(
         self,
         kind: Kind,
-        record: Record,
-        page: Page,
+        record: HistoryRecord,
+        page: ReadPage,
         how: str,
         *lines: int,
-        about: Record | None = None,
+        about: HistoryRecord | None = None,
     ) -> None:
+        """Report an anomaly of a record that a page shows."""
         self._blamed.add(record.queue)
-        related = map(Spot, dict.fromkeys(lines))
+        related = map(anomalies.Spot, dict.fromkeys(lines))
         self._found.add(kind, about or record, record.subject(), page.sighting(), how, *related)
 
     def _advise(self, condition: str, setting: str) -> None:
+        """Suggest a setting for the history's header, and say when it applies."""
         self._advice[f"if {condition}, write {setting}{ADVICE}"] = None
 
 
-def name_of(page: Page) -> str:
+def stream_name(page: ReadPage) -> str:
     """Return the name of a page's stream, for use in a message."""
-    return f"stream {brief(page.stream.name)}"
+    return f"stream {anomalies.brief(page.stream.name)}"
 
 
-def ordinal(copy: Copy) -> str:
+def ordinal(copy: RecordCopy) -> str:
     """Return which copy of its record this is, as a word: `second` for the copy with index 1."""
     return {1: "second", 2: "third"}.get(copy.number, f"{copy.number + 1}th")
 
 
-def begun(copy: Copy) -> int:
+def earliest_time(copy: RecordCopy) -> int:
     """Return the earliest time at which a copy of a record can have been stored, for sorting."""
     return copy.begun
 
 
-def stored_by(copy: Copy) -> float:
+def stored_by(copy: RecordCopy) -> float:
     """Return the time by which a copy of a record was certainly stored, for sorting."""
     return copy.stored

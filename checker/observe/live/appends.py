@@ -7,14 +7,8 @@ acknowledgement.
 import asyncio
 from collections.abc import Sequence
 
-from malachi_model.checker.observe.live.connections import (
-    CallError,
-    Connection,
-    Node,
-    RefusedError,
-    UnsentError,
-)
-from malachi_model.checker.observe.live.frames import Fields, Key, Push, word_of
+from malachi_model.checker.observe.live import connections
+from malachi_model.checker.observe.live.frames import ApiKey, Fields, Push, error_word
 
 NOT_STORED = frozenset(
     {
@@ -28,16 +22,16 @@ NOT_STORED = frozenset(
 WINDOW = {"window_appends": 64, "window_bytes": 16 << 20}
 
 
-class Opened:
+class ProducerStream:
     """One open producer stream. It is kept until all its appends are answered."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: connections.Connection) -> None:
         self.connection = connection
         self.number, self.window, self.sequence = 0, 1, 0
         self.is_ended = False
         self.under_way: dict[int, asyncio.Future[Fields]] = {}
 
-    def take(self, push: Fields | None) -> None:
+    def on_push(self, push: Fields | None) -> None:
         """Handle a frame that the server pushes on the stream.
 
         Pending appends are still answered after the stream has ended.
@@ -49,10 +43,12 @@ class Opened:
                 if answer.done():
                     continue
                 if sequence in errors:
-                    answer.set_exception(RefusedError(errors[sequence]))
+                    answer.set_exception(connections.RefusedError(errors[sequence]))
                 elif sequence < push["n"]:
                     answer.set_result({})
-            self.is_ended |= any(word_of(each).startswith("sequence_") for each in errors.values())
+            self.is_ended |= any(
+                error_word(each).startswith("sequence_") for each in errors.values()
+            )
         else:
             self.is_ended = True
 
@@ -61,10 +57,10 @@ class Opened:
         sequence, self.sequence = self.sequence, self.sequence + 1
         batch = [{"flags": 0, "record": each} for each in records]
         fields = {"stream": self.number, "sequence": sequence, "batch": batch}
-        self.under_way[sequence] = self.connection.send(Key.APPEND, fields)
+        self.under_way[sequence] = self.connection.send(ApiKey.APPEND, fields)
         try:
             await self.connection.wait(self.under_way[sequence])
-        except RefusedError as error:
+        except connections.RefusedError as error:
             self.is_ended |= error.word in {"unknown_stream", "malformed_request"}
             raise
         finally:
@@ -72,14 +68,11 @@ class Opened:
 
 
 class AppendStream:
-    """The append stream to one range at one node, which all producers share.
+    """The append stream to a range at a node, shared by all producers and reopened if it ends."""
 
-    It reopens when it ends.
-    """
-
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: connections.LiveNode) -> None:
         self._node, self._lock = node, asyncio.Lock()
-        self._opened: list[Opened] = []
+        self._opened: list[ProducerStream] = []
         """The open streams: the last one takes new appends, and the others wait for answers."""
 
     async def append(self, routed: Fields, records: Sequence[Fields]) -> None:
@@ -95,14 +88,15 @@ class AppendStream:
         await stream.append(records)
 
     async def _open(self, routed: Fields) -> None:
+        """Open a new producer stream, and forget the idle ones. Raises UnsentError."""
         for each in [each for each in self._opened if not each.under_way]:
-            each.connection.forget(each.take)
+            each.connection.forget(each.on_push)
             self._opened.remove(each)
-        stream = Opened(await self._node.connection("writes"))
+        stream = ProducerStream(await self._node.connection("writes"))
         fields = {**routed, **WINDOW, "codec": 0, "producer_id": None, "label": None}
         try:
-            answer = await stream.connection.ask(Key.OPEN_STREAM, stream.take, **fields)
-        except CallError as error:
-            raise UnsentError(str(error)) from None
+            answer = await stream.connection.ask(ApiKey.OPEN_STREAM, stream.on_push, **fields)
+        except connections.CallError as error:
+            raise connections.UnsentError(str(error)) from None
         stream.number, stream.window = answer["stream"], answer["appends"]
         self._opened.append(stream)

@@ -3,9 +3,9 @@
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
-from malachi_model.checker.observe.live.connections import Node, Nodes
-from malachi_model.checker.observe.live.frames import Fields, Key
-from malachi_model.checker.observe.live.history_recorder import Recorder
+from malachi_model.checker.observe.live.connections import LiveNode, Nodes
+from malachi_model.checker.observe.live.frames import ApiKey, Fields
+from malachi_model.checker.observe.live.history_recorder import HistoryRecorder
 
 GROUP = "conform"
 WHOLE = "all-ranges"
@@ -17,7 +17,7 @@ PAGES = 3
 """The number of pages that a consumer group's member reads before the next member takes over."""
 
 
-class Reader(ABC):
+class TopicReader(ABC):
     """A consumer that reads the whole topic from its beginning."""
 
     def __init__(self, name: str) -> None:
@@ -32,16 +32,16 @@ class Reader(ABC):
         """Read the next page of every range; return whether all were empty. Raises CallError."""
 
 
-class Client(ABC):
+class TopicClient(ABC):
     """A client of one topic, which records its calls in the history."""
 
     repeats_after_splits = False
     """Whether a reader is given old records again when its range is split or merged."""
 
-    def __init__(self, nodes: Nodes, recorder: Recorder) -> None:
+    def __init__(self, nodes: Nodes, recorder: HistoryRecorder) -> None:
         self.nodes, self.recorder, self.topic = nodes, recorder, recorder.topic
 
-    async def ask(self, node: Node, key: Key, **fields: object) -> Fields:
+    async def ask(self, node: LiveNode, key: ApiKey, **fields: object) -> Fields:
         """Send a request about the topic without recording it in the history. Raises CallError."""
         await self.recorder.pace()
         return await node.ask(key, topic=self.topic, **fields)
@@ -51,11 +51,11 @@ class Client(ABC):
         """Send records once. Raises CallError unless all are acknowledged."""
 
     @abstractmethod
-    def reader(self, name: str) -> Reader:
+    def reader(self, name: str) -> TopicReader:
         """Return a new reader."""
 
     @abstractmethod
-    def auditors(self) -> list[Reader]:
+    def auditors(self) -> list[TopicReader]:
         """Return new readers for the final check of the topic.
 
         Together they ask every node that may serve its records.

@@ -14,7 +14,7 @@ from typing import Literal, NamedTuple
 from malachi_model.checker.observe.histories.anomalies import brief
 from malachi_model.checker.observe.live import frames
 from malachi_model.checker.observe.live.clock import monotonic
-from malachi_model.checker.observe.live.frames import Fields, FrameError, Key
+from malachi_model.checker.observe.live.frames import ApiKey, Fields, FrameError
 from malachi_model.checker.support.exits import CommandError
 
 PASSWORD = "MALACHI_PASSWORD"  # noqa: S105 - the name of the variable
@@ -71,7 +71,7 @@ class RefusedError(CallError):
     @property
     def word(self) -> str:
         """Return the first word of the server's error, such as `sealed`."""
-        return frames.word_of(str(self))
+        return frames.error_word(str(self))
 
 
 class Address(NamedTuple):
@@ -109,11 +109,11 @@ class Connection:
     """One connection to a node. Requests may overlap: replies are matched by correlation id."""
 
     def __init__(
-        self, node: "Node", reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        self, node: "LiveNode", reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         self._node, self._writer = node, writer
         self._correlation = 0
-        self._waiting: dict[int, tuple[Key, asyncio.Future[Fields], OnPush | None]] = {}
+        self._waiting: dict[int, tuple[ApiKey, asyncio.Future[Fields], OnPush | None]] = {}
         self._streams: dict[int, OnPush] = {}
         self._longest = LOGIN_BYTES
         self.ended = ""
@@ -121,12 +121,9 @@ class Connection:
         self._listener = asyncio.create_task(self._listen(reader))
 
     def send(
-        self, key: Key, fields: Fields, on_push: OnPush | None = None
+        self, key: ApiKey, fields: Fields, on_push: OnPush | None = None
     ) -> asyncio.Future[Fields]:
-        """Send a request and return a future for its reply.
-
-        If it opens a stream, `on_push` receives the stream's pushes.
-        """
+        """Send a request and return a future for its reply; `on_push` gets a stream's pushes."""
         if self.ended:
             raise UnsentError(self.ended)
         self._correlation += 1
@@ -147,7 +144,7 @@ class Connection:
         finally:
             timer.cancel()
 
-    async def ask(self, key: Key, on_push: OnPush | None = None, /, **fields: object) -> Fields:
+    async def ask(self, key: ApiKey, on_push: OnPush | None = None, /, **fields: object) -> Fields:
         """Send a request and return its answer. Raises CallError."""
         return await self.wait(self.send(key, fields, on_push))
 
@@ -160,7 +157,7 @@ class Connection:
         if self.ended:
             return
         self.ended = why
-        self._node.rest(RETRY_SECONDS, why)
+        self._node.back_off(RETRY_SECONDS, why)
         self._writer.transport.abort()
         self._listener.cancel()
         for _, answer, _ in self._waiting.values():
@@ -170,13 +167,14 @@ class Connection:
             on_push(None)
 
     async def _listen(self, reader: asyncio.StreamReader) -> None:
+        """Read and handle frames until the connection ends."""
         head = b""
         try:
             while True:
                 head = await reader.readexactly(frames.LENGTH.size)
                 if (size := int.from_bytes(head)) > self._longest:
                     raise FrameError(f"it would have {size:,} bytes")  # noqa: TRY301
-                self._take(*frames.split(frames.RESPONSE, await reader.readexactly(size)))
+                self._handle_frame(*frames.split(frames.RESPONSE, await reader.readexactly(size)))
                 self._longest = FRAME_BYTES
         except FrameError as error:
             if head.startswith(TLS_ALERT):
@@ -188,24 +186,26 @@ class Connection:
         except (asyncio.IncompleteReadError, OSError) as error:
             self.close(reason_of(error))
 
-    def _take(self, correlation: int, code: int, payload: bytes) -> None:
+    def _handle_frame(self, correlation: int, code: int, payload: bytes) -> None:
+        """Pass a frame to the request or the stream that waits for it. Raises FrameError."""
         if code > 1 or correlation > self._correlation or not (code or correlation):
             raise FrameError("it answers no request")
-        key, answer, on_push = self._waiting.get(correlation, (Key.AUTH, None, None))
+        key, answer, on_push = self._waiting.get(correlation, (ApiKey.AUTH, None, None))
         is_awaited = answer is not None and not answer.done()
         if code:
-            reason = frames.decoded(frames.ERROR, payload)["reason"] or "nil"
-            self._refused(correlation, RefusedError(reason), answer if is_awaited else None)
+            reason = frames.decode_payload(frames.ERROR, payload)["reason"] or "nil"
+            self._handle_error(correlation, RefusedError(reason), answer if is_awaited else None)
         elif answer is not None and is_awaited:
-            answer.set_result(frames.decoded(frames.LAYOUTS[key][1], payload))
+            answer.set_result(frames.decode_payload(frames.LAYOUTS[key][1], payload))
             if on_push is not None:
                 self._streams[correlation] = on_push
         elif correlation in self._streams:
-            self._streams[correlation](frames.decoded(frames.PUSH, payload))
+            self._streams[correlation](frames.decode_payload(frames.PUSH, payload))
 
-    def _refused(
+    def _handle_error(
         self, correlation: int, error: RefusedError, answer: asyncio.Future[Fields] | None
     ) -> None:
+        """Pass a server's error to its request or stream; otherwise close the connection."""
         if error.word == "permission_denied":
             self._node.give_up("answers permission_denied: the user needs `produce` and `consume`")
         if answer is not None:
@@ -216,7 +216,7 @@ class Connection:
             self.close(self._node.access.quoted(str(error)))
 
 
-class Node:
+class LiveNode:
     """One node of the tested cluster, and the connections to it."""
 
     def __init__(self, nodes: "Nodes", address: Address, certified: str) -> None:
@@ -235,12 +235,12 @@ class Node:
         return max(self._rests_until, self._logins[0] + LOGIN_WINDOW if is_full else 0)
 
     @property
-    def is_resting(self) -> bool:
+    def is_backing_off(self) -> bool:
         """Return whether a connection to this node failed, and it is too early to retry."""
         is_whole = not any(each.ended for each in self._connections.values())
         return not is_whole and (self._lock.locked() or self.login_at > monotonic())
 
-    def rest(self, seconds: float, why: str) -> None:
+    def back_off(self, seconds: float, why: str) -> None:
         """Make no new connection to this node for `seconds`."""
         self._rests_until, self._why = max(self._rests_until, monotonic() + seconds), why
 
@@ -258,11 +258,12 @@ class Node:
                 await self._connect(lane)
         return self._connections[lane]
 
-    async def ask(self, key: Key, /, **fields: object) -> Fields:
+    async def ask(self, key: ApiKey, /, **fields: object) -> Fields:
         """Send a request over the connection for reads, and return its answer."""
         return await (await self.connection("reads")).ask(key, **fields)
 
     async def _connect(self, lane: Lane) -> None:
+        """Open a connection and log in. Raises UnsentError."""
         access = self.access
         if self._nodes.trouble:
             raise UnsentError("the run has ended")
@@ -277,19 +278,19 @@ class Node:
                     *self.address, ssl=access.tls, server_hostname=access.tls and self._certified
                 )
         except (OSError, ValueError) as error:
-            self.rest(RETRY_SECONDS, reason_of(error))
+            self.back_off(RETRY_SECONDS, reason_of(error))
             raise UnsentError(self._why) from error
         self._logins.append(monotonic())
         connection = self._connections[lane] = Connection(self, *streams)
-        key = Key.MTLS_AUTH if access.user is None else Key.AUTH
+        key = ApiKey.MTLS_AUTH if access.user is None else ApiKey.AUTH
         try:
             await connection.ask(key, user=access.user, password=access.password)
         except CallError as error:
             connection.close(access.quoted(str(error)))
             if isinstance(error, RefusedError) and error.word in BUSY:
-                self.rest(BUSY_SECONDS, error.word)
+                self.back_off(BUSY_SECONDS, error.word)
             elif isinstance(error, RefusedError):
-                self.give_up(self._explained(error))
+                self.give_up(self._explain_failure(error))
             raise UnsentError(connection.ended) from error
 
     async def check(self, advice: str = "check the address, and that the node runs") -> None:
@@ -297,14 +298,14 @@ class Node:
         try:
             await self.connection("reads")
         except UnsentError as error:
-            said = f"{self.name} {self._explained(error.__cause__ or error, advice)}"
+            said = f"{self.name} {self._explain_failure(error.__cause__ or error, advice)}"
             raise CommandError(self._nodes.trouble or said) from None
 
-    def _explained(self, error: BaseException, advice: str = "") -> str:
+    def _explain_failure(self, error: BaseException, advice: str = "") -> str:
         """Return why a connection or a login failed, and what to do."""
         said, is_plain = self.access.quoted(reason_of(error)), self.access.tls is None
         if isinstance(error, RefusedError) or said in BUSY:
-            word = frames.word_of(str(error))
+            word = frames.error_word(str(error))
             return f"refuses the login with {said}: {ADVICE.get(word, 'see its log')}"
         if isinstance(error, ssl.SSLCertVerificationError):
             advice = UNTRUSTED.get(error.verify_code, "it, or its CA, has to be issued again")
@@ -356,23 +357,20 @@ class Nodes:
         self.access = access
         self.trouble = ""
         """Why the run cannot continue, such as a refused password. Once set, no login is tried."""
-        self.known: dict[Address, Node] = {}
+        self.known: dict[Address, LiveNode] = {}
         self.in_use = list(dict.fromkeys(map(self.at, addresses)))
         self._turns = count()
 
-    def at(self, address: Address) -> Node:
-        """Return the node at an address.
-
-        An address that the user has remapped is translated first.
-        """
+    def at(self, address: Address) -> LiveNode:
+        """Return the node at an address, after translating one that the user has remapped."""
         target = self.access.mapped.get(address, address)
         if target not in self.known:
-            self.known[target] = Node(self, target, address.host)
+            self.known[target] = LiveNode(self, target, address.host)
         return self.known[target]
 
-    def next(self) -> Node:
+    def next(self) -> LiveNode:
         """Return the next node in round-robin order, skipping nodes that await a reconnect."""
-        ready = [each for each in self.in_use if not each.is_resting] or self.in_use
+        ready = [each for each in self.in_use if not each.is_backing_off] or self.in_use
         return ready[next(self._turns) % len(ready)]
 
     def close(self) -> None:

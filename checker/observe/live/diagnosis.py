@@ -17,7 +17,7 @@ from malachi_model.checker.observe.histories.anomalies import Anomaly, Sighting
 from malachi_model.checker.observe.histories.native import OUTCOMES
 from malachi_model.checker.observe.live.clients import AUDITOR, MARKER, NO_TOPIC
 from malachi_model.checker.observe.live.frames import Fields
-from malachi_model.checker.observe.live.timeline import Span, note_fault
+from malachi_model.checker.observe.live.timeline import FaultSpan, note_fault
 
 UNDELIVERED, SKIPPED, GONE = "never delivered", "skipped by a reader", "gone after it was read"
 LOSSES = (UNDELIVERED, SKIPPED, GONE)
@@ -60,7 +60,7 @@ class Diagnosis:
     def __init__(self, path: Path, anomalies: Sequence[Anomaly]) -> None:
         self._times = array("d", [0])
         """The second of each line."""
-        self._faults: list[Span] = []
+        self._faults: list[FaultSpan] = []
         self._last_read = dict.fromkeys((each.value for each in anomalies), 0)
         """The line of the last delivery of each value that has an anomaly; 0 if there is none."""
         self._audited: set[str] = set()
@@ -78,6 +78,7 @@ class Diagnosis:
             self.symptoms[symptom] = [each for each in self.incidents if each.symptom == symptom]
 
     def _read(self, path: Path) -> None:
+        """Read a history, and collect its faults and the outcomes of its calls."""
         under_way: dict[int, Fields] = {}
         with path.open("rb") as file:
             for number, line in enumerate(map(orjson.loads, file), 1):
@@ -89,9 +90,10 @@ class Diagnosis:
                 elif "fault" in line:
                     note_fault(self._faults, line)
                 for outcome in line.keys() & OUTCOMES:
-                    self._ended(number, under_way.pop(line[outcome]), line)
+                    self._note_end(number, under_way.pop(line[outcome]), line)
 
-    def _ended(self, number: int, asked: Fields, answer: Fields) -> None:
+    def _note_end(self, number: int, asked: Fields, answer: Fields) -> None:
+        """Note what the answer to a call shows about the topic and the affected records."""
         if answer.get("error") == NO_TOPIC:
             self._denials.append((number, asked["node"]))
         elif answer.get("records") or ("ok" in answer and asked["op"] == "produce"):
@@ -102,6 +104,7 @@ class Diagnosis:
                 self._audited.add(str(value))
 
     def _incident(self, anomaly: Anomaly) -> Incident:
+        """Return an anomaly with its symptom, and the time span in which it arose."""
         sends = anomaly.record.sends if anomaly.record else ()
         since, until = sends[0].spot.line if sends else anomaly.line, anomaly.line
         symptom, read = str(anomaly.kind), self._last_read[anomaly.value]
@@ -149,4 +152,5 @@ class Diagnosis:
 
 
 def _is_audit(seen: Sighting) -> bool:
+    """Return whether an anomaly was seen by a reader of the final check."""
     return seen.reader.name.startswith(AUDITOR)

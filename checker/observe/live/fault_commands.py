@@ -14,7 +14,7 @@ from random import Random
 from tempfile import TemporaryFile
 from typing import Any, NamedTuple
 
-from malachi_model.checker.observe.live.clients import Client
+from malachi_model.checker.observe.live.clients import TopicClient
 from malachi_model.checker.observe.live.connections import PASSWORD, CallError
 from malachi_model.checker.observe.live.history_recorder import text_of
 from malachi_model.checker.support.exits import CommandError
@@ -46,7 +46,7 @@ class FaultError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class LiveFault:
     """A fault that is injected into a cluster, and undone after a while."""
 
     name: str
@@ -60,58 +60,59 @@ class Fault:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class FaultPlan:
     """The faults to inject, one at a time, with their target nodes and their timing."""
 
-    faults: Sequence[Fault]
+    faults: Sequence[LiveFault]
     nodes: Sequence[str]
     every: float
     """The mean time, in seconds, from the end of one fault to the start of the next."""
     lasts: float
 
 
-class Turn(NamedTuple):
+class ScheduledFault(NamedTuple):
     """One scheduled fault, with its delay, its node and its duration."""
 
     after: float
-    fault: Fault
+    fault: LiveFault
     node: str
     lasts: float
 
 
-def schedule(plan: Plan, seed: int) -> Iterator[Turn]:
+def schedule(plan: FaultPlan, seed: int) -> Iterator[ScheduledFault]:
     """Yield an endless schedule of faults; every kind occurs once before any is repeated."""
     random = Random(seed)  # noqa: S311 - the same seed has to give the same schedule
     while True:
         for fault in random.sample(plan.faults, len(plan.faults)):
             means = fault.every or plan.every, fault.lasts or plan.lasts
             after, lasts = (each * random.uniform(0.5, 1.5) for each in means)
-            yield Turn(after, fault, random.choice(fault.nodes or plan.nodes), lasts)
+            yield ScheduledFault(after, fault, random.choice(fault.nodes or plan.nodes), lasts)
 
 
 # The file
 
 
-def read_plan(path: Path) -> Plan:
-    """Read a TOML file of faults, and return its `Plan`. Raises CommandError."""
+def read_plan(path: Path) -> FaultPlan:
+    """Read a TOML file of faults, and return its `FaultPlan`. Raises CommandError."""
     try:
         content = read_toml(path)
     except UnreadableError as error:
-        raise CommandError(error.located(path)) from None
+        raise CommandError(error.with_location(path)) from None
     try:
-        return _plan_of(content)
+        return _parse_plan(content)
     except ValueError as error:
         raise CommandError(f"{path}: {error} (docs/reference/live.md has examples)") from None
 
 
-def _plan_of(content: Mapping[str, Any]) -> Plan:
+def _parse_plan(content: Mapping[str, Any]) -> FaultPlan:
+    """Validate the content of a file of faults. Raises ValueError."""
     tables = {name: each for name, each in content.items() if isinstance(each, dict)}
     shared = {**TIMES, **{name: each for name, each in content.items() if name not in tables}}
     _check(shared, SETTINGS)
     if not tables:
         raise ValueError("there is no fault: add a table such as [kill], with `do` and `undo`")
-    faults = [_fault_of(name, table, shared) for name, table in tables.items()]
-    return Plan(faults, shared.get("nodes", ()), shared["every"], shared["lasts"])
+    faults = [_parse_fault(name, table, shared) for name, table in tables.items()]
+    return FaultPlan(faults, shared.get("nodes", ()), shared["every"], shared["lasts"])
 
 
 def _check(settings: Mapping[str, Any], known: Sequence[str], where: str = "") -> None:
@@ -125,7 +126,8 @@ def _check(settings: Mapping[str, Any], known: Sequence[str], where: str = "") -
             raise ValueError(where + NO_NODES)
 
 
-def _fault_of(name: str, table: Mapping[str, Any], shared: Mapping[str, Any]) -> Fault:
+def _parse_fault(name: str, table: Mapping[str, Any], shared: Mapping[str, Any]) -> LiveFault:
+    """Validate the table of one fault. Raises ValueError."""
     _check(table, ("do", "undo", *SETTINGS), f"in [{name}], ")
     nodes, every, lasts, timeout = (table.get(each, shared.get(each)) for each in SETTINGS)
     if not nodes:
@@ -140,10 +142,11 @@ def _fault_of(name: str, table: Mapping[str, Any], shared: Mapping[str, Any]) ->
     )
     assert do is not None, "it was checked"
     needs_range = name == "split" or bool(RANGE.search(table["do"]))
-    return Fault(name, do, undo, needs_range, nodes, every, lasts)
+    return LiveFault(name, do, undo, needs_range, nodes, every, lasts)
 
 
 def _is_text(value: object) -> bool:
+    """Return whether a value is a string that is not blank and has no null character."""
     return isinstance(value, str) and bool(value.strip()) and "\0" not in value
 
 
@@ -189,7 +192,9 @@ class Faults:
     Commands and their output may hold secrets, so neither goes into the history.
     """
 
-    def __init__(self, plan: Plan, client: Client, complain: Callable[[str], None]) -> None:
+    def __init__(
+        self, plan: FaultPlan, client: TopicClient, complain: Callable[[str], None]
+    ) -> None:
         self._plan, self._client, self._complain = plan, client, complain
         self.done: Counter[str] = Counter()
         self._failed: dict[str, str] = {}
@@ -220,12 +225,13 @@ class Faults:
         for number, turn in enumerate(schedule(self._plan, seed)):
             if await is_set_within(stop, turn.after if number else min(turn.after, seconds / 3)):
                 return
-            await self._take(turn, stop)
+            await self._inject(turn, stop)
             self.is_round_over = number + 1 >= len(self._plan.faults)
             if self.left:
                 return
 
-    async def _take(self, turn: Turn, stop: asyncio.Event) -> None:
+    async def _inject(self, turn: ScheduledFault, stop: asyncio.Event) -> None:
+        """Inject one scheduled fault, let it last, and undo it."""
         fault, variables = turn.fault, {"NODE": turn.node, "TOPIC": self._client.topic}
         about: dict[str, object] = {"fault": fault.name, "node": turn.node}
         if fault.needs_range:
@@ -265,7 +271,8 @@ class Faults:
                     return ranges
         return []
 
-    async def _undo(self, fault: Fault, variables: Mapping[str, str]) -> str:
+    async def _undo(self, fault: LiveFault, variables: Mapping[str, str]) -> str:
+        """Try several times to undo a fault; return the last error, or an empty string."""
         error = ""
         for number in range(UNDO_TRIES) if fault.undo else ():
             assert fault.undo is not None, "there is no try without it"

@@ -27,7 +27,7 @@ class FrameError(Exception):
     """Raised when bytes do not match their layout."""
 
 
-class Key(IntEnum):
+class ApiKey(IntEnum):
     """The API key, which identifies the type of a request."""
 
     AUTH = 0
@@ -95,7 +95,7 @@ class Cursor:
             raise FrameError("it ends too early") from None
 
 
-class Layout(Protocol):
+class WireLayout(Protocol):
     """The binary encoding of one type of value."""
 
     def write(self, value: Any) -> bytes:  # noqa: ANN401 - each layout has its own type
@@ -156,7 +156,7 @@ class Text:
 class Maybe(NamedTuple):
     """The layout of an optional value: the byte 0 for None, or the byte 1 and the value."""
 
-    inner: Layout
+    inner: WireLayout
 
     def write(self, value: object) -> bytes:
         """Encode a value as bytes."""
@@ -170,7 +170,7 @@ class Maybe(NamedTuple):
 class List(NamedTuple):
     """The layout of a list: its count, then its items."""
 
-    item: Layout
+    item: WireLayout
     length: Integer = U16
 
     def write(self, value: list[object]) -> bytes:
@@ -182,10 +182,10 @@ class List(NamedTuple):
         return [self.item.read(cursor) for _ in range(self.length.read(cursor))]
 
 
-class Row:
+class RowLayout:
     """The layout of named fields, one after the other."""
 
-    def __init__(self, **fields: Layout) -> None:
+    def __init__(self, **fields: WireLayout) -> None:
         self.fields = fields
 
     def write(self, value: Mapping[str, object]) -> bytes:
@@ -200,7 +200,7 @@ class Row:
 class Kinds:
     """The layout of a tagged union: one byte, `kind`, selects which fields follow."""
 
-    def __init__(self, *rows: Row) -> None:
+    def __init__(self, *rows: RowLayout) -> None:
         self.rows, self._kind = rows, Integer(1, range(len(rows)))
 
     def write(self, value: Fields) -> bytes:
@@ -213,10 +213,10 @@ class Kinds:
         return {"kind": kind, **self.rows[kind].read(cursor)}
 
 
-class Batch(NamedTuple):
+class BatchLayout(NamedTuple):
     """The layout of a batch: codec, count, sizes, entries. Compressed batches are rejected."""
 
-    entry: Row
+    entry: RowLayout
 
     def write(self, value: list[Fields]) -> bytes:
         """Encode a value as bytes."""
@@ -238,10 +238,10 @@ class Batch(NamedTuple):
 BYTES = Bytes()
 STR, BINARY = Maybe(Text()), Maybe(BYTES)
 TOKEN = Bytes(Integer(1, range(LONGEST_TOKEN + 1)))
-HEADER = Row(name=BINARY, value=BINARY)
+HEADER = RowLayout(name=BINARY, value=BINARY)
 
 
-class Record(Row):
+class RecordLayout(RowLayout):
     """The layout of a record. For speed, it decodes several fields at once."""
 
     TAIL = Struct(">QI")
@@ -257,42 +257,52 @@ class Record(Row):
         return {"key": key, "value": value, "timestamp": timestamp, "headers": headers}
 
 
-RECORD = Record()
+RECORD = RecordLayout()
 RECORDS = List(RECORD, U32)
-POS = Row(source=U16, offset=U64)
-START = Kinds(Row(), Row(), Row(token=TOKEN), Row(group=STR))
-SEG = Maybe(Row(segment_number=U32, primary=STR))
-ENTRIES = Batch(Row(pos=POS, flags=FLAG, record=RECORD))
-PAGE = Row(next=TOKEN, ack=POS, skip=U32, backlog=U64, expired=U64, exact=FLAG, batch=ENTRIES)
-MEMBER: Mapping[str, Layout] = {"topic": STR, "group": STR, "member": STR}
-ROUTED: Mapping[str, Layout] = {"topic": STR, "range": U32, "routes_version": U64}
-FETCHED = Row(records=RECORDS, cursor=STR)
-ASSIGNED = Row(generation=U64, session_ms=U32, ranges=List(U32))
-BROKER = Row(id=STR, host=STR, port=U16, status=U8)
-RANGE = Row(range=U32, key_start=U64, key_end=U64, state=U8, seg=SEG)
-NOTHING, ERROR = Row(), Row(reason=STR)
+POS = RowLayout(source=U16, offset=U64)
+START = Kinds(RowLayout(), RowLayout(), RowLayout(token=TOKEN), RowLayout(group=STR))
+SEG = Maybe(RowLayout(segment_number=U32, primary=STR))
+ENTRIES = BatchLayout(RowLayout(pos=POS, flags=FLAG, record=RECORD))
+PAGE = RowLayout(next=TOKEN, ack=POS, skip=U32, backlog=U64, expired=U64, exact=FLAG, batch=ENTRIES)
+MEMBER: Mapping[str, WireLayout] = {"topic": STR, "group": STR, "member": STR}
+ROUTED: Mapping[str, WireLayout] = {"topic": STR, "range": U32, "routes_version": U64}
+FETCHED = RowLayout(records=RECORDS, cursor=STR)
+ASSIGNED = RowLayout(generation=U64, session_ms=U32, ranges=List(U32))
+BROKER = RowLayout(id=STR, host=STR, port=U16, status=U8)
+RANGE = RowLayout(range=U32, key_start=U64, key_end=U64, state=U8, seg=SEG)
+NOTHING, ERROR = RowLayout(), RowLayout(reason=STR)
 PUSH = Kinds(
-    Row(stream=U32, n=U64, appends=U32, bytes=U32, errors=List(Row(sequence=U64, reason=STR))),
-    Row(stream=U32, reason=STR, routes_version=U64, targets=List(Row(range=U32, seg=SEG))),
-    Row(stream=U32, page=PAGE),
-)
-LAYOUTS: Mapping[int, tuple[Row, Row]] = {
-    Key.AUTH: (Row(user=STR, password=STR), Row(token=STR)),
-    Key.CREATE_TOPIC: (Row(topic=STR, bits=U8), NOTHING),
-    Key.PRODUCE: (Row(topic=STR, records=RECORDS), Row(count=U32)),
-    Key.FETCH: (Row(topic=STR, cursor=STR, group=STR, member=STR, max=U32, wait_ms=U32), FETCHED),
-    Key.COMMIT: (Row(topic=STR, group=STR, cursor=STR), NOTHING),
-    Key.SUBSCRIBE: (Row(**MEMBER, window=U32, max=U32), FETCHED),
-    Key.STREAM_ACK: (Row(**MEMBER, cursor=STR, count=U32), NOTHING),
-    Key.LEAVE_GROUP: (Row(**MEMBER), NOTHING),
-    Key.MTLS_AUTH: (NOTHING, Row(token=STR)),
-    Key.CLUSTER_STATE: (
-        NOTHING,
-        Row(version=U64, streams_on=U8, brokers=List(BROKER), vnodes=List(U32)),
+    RowLayout(
+        stream=U32, n=U64, appends=U32, bytes=U32, errors=List(RowLayout(sequence=U64, reason=STR))
     ),
-    Key.TOPIC_ROUTES: (Row(topic=STR), Row(topic=STR, version=U64, bits=U8, ranges=List(RANGE))),
-    Key.OPEN_STREAM: (
-        Row(
+    RowLayout(
+        stream=U32, reason=STR, routes_version=U64, targets=List(RowLayout(range=U32, seg=SEG))
+    ),
+    RowLayout(stream=U32, page=PAGE),
+)
+LAYOUTS: Mapping[int, tuple[RowLayout, RowLayout]] = {
+    ApiKey.AUTH: (RowLayout(user=STR, password=STR), RowLayout(token=STR)),
+    ApiKey.CREATE_TOPIC: (RowLayout(topic=STR, bits=U8), NOTHING),
+    ApiKey.PRODUCE: (RowLayout(topic=STR, records=RECORDS), RowLayout(count=U32)),
+    ApiKey.FETCH: (
+        RowLayout(topic=STR, cursor=STR, group=STR, member=STR, max=U32, wait_ms=U32),
+        FETCHED,
+    ),
+    ApiKey.COMMIT: (RowLayout(topic=STR, group=STR, cursor=STR), NOTHING),
+    ApiKey.SUBSCRIBE: (RowLayout(**MEMBER, window=U32, max=U32), FETCHED),
+    ApiKey.STREAM_ACK: (RowLayout(**MEMBER, cursor=STR, count=U32), NOTHING),
+    ApiKey.LEAVE_GROUP: (RowLayout(**MEMBER), NOTHING),
+    ApiKey.MTLS_AUTH: (NOTHING, RowLayout(token=STR)),
+    ApiKey.CLUSTER_STATE: (
+        NOTHING,
+        RowLayout(version=U64, streams_on=U8, brokers=List(BROKER), vnodes=List(U32)),
+    ),
+    ApiKey.TOPIC_ROUTES: (
+        RowLayout(topic=STR),
+        RowLayout(topic=STR, version=U64, bits=U8, ranges=List(RANGE)),
+    ),
+    ApiKey.OPEN_STREAM: (
+        RowLayout(
             **ROUTED,
             codec=FLAG,
             window_appends=POSITIVE,
@@ -300,50 +310,52 @@ LAYOUTS: Mapping[int, tuple[Row, Row]] = {
             producer_id=STR,
             label=STR,
         ),
-        Row(stream=U32, segment=U32, appends=U32, bytes=U32, routes_version=U64),
+        RowLayout(stream=U32, segment=U32, appends=U32, bytes=U32, routes_version=U64),
     ),
-    Key.APPEND: (
-        Row(stream=U32, sequence=U64, batch=Batch(Row(flags=FLAG, record=RECORD))),
+    ApiKey.APPEND: (
+        RowLayout(
+            stream=U32, sequence=U64, batch=BatchLayout(RowLayout(flags=FLAG, record=RECORD))
+        ),
         NOTHING,
     ),
-    Key.CLOSE_STREAM: (Row(stream=U32), NOTHING),
-    Key.OPEN_CONSUME: (
-        Row(**ROUTED, start=START, window=POSITIVE, max=U32, max_bytes=U32, accept=U8),
-        Row(stream=U32, token=TOKEN),
+    ApiKey.CLOSE_STREAM: (RowLayout(stream=U32), NOTHING),
+    ApiKey.OPEN_CONSUME: (
+        RowLayout(**ROUTED, start=START, window=POSITIVE, max=U32, max_bytes=U32, accept=U8),
+        RowLayout(stream=U32, token=TOKEN),
     ),
-    Key.CONSUME_ACK: (Row(stream=U32, pos=POS, window=U32), NOTHING),
-    Key.FETCH_RANGE: (
-        Row(**ROUTED, start=START, max=U32, max_bytes=U32, wait_ms=U32, accept=U8),
-        Row(page=PAGE),
+    ApiKey.CONSUME_ACK: (RowLayout(stream=U32, pos=POS, window=U32), NOTHING),
+    ApiKey.FETCH_RANGE: (
+        RowLayout(**ROUTED, start=START, max=U32, max_bytes=U32, wait_ms=U32, accept=U8),
+        RowLayout(page=PAGE),
     ),
-    Key.JOIN_GROUP: (Row(**MEMBER), ASSIGNED),
-    Key.GROUP_HEARTBEAT: (Row(**MEMBER, generation=U64), ASSIGNED),
-    Key.COMMIT_OFFSETS: (
-        Row(**MEMBER, generation=U64, positions=List(Row(range=U32, token=TOKEN))),
+    ApiKey.JOIN_GROUP: (RowLayout(**MEMBER), ASSIGNED),
+    ApiKey.GROUP_HEARTBEAT: (RowLayout(**MEMBER, generation=U64), ASSIGNED),
+    ApiKey.COMMIT_OFFSETS: (
+        RowLayout(**MEMBER, generation=U64, positions=List(RowLayout(range=U32, token=TOKEN))),
         NOTHING,
     ),
 }
 """For each API key, the payload layouts of its request and of its successful response."""
 
 
-def framed(body: bytes) -> bytes:
+def with_length(body: bytes) -> bytes:
     """Return a frame body prefixed with its length."""
     return LENGTH.pack(len(body)) + body
 
 
 def request(key: int, correlation: int, fields: Fields) -> bytes:
     """Return the frame of a request."""
-    return framed(REQUEST.pack(key, correlation) + LAYOUTS[key][0].write(fields))
+    return with_length(REQUEST.pack(key, correlation) + LAYOUTS[key][0].write(fields))
 
 
-def success(layout: Layout, correlation: int, fields: Fields) -> bytes:
+def success(layout: WireLayout, correlation: int, fields: Fields) -> bytes:
     """Return the frame of a successful response or, with the layout `PUSH`, of a push."""
-    return framed(RESPONSE.pack(correlation, 0) + layout.write(fields))
+    return with_length(RESPONSE.pack(correlation, 0) + layout.write(fields))
 
 
 def error(correlation: int, reason: str) -> bytes:
     """Return the frame of an error."""
-    return framed(RESPONSE.pack(correlation, 1) + ERROR.write({"reason": reason}))
+    return with_length(RESPONSE.pack(correlation, 1) + ERROR.write({"reason": reason}))
 
 
 def split(head: Struct, body: bytes) -> tuple[int, int, bytes]:
@@ -354,7 +366,7 @@ def split(head: Struct, body: bytes) -> tuple[int, int, bytes]:
     return first, second, body[head.size :]
 
 
-def decoded(layout: Row | Kinds, payload: bytes) -> Fields:
+def decode_payload(layout: RowLayout | Kinds, payload: bytes) -> Fields:
     """Decode a whole payload into its fields. Raises FrameError, also if bytes are left over."""
     cursor = Cursor(payload)
     fields = layout.read(cursor)
@@ -363,7 +375,7 @@ def decoded(layout: Row | Kinds, payload: bytes) -> Fields:
     return fields
 
 
-def word_of(reason: str) -> str:
+def error_word(reason: str) -> str:
     """Return the first word of an error, such as `sealed` of `{:sealed, 4}`."""
     found = WORD.match(reason.removeprefix("{:"))
     return found[0] if found else ""

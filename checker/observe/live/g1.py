@@ -6,22 +6,14 @@ In these, any node takes any request, and one cursor covers the whole topic.
 from collections.abc import Sequence
 
 from malachi_model.checker.observe.histories.native import START
-from malachi_model.checker.observe.live.clients import (
-    AUDITOR,
-    GROUP,
-    NO_TOPIC,
-    PAGES,
-    WHOLE,
-    Client,
-    Reader,
-)
-from malachi_model.checker.observe.live.connections import Node
-from malachi_model.checker.observe.live.frames import Fields, Key
-from malachi_model.checker.observe.live.history_recorder import shown, text_of
+from malachi_model.checker.observe.live import clients
+from malachi_model.checker.observe.live.connections import LiveNode
+from malachi_model.checker.observe.live.frames import ApiKey, Fields
+from malachi_model.checker.observe.live.history_recorder import history_records, text_of
 from malachi_model.checker.observe.live.positions import positions_in
 
 NOT_STORED = frozenset(
-    {NO_TOPIC, "permission_denied", "unroutable", "unknown_api_key", "frame_too_large"}
+    {clients.NO_TOPIC, "permission_denied", "unroutable", "unknown_api_key", "frame_too_large"}
 )
 """The errors after which no record of a produce is stored.
 
@@ -38,7 +30,7 @@ Other ranges may have stored their records.
 NOT_COMMITTED = frozenset({"invalid_cursor", "permission_denied"})
 
 
-class G1(Client):
+class G1(clients.TopicClient):
     """The client for protocol generations G1 and G2, which uses the API keys 2 to 4."""
 
     repeats_after_splits = True
@@ -47,44 +39,48 @@ class G1(Client):
         """Send records through the next node in round-robin order."""
         node = self.nodes.next()
         harmless = NOT_IN_RANGE if len({each["key"] for each in records}) == 1 else NOT_STORED
-        async with self.recorder.call(name, "produce", node, {"records": shown(records)}, harmless):
+        async with self.recorder.call(
+            name, "produce", node, {"records": history_records(records)}, harmless
+        ):
             connection = await node.connection("writes")
-            await connection.ask(Key.PRODUCE, topic=self.topic, records=records)
+            await connection.ask(ApiKey.PRODUCE, topic=self.topic, records=records)
 
     async def fetch(
-        self, name: str, node: Node, most: int, cursor: str | None, **how: object
+        self, name: str, node: LiveNode, most: int, cursor: str | None, **how: object
     ) -> tuple[list[Fields], str | None]:
         """Return the records after a cursor, and the next cursor. `how` may name a `group`."""
         group = how.get("group")
         origin = text_of(cursor) if cursor is not None else None if group else START
-        asked = {"stream": WHOLE, "from": origin, **how}
+        asked = {"stream": clients.WHOLE, "from": origin, **how}
         async with self.recorder.call(name, "consume", node, asked, None) as answer:
             fields = {"cursor": cursor, "group": group, "member": None, "max": most, "wait_ms": 0}
-            page = await node.ask(Key.FETCH, topic=self.topic, **fields)
+            page = await node.ask(ApiKey.FETCH, topic=self.topic, **fields)
             cursor = page["cursor"] or cursor
-            answer.update(records=shown(page["records"]), cursor=cursor and text_of(cursor))
+            answer.update(
+                records=history_records(page["records"]), cursor=cursor and text_of(cursor)
+            )
         return answer["records"], cursor
 
-    def reader(self, name: str) -> Reader:
+    def reader(self, name: str) -> clients.TopicReader:
         """Return a reader that asks the nodes in turn."""
         return CursorReader(self, name, None)
 
-    def auditors(self) -> list[Reader]:
+    def auditors(self) -> list[clients.TopicReader]:
         """Return a reader for each node, for the final check of the topic."""
         nodes = enumerate(self.nodes.in_use, 1)
-        return [CursorReader(self, f"{AUDITOR} {number}", node) for number, node in nodes]
+        return [CursorReader(self, f"{clients.AUDITOR} {number}", node) for number, node in nodes]
 
     async def take_turn(self, name: str, most: int) -> None:
         """Read from the group's committed position, and commit the new one, at one node."""
         node, cursor = self.nodes.next(), None
-        for _ in range(PAGES):
-            how = {"group": GROUP} if cursor is None else {}
+        for _ in range(clients.PAGES):
+            how = {"group": clients.GROUP} if cursor is None else {}
             records, cursor = await self.fetch(name, node, most, cursor, **how)
             if not records or cursor is None:
                 return
-            asked = {"group": GROUP, "stream": WHOLE, "cursor": text_of(cursor)}
+            asked = {"group": clients.GROUP, "stream": clients.WHOLE, "cursor": text_of(cursor)}
             async with self.recorder.call(name, "commit", node, asked, NOT_COMMITTED):
-                await node.ask(Key.COMMIT, topic=self.topic, group=GROUP, cursor=cursor)
+                await node.ask(ApiKey.COMMIT, topic=self.topic, group=clients.GROUP, cursor=cursor)
 
     async def active_ranges(self) -> list[int]:
         """Return the topic's active ranges, decoded from the cursor that a first fetch returns.
@@ -92,14 +88,14 @@ class G1(Client):
         No request of this protocol generation lists them.
         """
         fields = {"cursor": None, "group": None, "member": None, "max": 1, "wait_ms": 0}
-        page = await self.ask(self.nodes.next(), Key.FETCH, **fields)
+        page = await self.ask(self.nodes.next(), ApiKey.FETCH, **fields)
         return sorted(positions_in(page["cursor"] or "") or ())
 
 
-class CursorReader(Reader):
+class CursorReader(clients.TopicReader):
     """A reader that pages through the topic by cursor, at one node or at all nodes in turn."""
 
-    def __init__(self, client: G1, name: str, node: Node | None) -> None:
+    def __init__(self, client: G1, name: str, node: LiveNode | None) -> None:
         super().__init__(name)
         self._client, self._node = client, node
         self._cursor: str | None = None

@@ -10,26 +10,12 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from malachi_model.checker.observe.histories.native import START, UNKNOWN
+from malachi_model.checker.observe.live import clients, connections
 from malachi_model.checker.observe.live.appends import NOT_STORED, AppendStream
-from malachi_model.checker.observe.live.clients import (
-    AUDITOR,
-    GROUP,
-    NO_TOPIC,
-    PAGES,
-    WHOLE,
-    Client,
-    Reader,
-)
-from malachi_model.checker.observe.live.connections import (
-    Address,
-    CallError,
-    Node,
-    Nodes,
-    RefusedError,
-    UnsentError,
-)
-from malachi_model.checker.observe.live.frames import Fields, Key, Start
-from malachi_model.checker.observe.live.history_recorder import Recorder, shown
+from malachi_model.checker.observe.live.clients import AUDITOR, GROUP, NO_TOPIC, WHOLE, TopicReader
+from malachi_model.checker.observe.live.connections import LiveNode, RefusedError, UnsentError
+from malachi_model.checker.observe.live.frames import ApiKey, Fields, Start
+from malachi_model.checker.observe.live.history_recorder import HistoryRecorder, history_records
 from malachi_model.checker.observe.live.positions import BEGINNING, position_in
 from malachi_model.reference.hashing import position_of
 
@@ -50,7 +36,7 @@ class Route(NamedTuple):
 
     number: int
     keys: range
-    primary: Node | None
+    primary: LiveNode | None
     """The range's primary; None while it has no segment, in which case any node may be asked."""
 
 
@@ -71,27 +57,27 @@ class Routes:
         raise UnsentError("no active range has the key")
 
 
-class G3(Client):
+class G3(clients.TopicClient):
     """The client for protocol generation G3, which uses the API keys 24 to 34."""
 
-    def __init__(self, nodes: Nodes, recorder: Recorder) -> None:
+    def __init__(self, nodes: connections.Nodes, recorder: HistoryRecorder) -> None:
         super().__init__(nodes, recorder)
-        self._brokers: dict[str | None, Node] = {}
+        self._brokers: dict[str | None, LiveNode] = {}
         self._routes: Routes | None = None
         self._routing = asyncio.Lock()
-        self._streams: dict[tuple[Node, int], AppendStream] = {}
-        self._committed: set[tuple[Node, int]] = set()
+        self._streams: dict[tuple[LiveNode, int], AppendStream] = {}
+        self._committed: set[tuple[LiveNode, int]] = set()
         """The pairs (node, range) for which the node has acknowledged a commit in the range."""
 
     # Routes
 
-    async def find_brokers(self, node: Node) -> list[Node]:
+    async def find_brokers(self, node: LiveNode) -> list[LiveNode]:
         """Ask a node for the cluster's brokers, and return those that it reports as alive."""
-        brokers, alive = (await node.ask(Key.CLUSTER_STATE))["brokers"], []
+        brokers, alive = (await node.ask(ApiKey.CLUSTER_STATE))["brokers"], []
         for each in brokers:
             if each["host"] and each["port"]:
                 host = each["host"].encode("ascii", "backslashreplace").decode()
-                self._brokers[each["id"]] = self.nodes.at(Address(host, each["port"]))
+                self._brokers[each["id"]] = self.nodes.at(connections.Address(host, each["port"]))
             elif len(brokers) == 1:
                 self._brokers[each["id"]] = node
             if each["status"] == ALIVE and each["id"] in self._brokers:
@@ -100,16 +86,13 @@ class G3(Client):
         return alive
 
     async def routes(self) -> Routes:
-        """Return the topic's routing table. Reload it if a call has failed since it was loaded.
-
-        Raises CallError.
-        """
+        """Return the topic's routing table, reloaded after a failed call. Raises CallError."""
         async with self._routing:
             if self._routes is None:
                 await self.recorder.pace()
                 node = self.nodes.next()
                 await self.find_brokers(node)
-                found = await node.ask(Key.TOPIC_ROUTES, topic=self.topic)
+                found = await node.ask(ApiKey.TOPIC_ROUTES, topic=self.topic)
                 ranges = tuple(
                     Route(
                         each["range"],
@@ -127,12 +110,13 @@ class G3(Client):
         """Discard the cached routes if the block raises CallError."""
         try:
             yield
-        except CallError:
+        except connections.CallError:
             if self._routes is routes:
                 self._routes = None
             raise
 
-    def _routed(self, routes: Routes, route: Route) -> Fields:
+    def _route_fields(self, routes: Routes, route: Route) -> Fields:
+        """Return the fields by which a request names a range."""
         return {"topic": self.topic, "range": route.number, "routes_version": routes.version}
 
     async def active_ranges(self) -> list[int]:
@@ -149,11 +133,11 @@ class G3(Client):
         for each in records:
             batches.setdefault(routes.of(each["key"]), []).append(each)
         for route, batch in batches.items():
-            node, asked = route.primary or self.nodes.next(), {"records": shown(batch)}
+            node, asked = route.primary or self.nodes.next(), {"records": history_records(batch)}
             stream = self._streams.setdefault((node, route.number), AppendStream(node))
             with self._relying_on(routes):
                 async with self.recorder.call(name, "produce", node, asked, NOT_STORED):
-                    await stream.append(self._routed(routes, route), batch)
+                    await stream.append(self._route_fields(routes, route), batch)
 
     # Reads
 
@@ -171,26 +155,25 @@ class G3(Client):
         limits = {"max": most, "max_bytes": PAGE_BYTES, "wait_ms": 0, "accept": UNCOMPRESSED}
         with self._relying_on(routes):
             async with self.recorder.call(name, "consume", node, asked, None) as answer:
-                routed = self._routed(routes, route)
-                page: Fields = (await node.ask(Key.FETCH_RANGE, **routed, start=start, **limits))[
-                    "page"
-                ]
-                page["records"] = shown(each["record"] for each in page["batch"][page["skip"] :])
+                routed = self._route_fields(routes, route)
+                page: Fields = (
+                    await node.ask(ApiKey.FETCH_RANGE, **routed, start=start, **limits)
+                )["page"]
+                page["records"] = history_records(
+                    each["record"] for each in page["batch"][page["skip"] :]
+                )
                 page["position"] = page["ack"]["source"], page["ack"]["offset"]
                 answer.update(records=page["records"], cursor=cursor_of(page["position"]))
                 if page["expired"] or not page["exact"]:
                     answer["skipped"] = page["expired"] if page["exact"] else UNKNOWN
         return page
 
-    def reader(self, name: str) -> Reader:
+    def reader(self, name: str) -> TopicReader:
         """Return a reader of all ranges."""
         return RangeReader(self, name)
 
-    def auditors(self) -> list[Reader]:
-        """Return one reader for the final check.
-
-        One is enough, as only a range's primary serves it.
-        """
+    def auditors(self) -> list[TopicReader]:
+        """Return one reader for the final check: only a range's primary serves it."""
         return [RangeReader(self, AUDITOR)]
 
     # The group
@@ -198,22 +181,23 @@ class G3(Client):
     async def take_turn(self, name: str, most: int) -> None:
         """Join the consumer group, read each assigned range from its last commit, and leave."""
         node, member = self.nodes.next(), {"group": GROUP, "member": "member"}
-        assigned = await self.ask(node, Key.JOIN_GROUP, **member)
+        assigned = await self.ask(node, ApiKey.JOIN_GROUP, **member)
         try:
             routes = await self.routes()
             for route in routes.ranges:
                 if route.number in assigned["ranges"]:
                     await self._resume(name, node, assigned["generation"], routes, route, most)
         finally:
-            with suppress(CallError):
-                await self.ask(node, Key.LEAVE_GROUP, **member)
+            with suppress(connections.CallError):
+                await self.ask(node, ApiKey.LEAVE_GROUP, **member)
 
     async def _resume(
-        self, name: str, node: Node, generation: int, routes: Routes, route: Route, most: int
+        self, name: str, node: LiveNode, generation: int, routes: Routes, route: Route, most: int
     ) -> None:
+        """Read a few pages of a range from the group's position, and commit after each."""
         about = {"group": GROUP, "stream": f"range-{route.number}"}
-        token, position = await self._where(name, routes, route, about)
-        for _ in range(PAGES):
+        token, position = await self._committed_position(name, routes, route, about)
+        for _ in range(clients.PAGES):
             asked = {**about, "from": position, "cursor": tuple}
             page = await self.fetch(name, routes, route, token, most, asked)
             if not page["records"]:
@@ -223,10 +207,12 @@ class G3(Client):
             async with self.recorder.call(name, "commit", node, asked, NOT_COMMITTED):
                 member = {"group": GROUP, "member": "member", "generation": generation}
                 positions = [{"range": route.number, "token": token}]
-                await node.ask(Key.COMMIT_OFFSETS, topic=self.topic, **member, positions=positions)
+                await node.ask(
+                    ApiKey.COMMIT_OFFSETS, topic=self.topic, **member, positions=positions
+                )
             self._committed.add((node, route.number))
 
-    async def _where(
+    async def _committed_position(
         self, name: str, routes: Routes, route: Route, about: Fields
     ) -> tuple[bytes, tuple[int, int] | None]:
         """Return the consumer group's committed position in a range, as a token and decoded.
@@ -237,18 +223,18 @@ class G3(Client):
         limits = {"window": 1, "max": 1, "max_bytes": 1, "accept": UNCOMPRESSED}
         with self._relying_on(routes):
             async with self.recorder.call(name, "committed", node, about, None) as answer:
-                routed = self._routed(routes, route)
-                opened = await node.ask(Key.OPEN_CONSUME, **routed, start=start, **limits)
+                routed = self._route_fields(routes, route)
+                opened = await node.ask(ApiKey.OPEN_CONSUME, **routed, start=start, **limits)
                 _, position = position_in(opened["token"], self.topic) or (0, None)
                 # The beginning also means "no commit", which is right for a node that heard none.
                 is_due = position != BEGINNING or (node, route.number) in self._committed
                 answer["cursor"] = position if is_due else None
         with suppress(RefusedError):  # it may have moved meanwhile
-            await self.ask(node, Key.CLOSE_STREAM, stream=opened["stream"])
+            await self.ask(node, ApiKey.CLOSE_STREAM, stream=opened["stream"])
         return opened["token"], position
 
 
-class Place(NamedTuple):
+class IntervalProgress(NamedTuple):
     """A reader's progress in one interval of keys."""
 
     keys: range
@@ -257,7 +243,7 @@ class Place(NamedTuple):
     """The reader's position as the history records it: a range, and a position in that range."""
 
 
-class RangeReader(Reader):
+class RangeReader(TopicReader):
     """A reader that reads all ranges in turn.
 
     After a split, it continues in the child ranges from its position in the parent. The history
@@ -267,7 +253,7 @@ class RangeReader(Reader):
     def __init__(self, client: G3, name: str) -> None:
         super().__init__(name)
         self._client, self._first_name, self._beginnings = client, name, 1
-        self._places: dict[int, Place] = {}
+        self._places: dict[int, IntervalProgress] = {}
         self._cursor = START
 
     def _begin_again(self) -> None:
@@ -279,7 +265,8 @@ class RangeReader(Reader):
         self.name = f"{self._first_name}.{self._beginnings}"
         self._places, self._cursor, self.got = {}, START, set()
 
-    def _follow(self, routes: Routes) -> None:
+    def _follow_routes(self, routes: Routes) -> None:
+        """Carry the reader's positions over to the ranges that replaced theirs, or start again."""
         places = {}
         for route in routes.ranges:
             held = (
@@ -291,9 +278,11 @@ class RangeReader(Reader):
             )
             if (place := next(held, None)) is None and self._places:
                 self._begin_again()
-                self._follow(routes)
+                self._follow_routes(routes)
                 return
-            places[route.number] = (place or Place(route.keys, None, ""))._replace(keys=route.keys)
+            places[route.number] = (place or IntervalProgress(route.keys, None, ""))._replace(
+                keys=route.keys
+            )
         self._places = places
 
     async def read(self, most: int, *, is_final: bool = False) -> bool:
@@ -310,7 +299,7 @@ class RangeReader(Reader):
             return await self._read_nothing(is_final=is_final)
         if not routes.ranges:
             raise UnsentError("the topic has no active range")
-        self._follow(routes)
+        self._follow_routes(routes)
         is_empty = True
         for route in routes.ranges:
             is_last = is_final and is_empty and route is routes.ranges[-1]
@@ -318,15 +307,17 @@ class RangeReader(Reader):
         return is_empty
 
     async def _read_range(self, routes: Routes, route: Route, most: int, *, is_final: bool) -> bool:
+        """Read one page of a range, and return whether the reader is at its end."""
         place = self._places[route.number]
 
         def cursor_of(position: tuple[int, int]) -> str:
+            """Note the reader's position in this range, and return its cursor for the history."""
             said = f"{route.number}:{position[0]}.{position[1]}"
             self._places[route.number] = place._replace(said=said)
             self._cursor = " ".join(f"{at}={one.said}" for at, one in sorted(self._places.items()))
             return self._cursor
 
-        asked = {**self._asked(is_final=is_final), "cursor": cursor_of}
+        asked = {**self._history_fields(is_final=is_final), "cursor": cursor_of}
         try:
             page = await self._client.fetch(self.name, routes, route, place.token, most, asked)
         except RefusedError as error:
@@ -339,11 +330,11 @@ class RangeReader(Reader):
 
     async def _read_nothing(self, *, is_final: bool) -> bool:
         """Record a `no_such_topic` reply as an empty page, which is what protocol G1 returns."""
-        client, asked = self._client, self._asked(is_final=is_final)
+        client, asked = self._client, self._history_fields(is_final=is_final)
         node = client.nodes.next()
         async with client.recorder.call(self.name, "consume", node, asked, None) as answer:
             try:
-                await node.ask(Key.TOPIC_ROUTES, topic=client.topic)
+                await node.ask(ApiKey.TOPIC_ROUTES, topic=client.topic)
             except RefusedError as error:
                 if error.word != NO_TOPIC:
                     raise
@@ -352,5 +343,6 @@ class RangeReader(Reader):
             answer.update(records=[], cursor=self._cursor, error=NO_TOPIC)
         return True
 
-    def _asked(self, *, is_final: bool) -> Fields:
+    def _history_fields(self, *, is_final: bool) -> Fields:
+        """Return the fields that describe the reader's next call in the history."""
         return {"stream": WHOLE, "from": self._cursor, **({"final": True} if is_final else {})}

@@ -11,17 +11,13 @@ import orjson
 
 from malachi_model.checker.observe.histories.anomalies import Outcome
 from malachi_model.checker.observe.histories.native import FORMAT
+from malachi_model.checker.observe.live import connections
 from malachi_model.checker.observe.live.clock import monotonic
-from malachi_model.checker.observe.live.connections import (
-    CallError,
-    Node,
-    RefusedError,
-    UnsentError,
-)
+from malachi_model.checker.observe.live.connections import CallError, LiveNode, UnsentError
 from malachi_model.checker.observe.live.frames import Fields
 
 
-class Recorder:
+class HistoryRecorder:
     """Writes one history. Each event's `time` is in milliseconds since the history began."""
 
     def __init__(
@@ -57,6 +53,7 @@ class Recorder:
         self._write({**fields, "time": round(self.seconds * 1000, 2)})
 
     def _write(self, line: Fields) -> None:
+        """Write one line of JSON to the history."""
         self._file.write(orjson.dumps(line, option=orjson.OPT_APPEND_NEWLINE))
 
     async def pace(self) -> None:
@@ -68,7 +65,7 @@ class Recorder:
 
     @asynccontextmanager
     async def call(
-        self, client: str, op: str, node: Node, asked: Fields, harmless: Collection[str] | None
+        self, client: str, op: str, node: LiveNode, asked: Fields, harmless: Collection[str] | None
     ) -> AsyncIterator[Fields]:
         """Record in the history the call that the `with` block makes.
 
@@ -82,7 +79,7 @@ class Recorder:
         try:
             yield answer
         except CallError as error:
-            is_refused = isinstance(error, RefusedError) and (
+            is_refused = isinstance(error, connections.RefusedError) and (
                 harmless is None or error.word in harmless
             )
             outcome: Outcome = "fail" if is_refused or isinstance(error, UnsentError) else "lost"
@@ -91,6 +88,7 @@ class Recorder:
         self._end(number, "ok", answer)
 
     def _end(self, number: int, outcome: Outcome, answer: Fields) -> None:
+        """Count the outcome of a call, and write it to the history."""
         self.ended[outcome] += 1
         self.note(**{str(outcome): number}, **answer)
 
@@ -101,7 +99,7 @@ def text_of(said: bytes | str) -> str:
     return data.decode(errors="backslashreplace")
 
 
-def shown(records: Iterable[Fields]) -> list[Fields]:
+def history_records(records: Iterable[Fields]) -> list[Fields]:
     """Convert records from the wire format to the format of a history."""
     return [
         {

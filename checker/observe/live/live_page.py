@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 from jinja2 import Environment, StrictUndefined
 
-from malachi_model.checker.conform.reports.summary import plain
+from malachi_model.checker.conform.reports.summary import sanitise
 from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.live.diagnosis import GONE, SKIPPED, UNDELIVERED, Incident
-from malachi_model.checker.observe.live.live_report import Result
-from malachi_model.checker.observe.live.timeline import Span, Timeline
+from malachi_model.checker.observe.live.live_report import LiveResult
+from malachi_model.checker.observe.live.timeline import FaultSpan, Timeline
 
 LIVES, ERRORS = 200, 30
 """The most anomalies with one symptom, and the most errors, that the page shows."""
@@ -48,7 +48,7 @@ class Label(NamedTuple):
     began: float
 
 
-def html(result: Result) -> str:
+def html(result: LiveResult) -> str:
     """Return the HTML report, with all text from servers and users escaped."""
     symptoms = result.diagnosis.symptoms.values()
     shown = [each for same in symptoms for each in same[:LIVES]]
@@ -58,7 +58,7 @@ def html(result: Result) -> str:
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
-        finalize=lambda value: plain(value) if type(value) is str else value,
+        finalize=lambda value: sanitise(value) if type(value) is str else value,
     )
     source = (
         files("malachi_model.checker.observe.live").joinpath("page.html.jinja").read_text("utf-8")
@@ -69,7 +69,7 @@ def html(result: Result) -> str:
         timeline=timeline,
         shown=shown,
         lanes=[_lane(same, timeline.seconds) for same in symptoms],
-        charts=[_throughput(timeline), _latency(timeline)],
+        charts=[_throughput_chart(timeline), _latency_chart(timeline)],
         errors=timeline.errors.most_common(ERRORS),
         outcomes=history_report.OUTCOMES,
         times=[at * step for at in range(int(timeline.seconds / step) + 1)],
@@ -84,7 +84,7 @@ def html(result: Result) -> str:
     )
 
 
-def labels_of(faults: Sequence[Span], seconds: float, width: int) -> Iterator[Label]:
+def labels_of(faults: Sequence[FaultSpan], seconds: float, width: int) -> Iterator[Label]:
     """Yield a chart label for each fault, placed in the lowest row that has room for it.
 
     A fault gets no label if no row has room in a chart that is `width` pixels wide.
@@ -112,7 +112,8 @@ def _round_step(least: float) -> float:
     return next(each * unit for each in (1, 2, 5, 10) if each * unit >= least)
 
 
-def _throughput(timeline: Timeline) -> Chart:
+def _throughput_chart(timeline: Timeline) -> Chart:
+    """Return the chart of calls per second, by outcome."""
     per_second = timeline.buckets / timeline.seconds
     series = {
         (label, outcome): [
@@ -126,7 +127,8 @@ def _throughput(timeline: Timeline) -> Chart:
     return _chart("Throughput: calls a second", shares, ticks)
 
 
-def _latency(timeline: Timeline) -> Chart:
+def _latency_chart(timeline: Timeline) -> Chart:
+    """Return the chart of the median and the highest latency, on a logarithmic scale."""
     series: dict[tuple[str, str], list[float | None]] = {}
     for op in ("produce", "consume"):
         buckets = [sorted(timeline.latencies[op, at]) for at in range(timeline.buckets)]
@@ -148,6 +150,7 @@ def _latency(timeline: Timeline) -> Chart:
 def _chart(
     title: str, shares: Mapping[tuple[str, str], Values], ticks: list[tuple[float, str]]
 ) -> Chart:
+    """Return a chart of series whose values are fractions of its height."""
     lines = [(label, style, _path(values)) for (label, style), values in shares.items()]
     return Chart(title, lines, [(round(HEIGHT * (1 - at), 1), label) for at, label in ticks])
 

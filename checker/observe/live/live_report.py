@@ -9,12 +9,12 @@ from typing import get_args
 
 from junitparser import Skipped
 
-from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, escaped
-from malachi_model.checker.conform.reports.summary import plain
+from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, escape
+from malachi_model.checker.conform.reports.summary import sanitise
 from malachi_model.checker.observe.histories import history_report
-from malachi_model.checker.observe.histories.anomalies import Kind, Verdict
+from malachi_model.checker.observe.histories.anomalies import HistoryVerdict, Kind
 from malachi_model.checker.observe.live.diagnosis import UNDELIVERED, Diagnosis, Incident
-from malachi_model.checker.observe.live.live_run import Ran
+from malachi_model.checker.observe.live.live_run import RunFacts
 from malachi_model.checker.support.ci_formats import annotation, case_of, failed, junit_xml
 from malachi_model.checker.support.exits import Exit
 
@@ -36,11 +36,11 @@ PROMISES: dict[Kind, str] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class LiveResult:
     """A finished run of `conform live`, with the verdict on its client history."""
 
-    ran: Ran
-    verdict: Verdict
+    ran: RunFacts
+    verdict: HistoryVerdict
     diagnosis: Diagnosis
     history: Path
     page: Path
@@ -62,7 +62,7 @@ class Result:
     @property
     def word(self) -> str:
         """Return the verdict in a few words."""
-        return history_report.listed(self.counts) or RESULTS[self.exit]
+        return history_report.format_counts(self.counts) or RESULTS[self.exit]
 
     @property
     def counts(self) -> Counter[Kind]:
@@ -120,7 +120,7 @@ class Result:
         return "" if self.demo else left
 
 
-def lines(result: Result) -> Iterator[str]:
+def lines(result: LiveResult) -> Iterator[str]:
     """Yield the lines of the text report. The first ones say why the run does not pass."""
     yield from filter(None, [result.cause, *result.doubts, result.setting])
     for same in result.diagnosis.symptoms.values():
@@ -131,10 +131,10 @@ def lines(result: Result) -> Iterator[str]:
     yield from filter(None, [*result.summary, result.remains])
     yield f"history: {result.history}"
     yield f"page: {result.page}"
-    yield f"{history_report.traffic(result.verdict)}; {result.word}"
+    yield f"{history_report.traffic_sentence(result.verdict)}; {result.word}"
 
 
-def wrapped(line: str) -> list[str]:
+def wrap_line(line: str) -> list[str]:
     """Wrap a line of the text report if it describes an anomaly or its cause."""
     if not line.startswith(("line ", "likeliest ")):
         return [line]
@@ -146,7 +146,7 @@ def wrapped(line: str) -> list[str]:
     return [each.replace("\0", " ") for each in parts]
 
 
-def content(result: Result) -> dict[str, object]:
+def content(result: LiveResult) -> dict[str, object]:
     """Return the report as a JSON object."""
     ran = result.ran
     return {
@@ -170,34 +170,34 @@ def content(result: Result) -> dict[str, object]:
     }
 
 
-def junit(result: Result) -> str:
+def junit(result: LiveResult) -> str:
     """Return JUnit XML with a test for each kind of anomaly, and one for the run itself."""
-    doubts = plain("; ".join([*result.caveats, *history_report.reasons(result.verdict)]))
-    errors = (failed(plain(each), "error/run") for each in result.ran.problems)
+    doubts = sanitise("; ".join([*result.caveats, *history_report.reasons(result.verdict)]))
+    errors = (failed(sanitise(each), "error/run") for each in result.ran.problems)
     cases = [case_of("the run is carried out", "live", *errors, seconds=result.ran.seconds)]
     for kind in get_args(Kind):
         cases.append(case := case_of(PROMISES[kind], "live"))
         found = [each for each in result.verdict.anomalies if each.kind == kind]
         if found:
             shown = (f"{each.first.spot}: {each.text}" for each in found[: history_report.SHOWN])
-            case.result = [failed(f"{len(found):,} {kind}", kind, "\n".join(map(plain, shown)))]
+            case.result = [failed(f"{len(found):,} {kind}", kind, "\n".join(map(sanitise, shown)))]
         elif doubts or result.ran.problems:
             case.result = [Skipped(doubts or "the run was not carried out as asked")]
         elif kind == "position" and not result.verdict.calls.get("committed"):
             case.result = [Skipped("no request of this protocol asks for a position")]
-    properties = ("setting", plain(result.setting)), ("topic", result.ran.topic)
+    properties = ("setting", sanitise(result.setting)), ("topic", result.ran.topic)
     return junit_xml({"malachi-model conform live": cases}, *properties)
 
 
-def markdown(result: Result) -> str:
+def markdown(result: LiveResult) -> str:
     """Return a summary for CI."""
-    items = "".join(f"- {escaped(each)}\n" for each in lines(result))
+    items = "".join(f"- {escape(each)}\n" for each in lines(result))
     return f"## Live test: {result.word}\n\n{items}"
 
 
-def annotations(result: Result) -> Iterator[str]:
+def annotations(result: LiveResult) -> Iterator[str]:
     """Yield a GitHub Actions annotation for the cause, and for each anomaly up to a limit."""
     if result.cause:
-        yield annotation("error", plain(result.diagnosis.cause), title="likeliest cause")
+        yield annotation("error", sanitise(result.diagnosis.cause), title="likeliest cause")
     for each in result.diagnosis.incidents[: ANNOTATIONS - 1]:
-        yield annotation("error", plain(result.told(each)), title=each.title)
+        yield annotation("error", sanitise(result.told(each)), title=each.title)

@@ -11,20 +11,14 @@ from datetime import UTC, datetime
 from secrets import token_hex
 from typing import BinaryIO, Literal
 
-from malachi_model.checker.observe.live.clients import Client
-from malachi_model.checker.observe.live.connections import (
-    Access,
-    Address,
-    CallError,
-    Node,
-    Nodes,
-    RefusedError,
-)
-from malachi_model.checker.observe.live.fault_commands import Faults, Plan
-from malachi_model.checker.observe.live.frames import Key
+from malachi_model.checker.observe.live import connections
+from malachi_model.checker.observe.live.clients import TopicClient
+from malachi_model.checker.observe.live.connections import Access, Address, LiveNode, Nodes
+from malachi_model.checker.observe.live.fault_commands import FaultPlan, Faults
+from malachi_model.checker.observe.live.frames import ApiKey
 from malachi_model.checker.observe.live.g1 import G1
 from malachi_model.checker.observe.live.g3 import G3
-from malachi_model.checker.observe.live.history_recorder import Recorder
+from malachi_model.checker.observe.live.history_recorder import HistoryRecorder
 from malachi_model.checker.observe.live.workload import Workload
 from malachi_model.checker.support.exits import CommandError
 
@@ -41,7 +35,7 @@ def new_topic() -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class LiveSettings:
     """The user's settings for a run."""
 
     seconds: float = 30
@@ -50,7 +44,7 @@ class Settings:
     seed: int = 1
     patience: float = 30
     text: str = ""
-    plan: Plan | None = None
+    plan: FaultPlan | None = None
     awaits_faults: bool = True
     """Whether the clients go on after `seconds`, until each fault has been tried once."""
     topic: str = field(default_factory=new_topic)
@@ -67,7 +61,7 @@ class Watcher:
 
 
 @dataclass(slots=True)
-class Ran:
+class RunFacts:
     """The facts about a finished run that are not in its history."""
 
     topic: str
@@ -84,25 +78,23 @@ class Ran:
     """Messages about problems during the run that the user must fix."""
 
 
-async def generation_of(node: Node, topic: str) -> Generation:
-    """Detect which generation of the client protocol a node speaks, by trying requests.
-
-    The server does not send its version.
-    """
-    if not await _knows(node, Key.CLUSTER_STATE, topic):
+async def generation_of(node: LiveNode, topic: str) -> Generation:
+    """Detect a node's protocol generation by trying requests, as it does not send its version."""
+    if not await _serves_key(node, ApiKey.CLUSTER_STATE, topic):
         return "G1"
-    return "G2" if await _knows(node, Key.FETCH, topic) else "G3"
+    return "G2" if await _serves_key(node, ApiKey.FETCH, topic) else "G3"
 
 
-async def _knows(node: Node, key: Key, topic: str) -> bool:
+async def _serves_key(node: LiveNode, key: ApiKey, topic: str) -> bool:
+    """Return whether a node knows an API key, by sending a request with it."""
     try:
         await node.ask(key, topic=topic, cursor=None, group=None, member=None, max=1, wait_ms=0)
-    except RefusedError as error:
+    except connections.RefusedError as error:
         return error.word != "unknown_api_key"
     return True
 
 
-async def _prepare(nodes: Nodes, recorder: Recorder) -> tuple[Generation, Client]:
+async def _prepare(nodes: Nodes, recorder: HistoryRecorder) -> tuple[Generation, TopicClient]:
     """Log in to every node, and create the topic. Raises CommandError."""
     for each in nodes.in_use:
         await each.check()
@@ -113,8 +105,8 @@ async def _prepare(nodes: Nodes, recorder: Recorder) -> tuple[Generation, Client
         for each in await client.find_brokers(node) if isinstance(client, G3) else ():
             await each.check("the cluster advertises it; give --map ADVERTISED=HOST:PORT")
         doing = f"create the topic {recorder.topic}"
-        await node.ask(Key.CREATE_TOPIC, topic=recorder.topic, bits=BITS)
-    except CallError as error:
+        await node.ask(ApiKey.CREATE_TOPIC, topic=recorder.topic, bits=BITS)
+    except connections.CallError as error:
         said = f"{node.name} does not {doing} ({nodes.access.quoted(str(error))}): see its log"
         raise CommandError(nodes.trouble or said) from None
     return generation, client
@@ -123,25 +115,27 @@ async def _prepare(nodes: Nodes, recorder: Recorder) -> tuple[Generation, Client
 async def run(
     addresses: Sequence[Address],
     access: Access,
-    settings: Settings,
+    settings: LiveSettings,
     history: BinaryIO,
     watcher: Watcher,
-) -> Ran:
+) -> RunFacts:
     """Test a cluster, and write the history. Raises CommandError if the run cannot begin."""
     nodes = Nodes(addresses, access)
-    recorder = Recorder(history, settings.topic, settings.rate, access.quoted)
+    recorder = HistoryRecorder(history, settings.topic, settings.rate, access.quoted)
     preparing = asyncio.create_task(_prepare(nodes, recorder))
     try:
         while not (await asyncio.wait([preparing], timeout=TICK))[0]:
             if watcher.is_interrupted():
                 raise asyncio.CancelledError
         generation, client = preparing.result()
-        ran = Ran(settings.topic, generation, [each.name for each in nodes.in_use], settings.seed)
+        ran = RunFacts(
+            settings.topic, generation, [each.name for each in nodes.in_use], settings.seed
+        )
         faults = settings.plan.faults if settings.plan else ()
         repeats = client.repeats_after_splits and any(each.needs_range for each in faults)
         delivery = "at-least-once" if repeats else "exactly-once"
         recorder.begin(delivery=delivery, generation=generation, nodes=ran.nodes, seed=ran.seed)
-        await _work(client, settings, watcher, ran)
+        await _run_workload(client, settings, watcher, ran)
         recorder.end()
     finally:
         preparing.cancel()
@@ -149,15 +143,19 @@ async def run(
     return ran
 
 
-async def _work(client: Client, settings: Settings, watcher: Watcher, ran: Ran) -> None:
+async def _run_workload(
+    client: TopicClient, settings: LiveSettings, watcher: Watcher, ran: RunFacts
+) -> None:
+    """Run the clients and the faults until the time is over or the user interrupts."""
     recorder, stop = client.recorder, asyncio.Event()
     workload = Workload(client, settings.seed, settings.text, settings.patience)
-    faults = Faults(settings.plan or Plan((), (), 0, 0), client, watcher.complain)
+    faults = Faults(settings.plan or FaultPlan((), (), 0, 0), client, watcher.complain)
     faulting = asyncio.create_task(
         faults.run(settings.seed, settings.seconds, stop) if settings.plan else asyncio.sleep(0)
     )
 
     async def work() -> None:
+        """Run the clients, wait until the last fault is undone, and read the topic to its end."""
         await workload.run(stop)
         await asyncio.shield(faulting)
         await workload.finish()
@@ -173,7 +171,7 @@ async def _work(client: Client, settings: Settings, watcher: Watcher, ran: Ran) 
                 stop.set()
             stage = f"second {recorder.seconds:.0f} of {settings.seconds:g}"
             stage = "reading to the end" if stop.is_set() else stage
-            watcher.show(_progress(stage, recorder, faults.now))
+            watcher.show(_progress_line(stage, recorder, faults.now))
     finally:
         stop.set()
         working.cancel()
@@ -188,7 +186,8 @@ async def _work(client: Client, settings: Settings, watcher: Watcher, ran: Ran) 
         ran.gaps.append(f"no turn came for {', '.join(faults.untried)}: give more --seconds")
 
 
-def _progress(stage: str, recorder: Recorder, fault: str) -> str:
+def _progress_line(stage: str, recorder: HistoryRecorder, fault: str) -> str:
+    """Return the progress line: the stage, the counts of calls and the current fault."""
     ended = recorder.ended
     calls = f"{ended['ok']:,} calls succeeded, {ended['fail']:,} refused, {ended['lost']:,} unknown"
     return f"{stage}: {calls}" + (f"; {fault}" if fault else "")

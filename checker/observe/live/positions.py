@@ -27,7 +27,7 @@ def cursor_of(topic: str, positions: Mapping[int, Position]) -> str:
     """Encode positions, keyed by range number, as a G1 cursor."""
     name = PAIR + BINARY + BYTES.write(topic.encode(errors="surrogateescape"))
     pairs = (
-        name + _integer(number) + PAIR + _integer(source) + _integer(offset)
+        name + _encode_integer(number) + PAIR + _encode_integer(source) + _encode_integer(offset)
         for number, (source, offset) in sorted(positions.items())
     )
     return urlsafe_b64encode(MAP + U32.write(len(positions)) + b"".join(pairs)).decode()
@@ -56,10 +56,7 @@ def token_of(topic: str, issuer: int, position: Position) -> bytes:
 
 
 def position_in(token: bytes, topic: str) -> tuple[int, Position] | None:
-    """Decode a position token of protocol G3 to the range that issued it, and the position.
-
-    Return None if the token is not valid for the topic.
-    """
+    """Decode a G3 token to its issuing range and its position; None if invalid for the topic."""
     if len(token) != TOKEN.size:
         return None
     _, _, issuer, source, offset = TOKEN.unpack(token)
@@ -67,11 +64,13 @@ def position_in(token: bytes, topic: str) -> tuple[int, Position] | None:
     return (issuer, position) if token == token_of(topic, issuer, position) else None
 
 
-def _integer(value: int) -> bytes:
+def _encode_integer(value: int) -> bytes:
+    """Encode an integer in Erlang's external term format."""
     return SMALL + U8.write(value) if value < 1 << 8 else INTEGER + U32.write(value)
 
 
 def _next_integer(term: Cursor) -> int:
+    """Decode the next integer of an Erlang term. Raises FrameError."""
     tag = term.take(1)
     if tag not in {SMALL, INTEGER}:
         raise FrameError("no integer")
@@ -79,5 +78,6 @@ def _next_integer(term: Cursor) -> int:
 
 
 def _expect(term: Cursor, tags: bytes) -> None:
+    """Read the next bytes of a term, and raise FrameError unless they equal `tags`."""
     if term.take(len(tags)) != tags:
         raise FrameError("another term")

@@ -20,7 +20,7 @@ DELIVERIES = 8
 ENDS = {"ok": "acknowledged", "fail": "refused, so not stored", "lost": "outcome unknown"}
 
 
-class Span(NamedTuple):
+class FaultSpan(NamedTuple):
     """The time span of a fault in seconds, from the start of its command until it is undone."""
 
     name: str
@@ -34,16 +34,16 @@ class Span(NamedTuple):
         return self.began <= until and since <= self.ended
 
 
-def note_fault(spans: list[Span], line: Fields) -> None:
+def note_fault(spans: list[FaultSpan], line: Fields) -> None:
     """Begin a span, or end the last one, as a history's line about a fault says."""
     seconds = line["time"] / 1000
     if line["phase"] == "begin":
-        spans.append(Span(line["fault"], line["node"], seconds, seconds, ""))
+        spans.append(FaultSpan(line["fault"], line["node"], seconds, seconds, ""))
     else:
         spans[-1] = spans[-1]._replace(ended=seconds, error=line.get("error", ""))
 
 
-class Moment(NamedTuple):
+class RecordEvent(NamedTuple):
     """One thing that happened to a record, such as its send or a delivery."""
 
     line: int
@@ -54,11 +54,11 @@ class Moment(NamedTuple):
 
 
 @dataclass(slots=True)
-class Life:
+class RecordLife:
     """Everything that happened to the record of one anomaly, for the HTML report."""
 
     anomaly: Anomaly
-    moments: list[Moment] = field(default_factory=list)
+    moments: list[RecordEvent] = field(default_factory=list)
     deliveries: int = 0
 
     @property
@@ -79,11 +79,11 @@ class Timeline:
         """The latencies of successful calls in milliseconds, by kind of call and time bucket."""
         self.errors: Counter[tuple[str, str, str]] = Counter()
         """The number of errors, by kind of call, outcome and error text."""
-        self.faults: list[Span] = []
-        self.lives = [Life(each) for each in anomalies]
-        self._by_value: defaultdict[str | None, list[Life]] = defaultdict(list)
-        self._by_line: defaultdict[int, list[Life]] = defaultdict(list)
-        self._fault_moments: list[Moment] = []
+        self.faults: list[FaultSpan] = []
+        self.lives = [RecordLife(each) for each in anomalies]
+        self._by_value: defaultdict[str | None, list[RecordLife]] = defaultdict(list)
+        self._by_line: defaultdict[int, list[RecordLife]] = defaultdict(list)
+        self._fault_moments: list[RecordEvent] = []
         for life in self.lives:
             anomaly = life.anomaly
             self._by_value[anomaly.value].append(life)
@@ -95,21 +95,23 @@ class Timeline:
             self._add_faults(life)
 
     def _read(self, path: Path) -> None:
+        """Read a history, and collect its calls and faults."""
         under_way: dict[int, Fields] = {}
         with path.open("rb") as file:
             for number, line in enumerate(map(orjson.loads, file), 1):
                 outcome = next((each for each in OUTCOMES if each in line), None)
                 if "invoke" in line:
                     under_way[line["invoke"]] = line
-                    self._began(number, line)
+                    self._note_start(number, line)
                 elif outcome is not None:
                     asked = under_way.pop(line[outcome])
-                    self._count(asked, outcome, line)
-                    self._ended(number, asked, outcome, line)
+                    self._count_call(asked, outcome, line)
+                    self._note_end(number, asked, outcome, line)
                 elif "fault" in line:
-                    self._fault(number, line)
+                    self._note_fault(number, line)
 
-    def _count(self, asked: Fields, outcome: str, answer: Fields) -> None:
+    def _count_call(self, asked: Fields, outcome: str, answer: Fields) -> None:
+        """Count a finished call in its time bucket, with its latency or its error."""
         bucket = min(self.buckets - 1, int(answer["time"] / 1000 / self.seconds * self.buckets))
         self.calls[outcome][bucket] += 1
         if outcome == "ok":
@@ -117,23 +119,26 @@ class Timeline:
         else:
             self.errors[asked["op"], outcome, answer["error"]] += 1
 
-    def _lives_in(self, line: Fields) -> Iterator[Life]:
+    def _lives_in(self, line: Fields) -> Iterator[RecordLife]:
+        """Yield the tracked records that a line of the history holds."""
         for record in line.get("records", ()) if self.lives else ():
             yield from self._by_value.get(record["value"], ())
 
-    def _began(self, number: int, asked: Fields) -> None:
+    def _note_start(self, number: int, asked: Fields) -> None:
+        """Add the start of a call to each tracked record that it concerns."""
         for life in self._lives_in(asked):
             said = f"{asked['client']} sends it to {asked['node']}"
-            life.moments.append(Moment(number, asked["time"] / 1000, said))
+            life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
         for life in self._by_line.get(number, ()) if "cursor" in asked else ():
             said = f"{asked['client']} commits {asked['cursor']} through {asked['node']}"
-            life.moments.append(Moment(number, asked["time"] / 1000, said))
+            life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
 
-    def _ended(self, number: int, asked: Fields, outcome: str, answer: Fields) -> None:
+    def _note_end(self, number: int, asked: Fields, outcome: str, answer: Fields) -> None:
+        """Add the end of a call to each tracked record that it concerns."""
         seconds = answer["time"] / 1000
         for life in self._lives_in(asked):
             error = f" ({answer['error']})" if "error" in answer else ""
-            life.moments.append(Moment(number, seconds, ENDS[outcome] + error))
+            life.moments.append(RecordEvent(number, seconds, ENDS[outcome] + error))
         if asked["op"] == "produce":
             return
         who = f"{asked['client']} through {asked['node']}"
@@ -145,14 +150,17 @@ class Timeline:
             if is_named or life.deliveries <= DELIVERIES:
                 is_seen = any(each.spot.line == number for each in life.anomaly.sightings.values())
                 said = f"{who} {_answer_in_words(answer, copies[id(life)])}"
-                life.moments.append(Moment(number, seconds, said, "anomaly" if is_seen else ""))
+                life.moments.append(
+                    RecordEvent(number, seconds, said, "anomaly" if is_seen else "")
+                )
 
-    def _fault(self, number: int, line: Fields) -> None:
+    def _note_fault(self, number: int, line: Fields) -> None:
+        """Record the start or the end of a fault."""
         note_fault(self.faults, line)
         said = f"fault {line['phase']}s: {line['fault']} {line['node']}"
-        self._fault_moments.append(Moment(number, line["time"] / 1000, said, "fault"))
+        self._fault_moments.append(RecordEvent(number, line["time"] / 1000, said, "fault"))
 
-    def _add_faults(self, life: Life) -> None:
+    def _add_faults(self, life: RecordLife) -> None:
         """Add the faults that were in effect between a record's sending and its anomaly."""
         first = min((each.line for each in life.moments), default=0)
         before = sum(each.line < first for each in self._fault_moments)
@@ -162,6 +170,7 @@ class Timeline:
 
 
 def _answer_in_words(answer: Fields, copies: int) -> str:
+    """Describe the answer to a read, which holds a tracked record `copies` times."""
     if "records" not in answer:
         return f"is answered the position {answer.get('cursor')}"
     if not (records := answer["records"]):

@@ -11,7 +11,7 @@ from itertools import count
 from random import Random
 from time import time
 
-from malachi_model.checker.observe.live.clients import MARKER, NO_TOPIC, Client, Reader
+from malachi_model.checker.observe.live.clients import MARKER, NO_TOPIC, TopicClient, TopicReader
 from malachi_model.checker.observe.live.clock import monotonic
 from malachi_model.checker.observe.live.connections import CallError
 from malachi_model.checker.observe.live.history_recorder import text_of
@@ -26,7 +26,7 @@ REST = 0.05
 class Workload:
     """The producers, readers and consumer group of one run of `conform live`."""
 
-    def __init__(self, client: Client, seed: int, text: str, patience: float) -> None:
+    def __init__(self, client: TopicClient, seed: int, text: str, patience: float) -> None:
         self._client, self._random, self._text = client, Random(seed), text  # noqa: S311
         self._patience = patience
         self._numbers = count(1)
@@ -47,6 +47,7 @@ class Workload:
         ]
 
         async def repeat(job: Callable[[], Awaitable[object]]) -> None:
+            """Run a client's job again and again until the stop, with a pause after each error."""
             while not stop.is_set():
                 try:
                     await job()
@@ -55,7 +56,8 @@ class Workload:
 
         await asyncio.gather(*map(repeat, jobs))
 
-    async def _consume(self, reader: Reader) -> None:
+    async def _consume(self, reader: TopicReader) -> None:
+        """Let a reader read one page of a random size."""
         await reader.read(self._random.choice(PAGES))
 
     async def _produce(self, name: str) -> None:
@@ -100,7 +102,7 @@ class Workload:
         """
         await self._reconnect()
         deadline, errors = monotonic() + self._patience, set[str]()
-        marked = await asyncio.gather(*(self._mark(key, deadline, errors) for key in KEYS))
+        marked = await asyncio.gather(*(self._write_marker(key, deadline, errors) for key in KEYS))
         markers = {each for each in marked if each is not None}
         readers = [*self._consumers, *self._client.auditors()]
         ends = await asyncio.gather(*(self._catch_up(each, markers) for each in readers))
@@ -114,7 +116,7 @@ class Workload:
         late = {value for each in readers for value in self._doubtful & each.got}
         await asyncio.gather(
             *(
-                self._end(each, markers, late, is_at_end=is_at_end)
+                self._read_to_end(each, markers, late, is_at_end=is_at_end)
                 for each, is_at_end in zip(readers, ends, strict=True)
             )
         )
@@ -124,10 +126,10 @@ class Workload:
 
         The reconnects after faults may have used up a node's limit of logins per minute.
         """
-        nodes = [each for each in self._client.nodes.in_use if each.is_resting]
+        nodes = [each for each in self._client.nodes.in_use if each.is_backing_off]
         await asyncio.sleep(max([0, *(each.login_at - monotonic() for each in nodes)]))
 
-    async def _mark(self, key: str, deadline: float, errors: set[str]) -> str | None:
+    async def _write_marker(self, key: str, deadline: float, errors: set[str]) -> str | None:
         """Write a record that marks the end of a key's records; return its value once acknowledged.
 
         If the deadline passes, add the last error to `errors` and return None.
@@ -141,7 +143,7 @@ class Workload:
                     return None
             await asyncio.sleep(5 * REST)
 
-    async def _catch_up(self, reader: Reader, awaited: set[str]) -> bool:
+    async def _catch_up(self, reader: TopicReader, awaited: set[str]) -> bool:
         """Read until the awaited values have arrived, or nothing new arrives any more.
 
         Return whether the reader is at the end: it has all of them, or its last pages were empty.
@@ -157,8 +159,8 @@ class Workload:
                 await asyncio.sleep(REST)
         return True
 
-    async def _end(
-        self, reader: Reader, markers: set[str], late: set[str], *, is_at_end: bool
+    async def _read_to_end(
+        self, reader: TopicReader, markers: set[str], late: set[str], *, is_at_end: bool
     ) -> None:
         """Let a reader read until a page is empty, and record these reads as its final ones."""
         if markers <= reader.got:
@@ -175,11 +177,8 @@ class Workload:
         why = f" ({self._quoted(reader.error)})" if reader.error else ""
         self.gaps.append(f"{reader.name} could not read to the end{why}")
 
-    async def _read_on(self, reader: Reader, *, is_final: bool = False) -> bool:
-        """Let a reader read pages of the maximum size.
-
-        Return True if the read succeeded and all its pages were empty.
-        """
+    async def _read_on(self, reader: TopicReader, *, is_final: bool = False) -> bool:
+        """Let a reader read pages of the maximum size; return whether it got only empty ones."""
         reader.error = ""
         try:
             return await reader.read(LARGEST_PAGE, is_final=is_final)
@@ -188,4 +187,5 @@ class Workload:
             return False
 
     def _quoted(self, error: str) -> str:
+        """Return an error's text, shortened and with the password masked."""
         return text_of(self._client.nodes.access.quoted(error))

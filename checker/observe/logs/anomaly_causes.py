@@ -14,21 +14,12 @@ from malachi_model.checker.model.calls.recording_codecs import form_of
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.observe.histories.anomalies import Anomaly
-from malachi_model.checker.observe.histories.native import cursor
-from malachi_model.checker.observe.logs.log_format import (
-    KIND_OF,
-    Event,
-    Place,
-    effects_in,
-    position_of,
-    range_id_of,
-    range_of,
-    record_of,
-    segment_of,
-)
-from malachi_model.checker.observe.logs.log_judge import Judge
-from malachi_model.checker.observe.logs.log_report import Report, Sign, Violation
-from malachi_model.checker.observe.logs.segment_facts import Facts
+from malachi_model.checker.observe.histories.native import parse_cursor
+from malachi_model.checker.observe.logs import log_format
+from malachi_model.checker.observe.logs.log_format import LogEvent, position_of, range_of, record_of
+from malachi_model.checker.observe.logs.log_judge import EventLogJudge
+from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation, LossHint
+from malachi_model.checker.observe.logs.segment_facts import SegmentFacts
 from malachi_model.checker.observe.logs.stamped import first_stamp
 from malachi_model.checker.observe.logs.stamps import EMPTY, read_stamp
 from malachi_model.spec.vocabulary import ConsumeCursor, SegmentId
@@ -40,19 +31,19 @@ FOLLOWED = 20
 SIGHTINGS = 50
 """The most log events of each sort that are kept while one client anomaly is traced."""
 PROBABLY = "probably it follows from this event, which names that {} and is impossible"
-Cause = tuple[Place, str]
+Cause = tuple[log_format.EventPlace, str]
 
 
-class Position(NamedTuple):
+class RecordPosition(NamedTuple):
     """The segment and offset at which an event stores a record, or plans to."""
 
-    place: Place
+    place: log_format.EventPlace
     segment_id: SegmentId
     offset: int
     is_certain: bool
     """Whether the record was stored there. A produce plan only predicts an offset."""
     key_hash: int
-    facts: Facts
+    facts: SegmentFacts
 
 
 @dataclass(slots=True)
@@ -60,31 +51,31 @@ class Trail:
     """The events in the log that concern the record of one anomaly."""
 
     anomaly: Anomaly
-    positions: list[Position] = field(default_factory=list)
-    delivered: list[Place] = field(default_factory=list)
+    positions: list[RecordPosition] = field(default_factory=list)
+    delivered: list[log_format.EventPlace] = field(default_factory=list)
     passed: list[Cause] = field(default_factory=list)
     """The events whose page skipped the record, or that moved a consumer group's position back."""
     learned: list[Cause] = field(default_factory=list)
     """The events that put a wrong committed position into a view, without moving it backwards."""
 
     @property
-    def position(self) -> Position | None:
+    def position(self) -> RecordPosition | None:
         """The segment and offset where the record was last stored, or else last planned to be."""
         return max(reversed(self.positions), key=lambda each: each.is_certain, default=None)
 
 
-class Traced(NamedTuple):
+class TracedAnomaly(NamedTuple):
     """An anomaly that clients saw, with the logged event that caused it."""
 
     anomaly: Anomaly
-    cause: Place | None
+    cause: log_format.EventPlace | None
     text: str
 
 
 class Tracer:
     """Finds the log events that concern the records of the anomalies in a client history."""
 
-    def __init__(self, judge: Judge, anomalies: list[Anomaly]) -> None:
+    def __init__(self, judge: EventLogJudge, anomalies: list[Anomaly]) -> None:
         self._judge = judge
         self._trails = [Trail(each) for each in anomalies[:FOLLOWED]]
         self._by_value: dict[object, list[Trail]] = {}
@@ -92,45 +83,51 @@ class Tracer:
             self._by_value.setdefault(trail.anomaly.value, []).append(trail)
         self._of_groups = self._by_value.pop(None, [])
 
-    def watching(self, events: Iterable[Event]) -> Iterator[Event]:
+    def watch(self, events: Iterable[LogEvent]) -> Iterator[LogEvent]:
         """Yield the events unchanged, noting those that concern the traced anomalies."""
         for event in events:
             with suppress(MalformedError):  # the judge tells it
-                self._see_writes(event)
-                if KIND_OF[event.name] == "read":
-                    self._see_page(event)
+                self._note_writes(event)
+                if log_format.KIND_OF[event.name] == "read":
+                    self._note_page(event)
                 elif self._of_groups:
-                    self._see_positions(event)
+                    self._note_positions(event)
             yield event
 
-    def _wanted(self, records: list[Any]) -> Iterator[tuple[int, Trail]]:
+    def _traced_records(self, records: list[Any]) -> Iterator[tuple[int, Trail]]:
+        """Yield the index and the trail of each of these records that is being traced."""
         for at, each in enumerate(records):
             if isinstance(each, dict) and isinstance(each.get("value"), str):
                 yield from ((at, trail) for trail in self._by_value.get(each["value"], ()))
 
-    def _see_writes(self, event: Event) -> None:
+    def _note_writes(self, event: LogEvent) -> None:
+        """Note where an event stores, or plans to store, a traced record."""
         for segment, last, records, is_certain in batches_in(event):
-            for at, trail in self._wanted(records):
-                one, record = segment_of(segment, "segment"), record_of(records[at], "records")
+            for at, trail in self._traced_records(records):
+                one, record = (
+                    log_format.segment_of(segment, "segment"),
+                    record_of(records[at], "records"),
+                )
                 found = last - len(records) + 1 + at, is_certain, position_of(record.key, 1 << 32)
-                facts = self._judge.segments.of(one, event.until)
-                keep(trail.positions, Position(event.place, one, *found, facts))
+                facts = self._judge.segments.facts_of(one, event.until)
+                append_limited(trail.positions, RecordPosition(event.place, one, *found, facts))
 
-    def _see_page(self, event: Event) -> None:
+    def _note_page(self, event: LogEvent) -> None:
+        """Note each traced record that a page delivers or passes over."""
         match event.fields:
             case {
                 "reply": {"ok": [list(records), [int(), int()] as to, *skips]},
                 "args": dict(args),
             }:
-                held = [trail for _, trail in self._wanted(records)]
+                held = [trail for _, trail in self._traced_records(records)]
             case _:
                 return
         for trail in held:
-            keep(trail.delivered, event.place)
+            append_limited(trail.delivered, event.place)
         if "before" not in event.fields or not skips:
             return
         range_id, begun = (
-            range_id_of(args.get("range"), "range"),
+            log_format.range_id_of(args.get("range"), "range"),
             POSITION.decode(args.get("cursor"), ""),
         )
         stamp = first_stamp(event).ranges.get(range_id)
@@ -144,9 +141,9 @@ class Tracer:
             if is_own and at.segment_id.range_id in sources:
                 place = sources.index(at.segment_id.range_id), at.offset
                 if ((0, 0) if begun == "start" else begun) <= place < tuple(to):
-                    keep(trail.passed, (event.place, "this page passes it"))
+                    append_limited(trail.passed, (event.place, "this page passes it"))
 
-    def _see_positions(self, event: Event) -> None:
+    def _note_positions(self, event: LogEvent) -> None:
         """Note if an event puts a consumer group's wrong position into a frontend's view.
 
         A position is wrong if the client history reports it as an anomaly.
@@ -160,14 +157,14 @@ class Tracer:
             for group, positions in topic.committed.items():
                 for one, at in positions.items():
                     old = held.get(group, EMPTY).get(one)
-                    said = f"group {group!r} is at {cursor(POSITION.encode(at), '')} in "
+                    said = f"group {group!r} is at {parse_cursor(POSITION.encode(at), '')} in "
                     for trail in self._of_groups if at != old else ():
                         if trail.anomaly.text.startswith(said):
                             note_position(
                                 trail, event, is_back=bool(old and rank_of(at) < rank_of(old))
                             )
 
-    def traced(self) -> Iterator[Traced]:
+    def with_causes(self) -> Iterator[TracedAnomaly]:
         """Yield each anomaly with its cause. Call this after the log is judged."""
         for trail in self._trails:
             at, found = trail.position, cause_of(trail, self._judge.report.impossible)
@@ -178,24 +175,28 @@ class Tracer:
             elif found is None and trail.anomaly.value is not None:
                 where = "no event shows the record's value, so "
             place, text = found or (None, "the log does not show the cause")
-            yield Traced(trail.anomaly, place, where + text)
+            yield TracedAnomaly(trail.anomaly, place, where + text)
 
 
-def note_position(trail: Trail, event: Event, *, is_back: bool) -> None:
+def note_position(trail: Trail, event: LogEvent, *, is_back: bool) -> None:
     """Record an event as a possible cause of a consumer group's wrong committed position.
 
     The event puts that position into a frontend's view. `is_back` means that it replaces a later
     position.
     """
     if event.name == "commit_offset" and event.fields.get("reply", "ok") != "ok":
-        keep(trail.passed, (event.place, "this commit is refused, and changes the frontend's view"))
+        append_limited(
+            trail.passed, (event.place, "this commit is refused, and changes the frontend's view")
+        )
     elif is_back:
-        keep(trail.passed, (event.place, "the position goes back to it here"))
+        append_limited(trail.passed, (event.place, "the position goes back to it here"))
     else:
-        keep(trail.learned, (event.place, "probably a view keeps the position that it gets here"))
+        append_limited(
+            trail.learned, (event.place, "probably a view keeps the position that it gets here")
+        )
 
 
-def likely_cause(trail: Trail, report: Report) -> Cause | None:
+def likely_cause(trail: Trail, report: LogReport) -> Cause | None:
     """Guess an anomaly's cause from other losses or suspicious events in the log.
 
     Those in the record's range come first, then those in its topic. This is used when no event
@@ -206,7 +207,9 @@ def likely_cause(trail: Trail, report: Report) -> Cause | None:
         return max(trail.learned, default=None)
     if at is None and trail.anomaly.value is not None:
         return None
-    harm = [Sign(one.place, range_of(each), one.text) for one in report.harm for each in one.about]
+    harm = [
+        LossHint(one.place, range_of(each), one.text) for one in report.harm for each in one.about
+    ]
     signs = sorted(report.signs) + harm
     if at is not None:
         own = at.segment_id.range_id
@@ -219,13 +222,13 @@ def likely_cause(trail: Trail, report: Report) -> Cause | None:
     return None
 
 
-def keep(kept: list[Any], one: object) -> None:
+def append_limited(kept: list[Any], one: object) -> None:
     """Append an item to a list, unless the list already has `SIGHTINGS` items."""
     if len(kept) < SIGHTINGS:
         kept.append(one)
 
 
-def batches_in(event: Event) -> Iterator[tuple[Any, int, list[Any], bool]]:
+def batches_in(event: LogEvent) -> Iterator[tuple[Any, int, list[Any], bool]]:
     """Yield each batch in an event: segment, last offset, records, and whether it was stored."""
     match event.fields:
         case {"segment": one, "records": list(records), "reply": {"ok": int(last)}}:
@@ -239,7 +242,7 @@ def batches_in(event: Event) -> Iterator[tuple[Any, int, list[Any], bool]]:
                         pass
         case _:
             pass
-    for effect in effects_in(event.fields):
+    for effect in log_format.effects_in(event.fields):
         match effect:
             case {
                 "request": {"segment": one, "records": list(records)},
@@ -250,7 +253,7 @@ def batches_in(event: Event) -> Iterator[tuple[Any, int, list[Any], bool]]:
                 pass
 
 
-def mechanisms(trail: Trail) -> Iterator[Cause]:
+def possible_causes(trail: Trail) -> Iterator[Cause]:
     """Yield the events that may have caused an anomaly, the most direct first."""
     at, kind = trail.position, trail.anomaly.kind
     if at is not None and kind == "lost":
@@ -277,13 +280,13 @@ def mechanisms(trail: Trail) -> Iterator[Cause]:
         yield at.place, "this event puts it there"
 
 
-def cause_of(trail: Trail, impossible: list[Violation]) -> Cause | None:
+def cause_of(trail: Trail, impossible: list[LogViolation]) -> Cause | None:
     """Return the logged event that caused a client anomaly, with an explanation, or None.
 
     An event that no correct node could log is preferred, if it concerns the anomaly's record or
     segment. Otherwise this is the allowed event that most directly explains the anomaly.
     """
-    at, direct = trail.position, next(mechanisms(trail), None)
+    at, direct = trail.position, next(possible_causes(trail), None)
     handled = {*trail.delivered, *(each[0] for each in (*trail.passed, *trail.positions))}
     how = "" if direct is None else direct[1].replace("here", f"at {direct[0]}") + "; "
     for each in impossible:

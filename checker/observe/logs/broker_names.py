@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from malachi_model.checker.observe.logs.log_format import KIND_OF, STORE_KINDS, Line
-from malachi_model.checker.observe.logs.log_report import Report
+from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.commands import RegisterSegment, SetSegmentReplicas
 
@@ -25,10 +25,10 @@ FIELDS = ("args", "options", "command", "reply")
 """The fields of an event that may name brokers, apart from its effects and logged states."""
 
 
-class Names:
+class BrokerNames:
     """Assigns a string name to each broker of one cluster, and rewrites events to use it."""
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: LogReport) -> None:
         self._report = report
         self._known: dict[str, str] = {}
         self._taken: set[str] = set()
@@ -46,51 +46,53 @@ class Names:
             self._is_met = False  # a frontend's name has no bearing on placement
         elif kind in STORE_KINDS and node not in self._stores and len(self._stores) < KEPT:
             self._stores.add(node)
-            self._check(node)
+            self._check_shared_node(node)
         for key in () if kind == "read" or kind in STORE_KINDS else FIELDS:
             if key in line:
-                self._in_term(line[key])
+                self._rename_in_term(line[key])
         for key in ("before", "after", "state"):
             if key in line:
-                self._in_stamp(line[key])
-        for effect in listed(line.get("effects")):
+                self._rename_in_stamp(line[key])
+        for effect in as_list(line.get("effects")):
             if type(effect) is dict:
-                self._in_term(effect.get("request"))
-                self._in_stamp(effect.get("view"))
+                self._rename_in_term(effect.get("request"))
+                self._rename_in_stamp(effect.get("view"))
         return self._is_met
 
-    def _in_stamp(self, stamp: Any) -> None:  # noqa: ANN401 # any JSON value
-        for one in listed(stamp.get("ranges")) if type(stamp) is dict else ():
+    def _rename_in_stamp(self, stamp: Any) -> None:  # noqa: ANN401 # any JSON value
+        """Replace the broker names in a logged state, in place."""
+        for one in as_list(stamp.get("ranges")) if type(stamp) is dict else ():
             if type(one) is dict:
-                for row in (one.get("head"), *listed(one.get("segments"))):
+                for row in (one.get("head"), *as_list(one.get("segments"))):
                     if type(row) is list and row:
-                        self._in_list(row[-1])
-                if roll := listed(one.get("roll")):
+                        self._rename_in_list(row[-1])
+                if roll := as_list(one.get("roll")):
                     roll[2:3] = map(self._name_of, roll[2:3])
 
-    def _in_term(self, term: Any) -> None:  # noqa: ANN401 # any JSON value
+    def _rename_in_term(self, term: Any) -> None:  # noqa: ANN401 # any JSON value
         """Replace the broker names inside arguments, a reply or a command, in place."""
         if type(term) is dict:
-            self._in_object(term)
+            self._rename_in_object(term)
         elif type(term) is list and term:
             if type(term[0]) is str and (at := REPLICAS_AT.get(term[0], 0)) and at < len(term):
-                self._in_list(term[at])
+                self._rename_in_list(term[at])
             for each in term:
                 if type(each) is list or type(each) is dict:
-                    self._in_term(each)
+                    self._rename_in_term(each)
 
-    def _in_object(self, term: Line) -> None:
+    def _rename_in_object(self, term: Line) -> None:
+        """Replace the broker names in the fields of a JSON object, in place."""
         for key, each in term.items():
             if type(each) is not list and type(each) is not dict:
                 continue
             if key == "primary":
                 term[key] = self._name_of(each)
             elif key in {"replica_set", "brokers"}:
-                self._in_list(each)
+                self._rename_in_list(each)
             elif key in {"attributes", "broker_attributes"}:
                 term[key] = self._by_name(each)
             elif key != "records":
-                self._in_term(each)
+                self._rename_in_term(each)
 
     def _by_name(self, pairs: Any) -> object:  # noqa: ANN401 # any JSON value
         """Convert a logged list of (broker, value) pairs to an object keyed by broker name."""
@@ -101,8 +103,9 @@ class Names:
         is_map = all(len(each) == len(("name", "value")) and type(each[0]) is str for each in pairs)
         return dict(pairs) if is_map else pairs
 
-    def _in_list(self, names: Any) -> None:  # noqa: ANN401 # any JSON value
-        for each in listed(names):
+    def _rename_in_list(self, names: Any) -> None:  # noqa: ANN401 # any JSON value
+        """Replace the broker names in a list, in place."""
+        for each in as_list(names):
             if type(each) is not str:
                 names[:] = map(self._name_of, names)
                 return
@@ -117,26 +120,24 @@ class Names:
             self._known[whole] = whole if node in self._taken else node
             if node in self._taken:
                 self._shared.add(node)
-                self._check(node)
+                self._check_shared_node(node)
             self._taken.add(node)
         return self._known.get(whole, whole)
 
-    def _check(self, node: str) -> None:
+    def _check_shared_node(self, node: str) -> None:
+        """Report a store's events that name only a node on which several brokers run."""
         if node in self._shared and node in self._stores:
             said = f"several brokers run on {node:.80}, and a store's event names only that node"
-            self._report.flawed("stores", Exit.UNDETERMINED, f"{said}: name its broker there")
+            self._report.add_flaw("stores", Exit.UNDETERMINED, f"{said}: name its broker there")
 
 
-def listed(term: object) -> list[Any]:
+def as_list(term: object) -> list[Any]:
     """Return the value if it is a list, and otherwise an empty list."""
     return term if type(term) is list else []
 
 
 def node_of(name: object) -> str | None:
-    """Return the Erlang node in a structured broker name.
-
-    That is the name's last string that contains an @, or else its last string.
-    """
+    """Return the Erlang node in a structured name: its last string with an @, or else its last."""
     parts = list(leaves(name))
     nodes = [each for each in parts if type(each) is str and "@" in each] or parts[-1:]
     return nodes[-1] if nodes and type(nodes[-1]) is str else None

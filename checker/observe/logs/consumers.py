@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.calls.environment import ReadEffect
 from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.observe.logs.log_format import Event, Place
-from malachi_model.checker.observe.logs.log_report import Report, Sign
-from malachi_model.checker.observe.logs.logged_calls import Observed
-from malachi_model.checker.observe.logs.segment_facts import Facts
+from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent
+from malachi_model.checker.observe.logs.log_report import LogReport, LossHint
+from malachi_model.checker.observe.logs.logged_calls import LoggedCall
+from malachi_model.checker.observe.logs.segment_facts import SegmentFacts
 from malachi_model.checker.observe.logs.stamped import first_stamp
 from malachi_model.spec.replies import Records
 from malachi_model.spec.vocabulary import Cursor, RangeId, Record
@@ -30,12 +30,12 @@ class Top(NamedTuple):
     """The highest offset of a range that was acknowledged or read."""
 
     offset: int
-    place: Place
-    facts: Facts
+    place: EventPlace
+    facts: SegmentFacts
 
 
 @dataclass(slots=True)
-class Source:
+class RangeProgress:
     """What is known of one range: its highest acknowledged and read offsets, and its keys.
 
     It also holds the offset at which consumers left the range for a descendant.
@@ -43,30 +43,31 @@ class Source:
 
     top: Top | None = None
     read: Top | None = None
-    block: tuple[object, Place] | None = None
+    block: tuple[object, EventPlace] | None = None
     """The range's key bounds and ancestors as a frontend logged them, with that event."""
-    left: tuple[float, Place] | None = None
+    left: tuple[float, EventPlace] | None = None
     """The lowest offset at which a consumer left this range to go on in a descendant range."""
 
 
 class Consumers:
     """Compares the offsets that consumers read or skip with those that were acknowledged."""
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: LogReport) -> None:
         self._report = report
-        self._sources: OrderedDict[RangeId, Source] = OrderedDict()
-        self._read: OrderedDict[tuple[RangeId, int], tuple[int, Place]] = OrderedDict()
+        self._sources: OrderedDict[RangeId, RangeProgress] = OrderedDict()
+        self._read: OrderedDict[tuple[RangeId, int], tuple[int, EventPlace]] = OrderedDict()
 
-    def _of(self, range_id: RangeId) -> Source:
+    def _progress_of(self, range_id: RangeId) -> RangeProgress:
+        """Return what is known of a range; check and drop the oldest if too many are kept."""
         if range_id not in self._sources:
-            self._sources[range_id] = Source()
+            self._sources[range_id] = RangeProgress()
             if len(self._sources) > RANGES:
-                self._close(*self._sources.popitem(last=False))
+                self._check_range(*self._sources.popitem(last=False))
         return self._sources[range_id]
 
-    def acknowledged(self, range_id: RangeId, new: Top) -> None:
+    def note_acknowledged(self, range_id: RangeId, new: Top) -> None:
         """Note a range's acknowledged offset, and warn if a newer segment reuses old offsets."""
-        source = self._of(range_id)
+        source = self._progress_of(range_id)
         top, began = source.top, new.facts.registered
         if top is None or top.offset < new.offset:
             source.top = new
@@ -79,9 +80,9 @@ class Consumers:
                 f" {top.offset} is acknowledged at {top.place}",
             )
 
-    def delivered(self, range_id: RangeId, records: tuple[Record, ...], new: Top) -> None:
+    def note_delivered(self, range_id: RangeId, records: tuple[Record, ...], new: Top) -> None:
         """Note the records that a store returned, and warn if an offset's record changed."""
-        source = self._of(range_id)
+        source = self._progress_of(range_id)
         if source.read is None or source.read.offset < new.offset:
             source.read = new
         for record in records:
@@ -98,13 +99,13 @@ class Consumers:
         while len(self._read) > RECORDS:
             self._read.popitem(last=False)
 
-    def routed(self, event: Event) -> None:
+    def note_ranges(self, event: LogEvent) -> None:
         """Note the key bounds and ancestors of an event's ranges, and warn if views disagree."""
         if "before" not in event.fields:
             return
         for range_id, one in first_stamp(event).ranges.items():
             if one.block and one.block.parents:
-                source = self._of(range_id)
+                source = self._progress_of(range_id)
                 block = one.block.key_start, one.block.key_end, one.block.parents
                 if source.block is None or source.block[0] != block:
                     if source.block:
@@ -116,7 +117,7 @@ class Consumers:
                         )
                     source.block = block, event.place
 
-    def paged(self, event: Event, seen: Observed, parents: tuple[RangeId, ...]) -> None:
+    def note_page(self, event: LogEvent, seen: LoggedCall, parents: tuple[RangeId, ...]) -> None:
         """Note how far a page of `read_consume` read each ancestor range before it moved on."""
         cursor = seen.args["cursor"]
         first, offset = cursor if isinstance(cursor, Cursor) else (0, 0)
@@ -126,17 +127,20 @@ class Consumers:
             case _:
                 return
         for each in passed:
-            source, left = self._of(each), (reached(offset, each, seen, skips), event.place)
+            source, left = (
+                self._progress_of(each),
+                (first_unread(offset, each, seen, skips), event.place),
+            )
             source.left, offset = min(source.left or left, left), 0
 
     def end(self, topic: str | None = None) -> None:
         """Run the final checks on all ranges, or only on those of a deleted `topic`."""
         for each in [one for one in self._sources if topic in {None, one.topic}]:
-            self._close(each, self._sources.pop(each))
+            self._check_range(each, self._sources.pop(each))
         for at in [one for one in self._read if one[0].topic == topic]:
             del self._read[at]
 
-    def _close(self, range_id: RangeId, source: Source) -> None:
+    def _check_range(self, range_id: RangeId, source: RangeProgress) -> None:
         """[RDG-20] Warn if a consumer skipped records of a range and was not told so.
 
         A consumer must be told of expired records too.
@@ -152,11 +156,12 @@ class Consumers:
                 )
                 return
 
-    def _warn(self, place: Place, range_id: RangeId, text: str) -> None:
-        self._report.doubt("passed", Sign(place, range_id, text))
+    def _warn(self, place: EventPlace, range_id: RangeId, text: str) -> None:
+        """Report a hint that a consumer passed records of a range."""
+        self._report.add_hint("passed", LossHint(place, range_id, text))
 
 
-def stretches_read(seen: Observed, source: RangeId) -> list[tuple[int, int]]:
+def intervals_read(seen: LoggedCall, source: RangeId) -> list[tuple[int, int]]:
     """Return the first offset and the end of each read by which a page got records of a range."""
     return [
         (got.records[0].offset or 0, (got.records[-1].offset or 0) + 1)
@@ -166,9 +171,9 @@ def stretches_read(seen: Observed, source: RangeId) -> list[tuple[int, int]]:
     ]
 
 
-def reached(offset: float, source: RangeId, seen: Observed, skips: list[object]) -> float:
+def first_unread(offset: float, source: RangeId, seen: LoggedCall, skips: list[object]) -> float:
     """Return the first offset of a range, from `offset` on, that a page neither reads nor skips."""
-    stretches: list[tuple[int, float]] = [*stretches_read(seen, source)]
+    stretches: list[tuple[int, float]] = [*intervals_read(seen, source)]
     for skip in skips:
         match skip:
             case {"source_range_id": [source.topic, source.seq], "from": int(at), "offsets": many}:

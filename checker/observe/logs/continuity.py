@@ -15,33 +15,18 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.calls.terms import MalformedError, Term, count, fields
 from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.observe.logs.log_format import KIND_OF, KINDS, Event, Place
-from malachi_model.checker.observe.logs.logged_calls import UNSAID, Mismatch, Observed, judge_call
-from malachi_model.checker.observe.logs.stamps import (
-    FIELDS,
-    HELD,
-    RangeStamp,
-    Stamp,
-    frontend_of,
-    held_of,
-    written_range,
-)
+from malachi_model.checker.observe.logs import stamps
+from malachi_model.checker.observe.logs.log_format import KIND_OF, KINDS, EventPlace, LogEvent
+from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall, Mismatch, judge_call
+from malachi_model.checker.observe.logs.stamps import FIELDS, HELD, RangeStamp, Stamp, frontend_of
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import rolling
 from malachi_model.reference.frontend import Frontend
+from malachi_model.spec import vocabulary
 from malachi_model.spec.replies import Ok
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import (
-    Broker,
-    ByteSize,
-    Fencing,
-    Millis,
-    RangeId,
-    Roll,
-    SegmentId,
-    State,
-)
+from malachi_model.spec.vocabulary import Broker, ByteSize, Fencing, Millis, RangeId, Roll, State
 
 RANGES = 16_384
 """The most ranges per frontend whose last logged state is kept."""
@@ -57,7 +42,7 @@ SETS: Mapping[str, set[str]] = {
 """For each kind of call, the parts of a frontend's state that it may set to any value.
 
 A test checks this table against the reference. Calls of the kind `roll` change pending rolls and
-awaited fences only in the ways that `can_owe` and `can_await` allow.
+awaited fences only in the ways that `can_change_roll` and `can_change_fence` allow.
 """
 RAISES: Mapping[str, set[str]] = {
     "produce": {"sequence"},
@@ -88,17 +73,17 @@ These are the calls that can change a frontend's state.
 """
 REFRESH = len(KINDS["refresh"])
 """[RFR-3] The number of consecutive calls that make up one refresh of a frontend's view."""
-DROP = Observed("drop_stale_active_segments", {}, (), UNSAID, "raft")
+DROP = LoggedCall("drop_stale_active_segments", {}, (), UNSAID, "raft")
 ALL = frozenset(SETS)
 Counts = Mapping[str, float]
-Broken = tuple[str, Mismatch, Place]
+Broken = tuple[str, Mismatch, EventPlace]
 """A change between two logged states of a frontend that no unlogged call explains.
 
 It holds the name of the changed part, the mismatch, and the event that logged the earlier state.
 """
 
 
-class Unseen(NamedTuple):
+class UnloggedCalls(NamedTuple):
     """The kinds of calls that are not logged, and the parts of the state that they may change."""
 
     kinds: frozenset[str]
@@ -108,19 +93,16 @@ class Unseen(NamedTuple):
 
 
 @cache
-def unseen(kinds: frozenset[str]) -> Unseen:
-    """Return the kinds of calls that are not logged, and what they may change in a frontend.
-
-    `kinds` are the kinds that are logged.
-    """
+def unlogged_calls(kinds: frozenset[str]) -> UnloggedCalls:
+    """Given the logged kinds of calls, return the others and what they may change in a frontend."""
     parts = (
         frozenset(part for kind, parts in table.items() if kind not in kinds for part in parts)
         for table in (SETS, RAISES, CLEARS)
     )
-    return Unseen(ALL - kinds, *parts)
+    return UnloggedCalls(ALL - kinds, *parts)
 
 
-def calls_between(last: Counts, now: Counts, may: Unseen) -> Counts:
+def calls_between(last: Counts, now: Counts, may: UnloggedCalls) -> Counts:
     """Count the unlogged calls of each kind between two events; infinite if it is unknown."""
     made = {}
     for kind in may.kinds:
@@ -129,7 +111,9 @@ def calls_between(last: Counts, now: Counts, may: Unseen) -> Counts:
     return made
 
 
-def unexplained(last: RangeStamp, now: RangeStamp, may: Unseen, *, has_view: bool) -> str | None:
+def unexplained_field(
+    last: RangeStamp, now: RangeStamp, may: UnloggedCalls, *, has_view: bool
+) -> str | None:
     """Return the first part of a range's state whose change no unlogged call explains, or None."""
     if last[:HELD] != now[:HELD]:
         for part, old, new in zip(FIELDS, last, now, strict=False):
@@ -140,15 +124,15 @@ def unexplained(last: RangeStamp, now: RangeStamp, may: Unseen, *, has_view: boo
     retired = last.block and replace(last.block, state=State.SEALED)
     if last.block != now.block and not ("admin" in may.kinds and retired in {None, now.block}):
         return "block"
-    return None if "produce" in may.kinds or can_list(last, now, may) else "segments"
+    return None if "produce" in may.kinds or can_change_segments(last, now, may) else "segments"
 
 
-def can_change(part: str, last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
+def can_change(part: str, last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -> bool:
     """Return whether unlogged calls can explain the change to one part of a range's state."""
     old, new = getattr(last, part), getattr(now, part)
     match part:
         case "counter":
-            return new is not None and (part in may.sets or can_count(last, now, may))
+            return new is not None and (part in may.sets or can_change_counter(last, now, may))
         case "sequence":
             is_seeded = now.counter is not None or not may.kinds.isdisjoint(SEQUENCING)
             is_higher = new is not None and (old is None or new > old)
@@ -158,14 +142,14 @@ def can_change(part: str, last: RangeStamp, now: RangeStamp, may: Unseen) -> boo
             is_opened = part in may.sets and (now.sequence or 0) > new.id.seq
             return is_opened or (is_moved and "heal" in may.kinds)
         case "roll" if new:
-            return can_owe(old, new, may) and (now.sequence or 0) > new.segment_id.seq
+            return can_change_roll(old, new, may) and (now.sequence or 0) > new.segment_id.seq
         case "fence":
-            return can_await(last, now, may)
+            return can_change_fence(last, now, may)
         case _:
             return part in may.sets or (part in may.clears and not new)
 
 
-def can_owe(old: Roll | None, new: Roll, may: Unseen) -> bool:
+def can_change_roll(old: Roll | None, new: Roll, may: UnloggedCalls) -> bool:
     """[ROL-13, ROL-17] Return whether unlogged calls can turn the pending roll `old` into `new`.
 
     A pending roll is a fence that the frontend still owes. Sending the fence adds the send time to
@@ -178,7 +162,7 @@ def can_owe(old: Roll | None, new: Roll, may: Unseen) -> bool:
     return new.fence_sent_at is not None and replace(old, fence_sent_at=new.fence_sent_at) == new
 
 
-def can_await(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
+def can_change_fence(last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -> bool:
     """[ROL-17, ROL-22] Return whether unlogged calls can change the awaited fence as logged.
 
     The frontend begins to wait for a fence's answer when it marks the pending roll as sent. While
@@ -193,7 +177,7 @@ def can_await(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
     return not fence or "roll" in may.clears or "roll" in may.sets
 
 
-def can_count(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
+def can_change_counter(last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -> bool:
     """[ROL-44] Return whether unlogged calls can explain a change of a range's offset counter.
 
     They may raise it, or set it to the end offset of a segment that was closed: the former head, or
@@ -214,7 +198,7 @@ def can_count(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
     return is_free or any(each is not None and each <= (now.counter or 0) for each in floors)
 
 
-def can_list(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
+def can_change_segments(last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -> bool:
     """Return whether unlogged seals and deletions explain how a view's list of segments changed."""
     known = dict(last.segments)
     for each, new in now.segments:
@@ -226,44 +210,43 @@ def can_list(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
     return top == was or ("admin" in may.kinds and top < was)
 
 
-def segments_held(one: RangeStamp) -> list[SegmentId]:
+def segments_held(one: RangeStamp) -> list[vocabulary.SegmentId]:
     """Return the ids of a range's head segment, and of those with an owed or awaited fence."""
     owed = [each.segment_id for each in (one.roll, one.fence) if each]
     return [one.head.id, *owed] if one.head else owed
 
 
-def difference(range_id: RangeId, part: str, due: RangeStamp, now: RangeStamp) -> Mismatch:
-    """Return the mismatch for a field of a range's logged state that differs from `due`.
-
-    `due` is the expected state, and `part` names the field.
-    """
-    allowed, observed = (written_range(range_id, each)[part] for each in (due, now))
+def field_mismatch(range_id: RangeId, part: str, due: RangeStamp, now: RangeStamp) -> Mismatch:
+    """Return the mismatch for the field `part` of a range's logged state; `due` was expected."""
+    allowed, observed = (stamps.encode_range(range_id, each)[part] for each in (due, now))
     return Mismatch(f"before the call, {part} of {key_text(range_id)}", allowed, observed, part)
 
 
-def unreached(range_id: RangeId, front: Frontend, now: RangeStamp, may: Unseen) -> Mismatch | None:
+def unreachable_mismatch(
+    range_id: RangeId, front: Frontend, now: RangeStamp, may: UnloggedCalls
+) -> Mismatch | None:
     """Return a mismatch if unlogged calls cannot lead from `front` to the logged state `now`."""
-    due = RangeStamp._make(held_of(front, range_id) + now[HELD:])
+    due = RangeStamp._make(stamps.local_fields(front, range_id) + now[HELD:])
     if "roll" in may.kinds:
         due = due._replace(fence=now.fence)  # it may have been sent before the reference ran
-    part = unexplained(due, now, may, has_view=False)
-    return None if part is None else difference(range_id, part, due, now)
+    part = unexplained_field(due, now, may, has_view=False)
+    return None if part is None else field_mismatch(range_id, part, due, now)
 
 
-def after_refresh(
-    range_id: RangeId, held: RangeStamp, now: RangeStamp, may: Unseen
+def refresh_mismatch(
+    range_id: RangeId, held: RangeStamp, now: RangeStamp, may: UnloggedCalls
 ) -> Mismatch | None:
     """Return a mismatch if no refresh leads from the range state `held` to `now`, else None.
 
     The refresh installs the view that `now` shows. The unlogged calls in `may` can follow it.
     """
     front = frontend_of(Stamp({range_id: RangeStamp._make(held[:HELD] + now[HELD:])}, {}, None))
-    found = judge_call([front], DROP, lambda one: unreached(range_id, one, now, may))
+    found = judge_call([front], DROP, lambda one: unreachable_mismatch(range_id, one, now, may))
     return found if isinstance(found, Mismatch) else None
 
 
-def after_seals(
-    range_id: RangeId, last: RangeStamp, now: RangeStamp, may: Unseen
+def seals_mismatch(
+    range_id: RangeId, last: RangeStamp, now: RangeStamp, may: UnloggedCalls
 ) -> Mismatch | None:
     """Return a mismatch if unlogged seals cannot lead from the range state `last` to `now`.
 
@@ -278,10 +261,10 @@ def after_seals(
             front, _ = rolling.record_seal(
                 front, roll, edge, ByteSize(0), Millis(0), lambda view, _: (view, Ok())
             )
-    return unreached(range_id, front, now, may)
+    return unreachable_mismatch(range_id, front, now, may)
 
 
-def deduced(
+def replay_unlogged(
     range_id: RangeId, last: RangeStamp, now: RangeStamp, made: Counts, journal: int | None
 ) -> Mismatch | None:
     """Replay the unlogged refreshes or seals between two logged states of a range.
@@ -293,24 +276,24 @@ def deduced(
     held = segments_held(last)
     if not held or last == now or "produce" in made:
         return None
-    others = unseen(ALL.difference(made) | {"refresh"})
+    others = unlogged_calls(ALL.difference(made) | {"refresh"})
     if "refresh" not in made:
         is_sealing = "seal" in made and "heal" not in made and last.segments != now.segments
-        return after_seals(range_id, last, now, others) if is_sealing else None
+        return seals_mismatch(range_id, last, now, others) if is_sealing else None
     is_alone = made["refresh"] == REFRESH and "view" not in others.sets and journal is not None
     if is_alone and dict(now.segments).keys() >= set(held):
-        return after_refresh(range_id, last, now, others)
+        return refresh_mismatch(range_id, last, now, others)
     # Only a refused heal can leave a stale head behind, and then the journal holds its command.
     if last[HELD:] == now[HELD:] or not (now.head or now.roll) or ("heal" in made and journal != 0):
         return None
     if "roll" in made:
         now = now._replace(roll=None)  # a sweep may ask for any segment
-    stale = after_refresh(range_id, now, now, unseen(ALL))
-    return None if stale and after_refresh(range_id, last, last, unseen(ALL)) else stale
+    stale = refresh_mismatch(range_id, now, now, unlogged_calls(ALL))
+    return None if stale and refresh_mismatch(range_id, last, last, unlogged_calls(ALL)) else stale
 
 
 @dataclass(slots=True)
-class Known:
+class LastRangeState:
     """The last logged state of a range in one frontend.
 
     It also holds how many views the frontend had installed by then, and how many unlogged calls of
@@ -318,13 +301,13 @@ class Known:
     """
 
     stamp: RangeStamp
-    place: Place
+    place: EventPlace
     """The first event that logged this state of the range."""
     views: int
     counts: Counts
 
 
-def counts_of(told: Term) -> Counts:
+def parse_unlogged(told: Term) -> Counts:
     """Parse an event's `unlogged` field: the number of unlogged calls of each kind."""
     given = fields(told, "unlogged")
     for kind in given:
@@ -337,35 +320,35 @@ class LastStamps:
     """Keeps the last logged state of each range of a frontend, and checks the next against it."""
 
     def __init__(self) -> None:
-        self._ranges: OrderedDict[RangeId, Known] = OrderedDict()
+        self._ranges: OrderedDict[RangeId, LastRangeState] = OrderedDict()
         self._views = 0
         """The number of views that the frontend has installed so far.
 
         A range's logged view is compared with the next only if this number has not changed.
         """
         self._counts: Counts = {}
-        self._journal: tuple[int, Place] | None = None
+        self._journal: tuple[int, EventPlace] | None = None
         self._sealed: tuple[float, RangeId] | None = None
         """The count of unlogged seal calls, and the range that the last one must have sealed.
 
         It is kept so that one seal call cannot explain changes in two ranges.
         """
 
-    def compare(self, event: Event, before: Stamp, learned: set[RangeId]) -> Broken | None:
+    def compare(self, event: LogEvent, before: Stamp, learned: set[RangeId]) -> Broken | None:
         """Check that a call's logged state `before` can follow the frontend's earlier states.
 
         Returns the first change that no unlogged call explains, or None. `learned` are the ranges
         whose end offsets the frontend knows.
         """
-        may, counted = unseen(event.header.kinds), self._counts
+        may, counted = unlogged_calls(event.header.kinds), self._counts
         if may.kinds and (told := event.fields.get("unlogged", {})) != counted:
-            self._counts = counts_of(told)
+            self._counts = parse_unlogged(told)
         for range_id, now in before.ranges.items():
             known = self._ranges.get(range_id)
             if known is None or known.stamp is now:
                 continue
             made = calls_between(known.counts, self._counts, may)
-            for found in self._departures(event, range_id, before, made, range_id in learned):
+            for found in self._mismatches(event, range_id, before, made, range_id in learned):
                 return found.clause, with_calls(found, made), known.place
         if self._journal is None or before.journal is None:
             return None
@@ -380,36 +363,38 @@ class LastStamps:
         found = Mismatch("before the call, the length of the journal", allowed, before.journal)
         return "journal", with_calls(found, made), place
 
-    def _departures(
-        self, event: Event, range_id: RangeId, before: Stamp, made: Counts, is_learned: bool
+    def _mismatches(
+        self, event: LogEvent, range_id: RangeId, before: Stamp, made: Counts, is_learned: bool
     ) -> Iterator[Mismatch]:
         """Yield each change in a range's logged state that no unlogged call explains.
 
         The `clause` of each mismatch holds the name of the changed part, not a clause id.
         """
         known, now = self._ranges[range_id], before.ranges[range_id]
-        last, may = known.stamp, unseen(ALL.difference(made))
+        last, may = known.stamp, unlogged_calls(ALL.difference(made))
         has_view = known.views == self._views
         if not has_view or (event.header.brings_views and "view" in may.sets):
             may = may._replace(kinds=may.kinds | {"refresh"})  # another view may have come
-        if part := unexplained(last, now, may, has_view=has_view):
-            found = difference(range_id, part, last, now)
+        if part := unexplained_field(last, now, may, has_view=has_view):
+            found = field_mismatch(range_id, part, last, now)
             allowed: Any = f"{found.allowed} or more" if part in may.raises else found.allowed
             yield found._replace(allowed=allowed)
         if is_learned and now.unrecovered and not last.unrecovered:
-            yield difference(range_id, "unrecovered", last, now)
+            yield field_mismatch(range_id, "unrecovered", last, now)
         if not has_view or event.header.brings_views or is_sampled_refresh(event, made):
             return
-        yield from filter(None, [deduced(range_id, last, now, made, before.journal)])
+        yield from filter(None, [replay_unlogged(range_id, last, now, made, before.journal)])
         if made.get("seal") == 1 and (
-            part := unexplained(last, now, unseen(ALL.difference(made) | {"seal"}), has_view=True)
+            part := unexplained_field(
+                last, now, unlogged_calls(ALL.difference(made) | {"seal"}), has_view=True
+            )
         ):
             other, self._sealed = self._sealed, (self._counts["seal"], range_id)
             if other and other[0] == self._sealed[0] and other[1] != range_id:
-                found = difference(range_id, part, last, now)
+                found = field_mismatch(range_id, part, last, now)
                 yield found._replace(path=f"{key_text(other[1])} was sealed, and {found.path}")
 
-    def keep(self, after: Stamp, place: Place, *, is_new_view: bool) -> None:
+    def remember(self, after: Stamp, place: EventPlace, *, is_new_view: bool) -> None:
         """Remember the logged state after a call."""
         self._views += is_new_view
         self._journal = None if after.journal is None else (after.journal, place)
@@ -417,7 +402,7 @@ class LastStamps:
         for range_id, one in after.ranges.items():
             known = self._ranges.get(range_id)
             if known is None:
-                self._ranges[range_id] = Known(one, place, views, counts)
+                self._ranges[range_id] = LastRangeState(one, place, views, counts)
                 continue
             if known.stamp is not one and known.stamp[:HELD] != one[:HELD]:
                 known.place = place
@@ -425,18 +410,18 @@ class LastStamps:
         while len(self._ranges) > RANGES:
             self._ranges.popitem(last=False)
 
-    def places(self, stamp: Stamp) -> tuple[Place, ...]:
+    def places(self, stamp: Stamp) -> tuple[EventPlace, ...]:
         """Return the two latest events that changed any range that this logged state includes."""
         known = {self._ranges[each].place for each in stamp.ranges if each in self._ranges}
         return tuple(sorted(known)[-2:])
 
 
-def is_sampled_refresh(event: Event, made: Counts) -> bool:
+def is_sampled_refresh(event: LogEvent, made: Counts) -> bool:
     """Return whether an event may belong to a refresh of which only some calls are logged."""
     return "refresh" in made and KIND_OF[event.name] == "refresh"
 
 
-def journal_bounds(event: Event, held: int, made: Counts) -> tuple[float, float]:
+def journal_bounds(event: LogEvent, held: int, made: Counts) -> tuple[float, float]:
     """[RFR-6, RFR-7] Return the least and greatest length of the journal after unlogged calls.
 
     The journal lists the commands that changed the frontend's view. `held` is its last logged

@@ -10,18 +10,13 @@ from math import inf
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls.recorded_calls import answer
-from malachi_model.checker.model.calls.repairs import OF_PLANE, decided
+from malachi_model.checker.model.calls.repairs import OF_PLANE, decide_command
 from malachi_model.checker.model.calls.terms import Term, count, field
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.model.cases.broken_clauses import COMMANDS
-from malachi_model.checker.observe.logs.log_format import (
-    Event,
-    Place,
-    command_of,
-    command_reply_of,
-    named_by,
-)
-from malachi_model.checker.observe.logs.log_report import Report, Violation
+from malachi_model.checker.observe.logs import log_format
+from malachi_model.checker.observe.logs.log_format import LogEvent, command_of, command_reply_of
+from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import Mismatch
 from malachi_model.checker.observe.logs.stamps import ONE_VNODE, Listed, read_stamp, view_of
 from malachi_model.checker.support.wording import in_brief
@@ -44,10 +39,10 @@ OF_SEGMENT = commands.SealSegment | commands.DeleteSegment | commands.SetSegment
 MIDDLE = "the log does not show how the range began: add a snapshot"
 
 
-class Version(NamedTuple):
+class VnodeVersion(NamedTuple):
     """The state of a vnode (shard of the control plane) after one entry of its log."""
 
-    place: Place
+    place: log_format.EventPlace
     entry: Term
     """The command and its reply; None for a snapshot."""
     metadata: Metadata | None
@@ -55,7 +50,7 @@ class Version(NamedTuple):
     tops: Map[RangeId, tuple[SegmentId, ...]]
 
 
-def tops_of(listed: Iterable[Listed]) -> tuple[SegmentId, ...]:
+def newest_segments(listed: Iterable[Listed]) -> tuple[SegmentId, ...]:
     """Return a range's sealed segment with the highest end, and its active segment.
 
     Only these decide whether the control plane accepts the registration of a new segment.
@@ -68,12 +63,12 @@ def tops_of(listed: Iterable[Listed]) -> tuple[SegmentId, ...]:
 class CommandLog:
     """Replays and checks the command log of one vnode (shard of the control plane)."""
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: LogReport) -> None:
         self._report = report
         self.index = 0
         self.time = -inf
         """The time at which the vnode's latest log entry was logged."""
-        self.versions: OrderedDict[int, Version] = OrderedDict()
+        self.versions: OrderedDict[int, VnodeVersion] = OrderedDict()
         self._metadata = Metadata()
         self._is_whole = True
         """Whether the vnode's whole state is known.
@@ -84,7 +79,7 @@ class CommandLog:
         self._repairs: frozenset[str] = frozenset()
         self._has_all_entries = True
 
-    def restore(self, event: Event) -> Mapping[SegmentId, Segment]:
+    def restore(self, event: LogEvent) -> Mapping[SegmentId, Segment]:
         """Continue the replay from a snapshot of the control plane, and return its segments.
 
         If the replay has already reached the snapshot's index, compare the two instead.
@@ -97,28 +92,32 @@ class CommandLog:
             return {}
         self.index, self._metadata, self._is_whole = index, shown, True
         self._has_all_entries = not index
-        self._tops = Map({each: tops_of(one.segments) for each, one in stamp.ranges.items()})
-        self._keep(event.place, None)
+        self._tops = Map(
+            {each: newest_segments(one.segments) for each, one in stamp.ranges.items()}
+        )
+        self._keep_version(event.place, None)
         return shown.segments
 
-    def _compare_snapshot(self, event: Event, index: int, shown: Metadata) -> None:
+    def _compare_snapshot(self, event: LogEvent, index: int, shown: Metadata) -> None:
         """Check that a snapshot lists the same segments as the replay at its index."""
         known = self.versions.get(index)
         if known is None or known.metadata is None:
             return
         self._report.tally["commands", ""] += 1
         for each in sorted({*known.metadata.segments, *shown.segments}):
-            due, listed = (described(one.segments.get(each)) for one in (known.metadata, shown))
+            due, listed = (
+                snapshot_fields(one.segments.get(each)) for one in (known.metadata, shown)
+            )
             if due != listed:
                 text, about = str(Mismatch(f"segment {key_text(each)}", due, listed)), {each}
-                self._report.refuse(
-                    Violation(
+                self._report.reject(
+                    LogViolation(
                         event.place, "commands", "RNG-43", text, (known.place,), frozenset(about)
                     )
                 )
                 return
 
-    def take(self, event: Event) -> tuple[Command, CommandReply] | None:
+    def judge_entry(self, event: LogEvent) -> tuple[Command, CommandReply] | None:
         """Judge a log entry, and return its command and reply.
 
         Returns None for an entry that was seen before, or that moves a topic between vnodes.
@@ -142,14 +141,14 @@ class CommandLog:
         command, reply = command_of(entry[0], "command"), command_reply_of(entry[1], "reply")
         self.index, self._repairs = index, event.header.repairs & OF_PLANE
         if self._is_decided(command, reply):
-            self._judge(event, command, reply)
+            self._check_reply(event, command, reply)
         else:
             self._report.tally["commands", MIDDLE] += 1
-            self._assume(command, reply)
-        self._keep(event.place, entry)
+            self._apply_trusting(command, reply)
+        self._keep_version(event.place, entry)
         return command, reply
 
-    def _compare(self, event: Event, index: int, entry: Term) -> None:
+    def _compare(self, event: LogEvent, index: int, entry: Term) -> None:
         """Check that two replicas of the control plane logged the same entry at one log index."""
         known = self.versions.get(index)
         if known is None or known.entry is None:
@@ -158,9 +157,12 @@ class CommandLog:
         self._report.tally["commands", ""] += 1
         if known.entry != entry:
             text = str(Mismatch(f"entry {index}", known.entry, entry))
-            self._report.refuse(Violation(event.place, "commands", "RNG-43", text, (known.place,)))
+            self._report.reject(
+                LogViolation(event.place, "commands", "RNG-43", text, (known.place,))
+            )
 
-    def _judge(self, event: Event, command: Command, reply: CommandReply) -> None:
+    def _check_reply(self, event: LogEvent, command: Command, reply: CommandReply) -> None:
+        """Apply a command, and report a violation if its logged reply is not the reference's."""
         due = self._apply(command)
         is_due = due == reply or answer(due) == answer(reply)
         if not is_due and self._repairs and not self._has_all_entries:
@@ -170,12 +172,14 @@ class CommandLog:
         self._report.tally["commands", ""] += 1
         if is_due:
             return
-        about = frozenset(named_by(event.fields))
+        about = frozenset(log_format.ids_named_by(event.fields))
         earlier = [each.place for each in self.versions.values() if is_about(each.entry, command)]
         path = f"the reply to {in_brief(event.fields['command'])}"
         text, clause = str(Mismatch(path, answer(due), answer(reply))), COMMANDS.get(command.tag)
-        self._report.refuse(
-            Violation(event.place, "commands", clause or "RNG-4", text, tuple(earlier[-2:]), about)
+        self._report.reject(
+            LogViolation(
+                event.place, "commands", clause or "RNG-4", text, tuple(earlier[-2:]), about
+            )
         )
         self._forget()
 
@@ -187,43 +191,48 @@ class CommandLog:
         """
         whole = self._metadata
         if not isinstance(command, commands.RegisterSegment):
-            self._metadata, reply = self._decide(whole, command)
+            self._metadata, reply = self._apply_repaired(whole, command)
             if isinstance(command, commands.DeleteTopic):
                 self._tops = Map(
                     one for one in self._tops.items() if one[0] in self._metadata.ranges
                 )
             elif isinstance(command, commands.DeleteSegment):
-                self._find_tops(command.segment_id)
+                self._update_newest(command.segment_id)
             return reply
         one, range_id = command.segment_id, command.range_id
         ids = (*self._tops.get(range_id, ()), one)
         near = {each: whole.segments[each] for each in ids if each in whole.segments}
-        after, reply = self._decide(replace(whole, segments=Map(near)), command)
+        after, reply = self._apply_repaired(replace(whole, segments=Map(near)), command)
         if not isinstance(reply, Refusal):
             self._metadata = replace(after, segments=whole.segments.update(after.segments))
-            self._tops = self._tops.set(range_id, tops_of(after.segments.items()))
+            self._tops = self._tops.set(range_id, newest_segments(after.segments.items()))
         return reply
 
-    def _decide(self, metadata: Metadata, command: Command) -> tuple[Metadata, CommandReply]:
+    def _apply_repaired(
+        self, metadata: Metadata, command: Command
+    ) -> tuple[Metadata, CommandReply]:
         """Apply a command to one vnode's metadata, with the repairs of the control plane."""
 
         def view_with(one: Metadata) -> View:
+            """Return a view whose only vnode has this metadata."""
             return replace(ONE_VNODE, vnodes=Map({vnodes.DEFAULT_VNODE: one}))
 
-        def documented(view: View, request: Command) -> tuple[View, CommandReply]:
+        def apply_documented(view: View, request: Command) -> tuple[View, CommandReply]:
+            """Apply a command as the documented control plane does."""
             after, reply = controlplane.apply(view.vnodes[vnodes.DEFAULT_VNODE], request)
             return view_with(after), reply
 
         if not self._repairs:
             return controlplane.apply(metadata, command)
-        view, reply = decided(self._repairs, documented, view_with(metadata), command)
+        view, reply = decide_command(self._repairs, apply_documented, view_with(metadata), command)
         return view.vnodes[vnodes.DEFAULT_VNODE], reply
 
-    def _find_tops(self, gone: SegmentId) -> None:
+    def _update_newest(self, gone: SegmentId) -> None:
+        """Find a range's newest segments again, if one of them was deleted."""
         range_id = gone.range_id
         if gone in self._tops.get(range_id, ()):
             listed = controlplane.segments_of(self._metadata, range_id)
-            self._tops = self._tops.set(range_id, tops_of(listed))
+            self._tops = self._tops.set(range_id, newest_segments(listed))
 
     def _is_decided(self, command: Command, reply: CommandReply) -> bool:
         """Return whether enough of the state is known to determine the reply to a command."""
@@ -243,7 +252,7 @@ class CommandLog:
             controlplane.active_segment(known, command.range_id)
         )
 
-    def _assume(self, command: Command, reply: CommandReply) -> None:
+    def _apply_trusting(self, command: Command, reply: CommandReply) -> None:
         """Apply a command whose logged reply cannot be checked, and trust that reply."""
         match command:
             case _ if isinstance(reply, Refusal | replies.Unexpected):
@@ -266,6 +275,7 @@ class CommandLog:
                 pass
 
     def _forget_ranges(self, ranges: Iterable[RangeId]) -> None:
+        """Drop all that is known of these ranges and their segments."""
         known, gone = self._metadata, {each for each in ranges if each in self._tops}
         if gone:
             self._tops = Map(one for one in self._tops.items() if one[0] not in gone)
@@ -276,18 +286,20 @@ class CommandLog:
             )
 
     def _forget(self) -> None:
+        """Drop all that is known of the control plane's state."""
         self._metadata, self._is_whole, self._tops = Metadata(), False, Map()
         self._has_all_entries = False
 
-    def _keep(self, place: Place, entry: Term) -> None:
+    def _keep_version(self, place: log_format.EventPlace, entry: Term) -> None:
+        """Remember the state after the current entry; keep only the latest states."""
         known = self._metadata if self._is_whole else None
         self.time = place.time
-        self.versions[self.index] = Version(place, entry, known, self._tops)
+        self.versions[self.index] = VnodeVersion(place, entry, known, self._tops)
         if len(self.versions) > VERSIONS:
             self.versions.popitem(last=False)
 
 
-def described(one: Segment | None) -> Term:
+def snapshot_fields(one: Segment | None) -> Term:
     """Return a segment's start, length and replicas, for comparison with a snapshot."""
     if one is None:
         return "not listed"

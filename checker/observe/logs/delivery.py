@@ -15,17 +15,12 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.observe.logs.consumers import (
-    RANGES,
-    RECORDS,
-    Top,
-    reached,
-    stretches_read,
-)
-from malachi_model.checker.observe.logs.log_format import Event, Place
-from malachi_model.checker.observe.logs.log_report import Report, Violation
-from malachi_model.checker.observe.logs.logged_calls import Observed
-from malachi_model.checker.observe.logs.segment_facts import Facts, Omission, Omitted
+from malachi_model.checker.observe.logs import consumers
+from malachi_model.checker.observe.logs.consumers import RANGES, RECORDS, Top, first_unread
+from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent
+from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
+from malachi_model.checker.observe.logs.logged_calls import LoggedCall
+from malachi_model.checker.observe.logs.segment_facts import Omission, Omitted, SegmentFacts
 from malachi_model.reference import vnodes
 from malachi_model.spec.vocabulary import DONE, Cursor, RangeId, SegmentId, VnodeId
 
@@ -39,22 +34,22 @@ An acknowledgement may come later in the log than a page that it preceded.
 OFFSET, FIRST = attrgetter("offset"), attrgetter("first")
 
 
-class Refresh(NamedTuple):
+class VnodeRead(NamedTuple):
     """What the log shows about the time at which a frontend read one vnode."""
 
-    installed: Place
-    entry: Place | None
+    installed: EventPlace
+    entry: EventPlace | None
     """The last command that the read saw, if it is logged."""
     earliest: float
     """A time before which the read cannot have happened."""
 
 
-class Duty(NamedTuple):
+class RangeDuty(NamedTuple):
     """What a frontend has to know of one range."""
 
     own: Top | None = None
     """The highest offset that the frontend has acknowledged itself."""
-    refresh: Refresh | None = None
+    refresh: VnodeRead | None = None
     """The last refresh after which the frontend has recovered the range."""
     end: int | None = None
     """The highest end that a recovery has brought."""
@@ -64,14 +59,16 @@ class Duty(NamedTuple):
 class Duties:
     """What one frontend has to know, from the calls that it has logged since its start."""
 
-    refreshes: dict[VnodeId | None, Refresh] = field(default_factory=dict)
-    ranges: OrderedDict[RangeId, Duty] = field(default_factory=OrderedDict)
+    refreshes: dict[VnodeId | None, VnodeRead] = field(default_factory=dict)
+    ranges: OrderedDict[RangeId, RangeDuty] = field(default_factory=OrderedDict)
 
-    def of(self, range_id: RangeId) -> Duty:
+    def of(self, range_id: RangeId) -> RangeDuty:
         """Return what the frontend has to know of a range."""
-        return self.ranges.get(range_id) or Duty()
+        return self.ranges.get(range_id) or RangeDuty()
 
-    def installed(self, event: Event, entries: Mapping[VnodeId, Place | None], died: float) -> None:
+    def note_view(
+        self, event: LogEvent, entries: Mapping[VnodeId, EventPlace | None], died: float
+    ) -> None:
         """Note a new view, with the last command of each vnode that answered.
 
         `died` is the time of the frontend's previous event. A restart reads its view after that.
@@ -79,36 +76,37 @@ class Duties:
         for vnode, entry in entries.items():
             earliest = min(entry.time, event.place.time) if entry else -inf
             earliest = max(earliest, died) if event.name == "open" else earliest
-            self.refreshes[vnode] = Refresh(event.place, entry, earliest)
+            self.refreshes[vnode] = VnodeRead(event.place, entry, earliest)
 
-    def acknowledged(self, range_id: RangeId, new: Top) -> None:
+    def note_acknowledged(self, range_id: RangeId, new: Top) -> None:
         """Note an offset that the frontend has acknowledged."""
         duty = self.of(range_id)
         if duty.own is None or duty.own.offset < new.offset:
             self._keep(range_id, duty._replace(own=new))
 
-    def recovered(self, event: Event, range_id: RangeId, end: int | None) -> None:
+    def note_recovery(self, event: LogEvent, range_id: RangeId, end: int | None) -> None:
         """[RFR-23] Note a range's recovery. `end` is None if the primary did not answer."""
         duty = self.of(range_id)
         if end is None and (duty.own or duty.end is not None):
             return  # the frontend may go on with the end that it knows
         refresh = self.refreshes.get(vnodes.route(event.header.ring, range_id.topic))
         end = end if duty.end is None or end is None else max(end, duty.end)
-        self._keep(range_id, Duty(duty.own, refresh, end))
+        self._keep(range_id, RangeDuty(duty.own, refresh, end))
 
-    def _keep(self, range_id: RangeId, duty: Duty) -> None:
+    def _keep(self, range_id: RangeId, duty: RangeDuty) -> None:
+        """Store a range's duty, and drop the least recently updated if there are too many."""
         self.ranges[range_id] = duty
         self.ranges.move_to_end(range_id)
         if len(self.ranges) > RANGES:
             self.ranges.popitem(last=False)
 
 
-class Acknowledged(NamedTuple):
+class SegmentAcks(NamedTuple):
     """The acknowledgements of one segment."""
 
     first: int
     """The offset of the first one in the log."""
-    facts: Facts
+    facts: SegmentFacts
     steps: list[Top]
     """The recent ones, by offset. One is left out if a higher offset was acknowledged earlier."""
 
@@ -130,24 +128,24 @@ class Acknowledged(NamedTuple):
         return min(known, key=attrgetter("place"), default=None)
 
 
-class Delivery:
+class DeliveryChecker:
     """Compares the offsets that pages omit with those that are acknowledged.
 
-    What it finds goes into the `Facts` of the segment, because a deletion may still be logged.
+    What it finds goes into the facts of the segment, because a deletion may still be logged.
     """
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: LogReport) -> None:
         self._report = report
-        self._segments: dict[SegmentId, Acknowledged] = {}
-        self._ranges: dict[RangeId, list[Acknowledged]] = {}
+        self._segments: dict[SegmentId, SegmentAcks] = {}
+        self._ranges: dict[RangeId, list[SegmentAcks]] = {}
         self._recent: deque[tuple[list[Top], int]] = deque()
-        self._waiting: deque[tuple[int, Omission, Duty]] = deque()
+        self._waiting: deque[tuple[int, Omission, RangeDuty]] = deque()
         self._count = 0
 
-    def acknowledged(self, segment_id: SegmentId, new: Top) -> None:
+    def note_acknowledged(self, segment_id: SegmentId, new: Top) -> None:
         """[RDG-37] Note an acknowledged offset, or one that a page read before that."""
         if (known := self._segments.get(segment_id)) is None:
-            known = self._segments[segment_id] = Acknowledged(new.offset, new.facts, [])
+            known = self._segments[segment_id] = SegmentAcks(new.offset, new.facts, [])
             insort(self._ranges.setdefault(segment_id.range_id, []), known, key=FIRST)
         known.add(new)
         self._recent.append((known.steps, new.offset))
@@ -165,7 +163,7 @@ class Delivery:
             if not listed:
                 del self._ranges[segment_id.range_id]
 
-    def omitted(self, omission: Omission, duty: Duty) -> None:
+    def note_omission(self, omission: Omission, duty: RangeDuty) -> None:
         """Note offsets that a page omits, and what its frontend had to know of their range."""
         self._waiting.append((self._count, omission, duty))
         self._advance()
@@ -176,16 +174,17 @@ class Delivery:
             self._check(*self._waiting.popleft()[1:])
 
     def _advance(self) -> None:
+        """Count one event, and check the oldest omission if it has waited long enough."""
         self._count += 1
         if self._waiting and self._waiting[0][0] < self._count - WINDOW:
             self._check(*self._waiting.popleft()[1:])
 
-    def _check(self, omission: Omission, duty: Duty) -> None:
+    def _check(self, omission: Omission, duty: RangeDuty) -> None:
         """Note in each segment an omitted record that the page had to deliver, or may have had."""
         margin, listed = self._report.margin, self._ranges.get(omission.range_id, [])
         own = duty.own
         if own and omission.has(own.offset) and own.place.time <= omission.page.time:
-            note(own, omission, is_due=True)
+            note_omitted(own, omission, is_due=True)
         begin = max(0, bisect_left(listed, omission.start, key=FIRST) - 1)
         for known in map(listed.__getitem__, range(begin, len(listed))):
             facts = known.facts
@@ -197,11 +196,11 @@ class Delivery:
                 continue
             is_due = is_record_due(record, omission, duty, margin)
             # Later segments have later records, or were noted together with this one.
-            if is_due is False or not note(record, omission, is_due=bool(is_due)):
+            if is_due is False or not note_omitted(record, omission, is_due=bool(is_due)):
                 return
 
 
-def note(record: Top, omission: Omission, *, is_due: bool) -> bool:
+def note_omitted(record: Top, omission: Omission, *, is_due: bool) -> bool:
     """Keep an omitted record in its segment's facts; return False if that adds nothing."""
     # The page that read a record may have failed, or dropped it for its key.
     is_certain = is_due and omission.is_certain and record.place.name not in PAGES
@@ -213,7 +212,7 @@ def note(record: Top, omission: Omission, *, is_due: bool) -> bool:
     return old.omission.page == omission.page or old.omission.stop < omission.stop
 
 
-def is_record_due(record: Top, omission: Omission, duty: Duty, margin: float) -> bool | None:
+def is_record_due(record: Top, omission: Omission, duty: RangeDuty, margin: float) -> bool | None:
     """Return whether a page had to deliver a record, whoever acknowledged it.
 
     Returns None if the log cannot tell. It shows when a view was installed, but not when the view
@@ -236,7 +235,7 @@ def is_record_due(record: Top, omission: Omission, duty: Duty, margin: float) ->
     return None if is_open else False
 
 
-def shows_reads(event: Event) -> bool:
+def shows_reads(event: LogEvent) -> bool:
     """Return whether a page's event shows what was read. An empty page may leave out `effects`."""
     match event.fields.get("reply"):
         case {"ok": [] | [[], *_]}:
@@ -246,7 +245,7 @@ def shows_reads(event: Event) -> bool:
 
 
 def omissions_of(
-    event: Event, seen: Observed, parents: tuple[RangeId, ...], *, is_certain: bool
+    event: LogEvent, seen: LoggedCall, parents: tuple[RangeId, ...], *, is_certain: bool
 ) -> Iterator[Omission]:
     """Yield the stretches of offsets that a page omits, in its range and in the ancestors.
 
@@ -270,11 +269,13 @@ def omissions_of(
     for at in range(first, min(last + 1, len(sources))):
         source, is_own, unread = sources[at], at == len(parents), start if at == first else 0
         gaps: list[tuple[float, float]] = []
-        for begin, end in sorted(stretches_read(seen, source)):
+        for begin, end in sorted(consumers.intervals_read(seen, source)):
             gaps.append((unread, begin))
             unread = max(unread, end)
         # A consumer that leaves an ancestor without a skip is noticed by `Consumers`.
-        passed = stop if at == last else reached(unread, source, seen, skips) if is_stream else inf
+        passed = (
+            stop if at == last else first_unread(unread, source, seen, skips) if is_stream else inf
+        )
         found = [(*each, is_stream) for each in (*gaps, (unread, passed))]
         if is_own and is_end:
             found.append((max(unread, passed), inf, False))
@@ -297,9 +298,9 @@ def omission_text(segment_id: SegmentId, omitted: Omitted) -> str:
     return f"a consumer is {told}, but {record}"
 
 
-def undelivered(segment_id: SegmentId, omitted: Omitted) -> Violation:
+def omission_violation(segment_id: SegmentId, omitted: Omitted) -> LogViolation:
     """Return the violation for a stored record that a page had to deliver, and omits."""
     omission, about = omitted.omission, frozenset({segment_id})
     clause = "RDG-18" if omission.stop == inf else "RDG-14"
     text = f"{omission_text(segment_id, omitted)}, which has not expired"
-    return Violation(omission.page, "durability", clause, text, (omitted.acknowledged,), about)
+    return LogViolation(omission.page, "durability", clause, text, (omitted.acknowledged,), about)

@@ -6,82 +6,59 @@ These requests (commands, batches and reads) are the call's effects.
 from typing import Any
 
 from malachi_model.checker.conform.variants import Repairs
-from malachi_model.checker.model.calls import recorded_calls
-from malachi_model.checker.model.calls.environment import (
-    CommandAnswer,
-    CommandEffect,
-    Effect,
-    Installed,
-    ReadEffect,
-    ReplicateEffect,
-)
+from malachi_model.checker.model.calls import environment, recorded_calls
+from malachi_model.checker.model.calls.environment import CommandAnswer, CommandEffect, Effect
 from malachi_model.checker.model.calls.recording_codecs import form_of
 from malachi_model.checker.model.calls.terms import Term, field, fields, text, whole, wrong
-from malachi_model.checker.observe.logs.log_format import (
-    Event,
-    Line,
-    arguments_in,
-    brokers_of,
-    command_of,
-    command_reply_of,
-    effects_in,
-    records_of,
-    remembered,
-    segment_of,
-)
-from malachi_model.checker.observe.logs.logged_calls import UNSAID, Observed
+from malachi_model.checker.observe.logs import log_format
+from malachi_model.checker.observe.logs.log_format import Line, LogEvent, records_of
+from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall
 from malachi_model.checker.observe.logs.stamps import UNKNOWN_OPTIONS, Stamp, read_stamp, view_of
 from malachi_model.reference.frontend import Options
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import RegisterSegment
 from malachi_model.spec.replies import Failed, Records, Sealed, Unexpected
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import (
-    Broker,
-    ByteSize,
-    Offset,
-    PolicyName,
-    SegmentId,
-    TopicPolicy,
-)
+from malachi_model.spec.vocabulary import Broker, ByteSize, Offset, PolicyName, SegmentId
 
-POLICY = form_of(TopicPolicy | None)
-policy_of = remembered(POLICY.decode)
-TO_STORE: dict[str, Any] = {"primary": text, "segment": segment_of}
+POLICY = form_of(vocabulary.TopicPolicy | None)
+policy_of = log_format.with_cache(POLICY.decode)
+TO_STORE: dict[str, Any] = {"primary": text, "segment": log_format.segment_of}
 REQUESTS = {
     "replicate": TO_STORE
-    | {"replica_set": brokers_of, "base_offset": whole, "records": records_of},
+    | {"replica_set": log_format.brokers_of, "base_offset": whole, "records": records_of},
     "read": TO_STORE | {"offset": whole, "max": whole},
 }
 NEVER_FULL = ByteSize(1 << 128)
 
 
-def observed_in(event: Event) -> Observed:
+def parse_call(event: LogEvent) -> LoggedCall:
     """Parse the arguments, effects and reply of an event's call. Raises MalformedError."""
     line, op = event.fields, event.name
-    args = arguments_in(op, line.get("args", {}))
+    args = log_format.arguments_in(op, line.get("args", {}))
     effects: list[tuple[Effect, object]] = []
-    seen = Observed(op, args, effects, line.get("reply", UNSAID), event.header.mode)
+    seen = LoggedCall(op, args, effects, line.get("reply", UNSAID), event.header.mode)
     if event.header.repairs:
         seen.repairs = Repairs(demanded=event.header.repairs)
-    for each in effects_in(line) if "effects" in line else ():
+    for each in log_format.effects_in(line) if "effects" in line else ():
         if each.get("kind") == "policy":
             name = PolicyName(text(field(each, "request", "effects"), "effects.request"))
             seen.policies = seen.policies.set(name, policy_of(each.get("reply"), "effects.reply"))
         else:
-            effects.append(effect_of(each))
+            effects.append(parse_effect(each))
             seen.brings_view |= each.get("view") is not None and each["kind"] == "command"
     return seen
 
 
-def effect_of(term: Line) -> tuple[Effect, object]:
+def parse_effect(term: Line) -> tuple[Effect, object]:
     """Parse one request that a logged call made, such as a command, with its answer."""
     kind, request, reply = term.get("kind"), term.get("request"), field(term, "reply", "effects")
     if kind == "command":
-        effect = CommandEffect(command_of(request, "effects.request"))
-        got = answer_of(reply, "effects.reply")
+        effect = CommandEffect(log_format.command_of(request, "effects.request"))
+        got = parse_answer(reply, "effects.reply")
         if term.get("view") is not None:
             view = view_of(read_stamp(term["view"], "effects.view"))
-            return effect, CommandAnswer(got.reply, Installed(view))
+            return effect, CommandAnswer(got.reply, environment.Installed(view))
         return effect, got
     if not isinstance(kind, str) or kind not in REQUESTS:
         raise wrong("effects.kind", "command, replicate, read or policy", kind)
@@ -90,31 +67,31 @@ def effect_of(term: Line) -> tuple[Effect, object]:
     if kind == "replicate":
         match reply:
             case {"error": ["sealed", int(end)]}:
-                return ReplicateEffect(*parts), Sealed(Offset(end))
+                return environment.ReplicateEffect(*parts), Sealed(Offset(end))
             case _:
-                return ReplicateEffect(*parts), recorded_calls.ANSWERS["replicate"](
+                return environment.ReplicateEffect(*parts), recorded_calls.ANSWERS["replicate"](
                     reply, "effects.reply"
                 )
     if isinstance(reply, dict) and "ok" in reply:
-        return ReadEffect(*parts), Records(records_of(reply["ok"], "effects.reply"))
-    return ReadEffect(*parts), recorded_calls.ANSWERS["read"](reply, "effects.reply")
+        return environment.ReadEffect(*parts), Records(records_of(reply["ok"], "effects.reply"))
+    return environment.ReadEffect(*parts), recorded_calls.ANSWERS["read"](reply, "effects.reply")
 
 
-@remembered
-def answer_of(term: Term, name: str) -> CommandAnswer:
+@log_format.with_cache
+def parse_answer(term: Term, name: str) -> CommandAnswer:
     """Parse the control plane's reply to a command, for a reply that brought no new view."""
-    got = command_reply_of(term, name)
+    got = log_format.command_reply_of(term, name)
     return CommandAnswer(got, "keep" if isinstance(got, Failed | Unexpected) else "apply")
 
 
-@remembered
-def options_of(term: Term, name: str) -> Options:
+@log_format.with_cache
+def parse_options(term: Term, name: str) -> Options:
     """Parse the `options` of a produce event, which are written like the arguments of `open`."""
-    given = arguments_in("open", fields(term, name))
+    given = log_format.arguments_in("open", fields(term, name))
     return replace(UNKNOWN_OPTIONS, **given)
 
 
-def placing_as_seen(options: Options, seen: Observed) -> Options:
+def with_logged_placement(options: Options, seen: LoggedCall) -> Options:
     """Return frontend options that place each new segment on the replicas that the log shows."""
     commands = [each.command for each, _ in seen.effects if isinstance(each, CommandEffect)]
     placed = {
@@ -122,6 +99,7 @@ def placing_as_seen(options: Options, seen: Observed) -> Options:
     }
 
     def rank(segment_id: SegmentId, broker: Broker) -> int:
+        """Rank the logged replicas first, in their logged order."""
         replicas = placed.get(segment_id) or next(iter(placed.values()), ())
         return len(replicas) - replicas.index(broker) if broker in replicas else 0
 
@@ -135,7 +113,7 @@ def placing_as_seen(options: Options, seen: Observed) -> Options:
     )
 
 
-def rolling_as_seen(options: Options, limit: int | None, before: Stamp, after: Stamp) -> Options:
+def with_segment_limit(options: Options, limit: int | None, before: Stamp, after: Stamp) -> Options:
     """Return a frontend's options with the maximum segment size set to `limit`.
 
     If the log gives no limit, choose one that makes the call roll exactly the segments that its

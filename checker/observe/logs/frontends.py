@@ -11,45 +11,18 @@ from functools import partial
 from math import inf
 
 from malachi_model.checker.conform.mismatches import clause_of_call, clause_of_state
-from malachi_model.checker.conform.variants import Repairs, blamed, changes_of
-from malachi_model.checker.conform.ways import planned_after
+from malachi_model.checker.conform.variants import Repairs, changes_of, missing_repair
+from malachi_model.checker.conform.ways import planned_ranges
 from malachi_model.checker.model.calls.calls import CALLS
-from malachi_model.checker.observe.logs import stamps
-from malachi_model.checker.observe.logs.continuity import RANGES, SETS, LastStamps, unseen
-from malachi_model.checker.observe.logs.controlplane import Version
+from malachi_model.checker.observe.logs import log_format, logged_calls, stamped, stamps
+from malachi_model.checker.observe.logs.continuity import RANGES, SETS, LastStamps, unlogged_calls
+from malachi_model.checker.observe.logs.controlplane import VnodeVersion
 from malachi_model.checker.observe.logs.delivery import Duties
-from malachi_model.checker.observe.logs.effects import placing_as_seen
-from malachi_model.checker.observe.logs.log_format import (
-    KIND_OF,
-    Event,
-    Place,
-    command_of,
-    named_by,
-)
-from malachi_model.checker.observe.logs.log_report import Report, Violation
-from malachi_model.checker.observe.logs.logged_calls import (
-    UNSAID,
-    Mismatch,
-    Observed,
-    StateCheck,
-    allowance_of,
-    as_documented,
-    documented,
-    judge_call,
-    reply_term,
-    with_guesses,
-)
-from malachi_model.checker.observe.logs.stamped import (
-    INSTALLS,
-    PRODUCES,
-    Stamped,
-    is_placement_known,
-    lacks_range,
-    producing,
-    stamped_in,
-    state_mismatch,
-    told_options,
-)
+from malachi_model.checker.observe.logs.effects import with_logged_placement
+from malachi_model.checker.observe.logs.log_format import KIND_OF, EventPlace, LogEvent
+from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
+from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall, Mismatch, StateCheck
+from malachi_model.checker.observe.logs.stamped import INSTALLS, StampedCall, parse_stamped
 from malachi_model.checker.observe.logs.stamps import FIELDS, UNKNOWN_OPTIONS, Stamp
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options, is_end_known
@@ -76,7 +49,7 @@ MEMORY = {each.name for each in fields(Frontend)} - {
 }
 """The fields in which repairs remember earlier calls. No stamp shows them."""
 
-Read = Mapping[VnodeId, Version | None]
+Read = Mapping[VnodeId, VnodeVersion | None]
 """For each vnode (control plane shard), the state that a frontend read from it.
 
 It is None if the vnode is empty or was not reached.
@@ -91,7 +64,7 @@ It is the frontend's possible next states, or a mismatch, or the reason why the 
 class FrontendLog:
     """Judges the calls of one frontend, and tracks what is known of its state."""
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: LogReport) -> None:
         self._report = report
         self._incarnation: object = None
         self.duties = Duties()
@@ -115,9 +88,9 @@ class FrontendLog:
         self._states: list[Frontend] = []
         """The states that the frontend may be in; used while its events do not log its state."""
         self._planned: frozenset[RangeId] = frozenset()
-        self._changed: tuple[Place, ...] = ()
+        self._changed: tuple[EventPlace, ...] = ()
 
-    def take(self, event: Event, seen: Observed, read: Read | None) -> None:
+    def judge_event(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
         """Judge one logged call of the frontend.
 
         If the call installs a view, `read` holds the state of each vnode that it read, as far as
@@ -131,30 +104,36 @@ class FrontendLog:
             self.duties = Duties()
         self._incarnation = incarnation
         if op in LEAST and not is_documented(op, seen.args):
-            self.pass_over(event, "an argument is outside its documented type")
+            self.skip_call(event, "an argument is outside its documented type")
         elif "before" in line:
             reason = "" if is_traced else "events have no incarnation, and starts are not logged"
             self._report.tally["continuity", reason] += 1
-            self._take_stamped(event, seen, read)
+            self._judge_stamped(event, seen, read)
         else:
-            self._take_bare(event, seen, read)
+            self._judge_unstamped(event, seen, read)
 
-    def pass_over(self, event: Event, reason: str) -> None:
+    def skip_call(self, event: LogEvent, reason: str) -> None:
         """Count a call that cannot be judged."""
         self._report.tally[KIND_OF[event.name], reason] += 1
         if event.is_behind_gap or not CALLS[event.name].is_query:
             self.forget()
 
-    def _take_stamped(self, event: Event, seen: Observed, read: Read | None) -> None:
-        call = event.prepared if type(event.prepared) is Stamped else stamped_in(event, seen)
+    def _judge_stamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
+        """Judge a call whose event includes the frontend's states before and after it."""
+        call = event.prepared if type(event.prepared) is StampedCall else parse_stamped(event, seen)
         op, before = seen.op, call.before
         if seen.repairs:
             call.front = replace(call.front, **{at: getattr(self._memory, at) for at in MEMORY})
         if broken := self._last.compare(event, before, self._learned):
             part = {**FIELDS, "journal": "journal"}.get(broken[0], "view")
             clause = clause_of_state("", f"state.{part}", seen.mode)
-            self._refuse(event, "continuity", broken[1]._replace(clause=clause), (broken[2],))
-        held, is_open = len(self._journal or ()), "journal" in unseen(event.header.kinds).sets
+            self._report_mismatch(
+                event, "continuity", broken[1]._replace(clause=clause), (broken[2],)
+            )
+        held, is_open = (
+            len(self._journal or ()),
+            "journal" in unlogged_calls(event.header.kinds).sets,
+        )
         if not before.journal or "refresh" not in event.header.kinds:
             self._journal = () if before.journal == 0 else None
         elif held > before.journal or (held < before.journal and not is_open):
@@ -163,78 +142,90 @@ class FrontendLog:
         if op in INSTALLS:
             self._count_view(read)
         if isinstance(outcome, list):
-            self._report.tally[KIND_OF[op], lack_of_reply(seen)] += 1
-            self._follow(event, seen, outcome[0])
+            self._report.tally[KIND_OF[op], why_reply_missing(seen)] += 1
+            self._track_options(event, seen, outcome[0])
             if op in TELLING and not self._learned >= before.ranges.keys():
-                self._learn(seen, replace(call.front, options=outcome[0].options), before)
+                self._note_learned_ends(
+                    seen, replace(call.front, options=outcome[0].options), before
+                )
         elif isinstance(outcome, str):
-            self.pass_over(event, outcome)
+            self.skip_call(event, outcome)
         else:
             self._report.tally[KIND_OF[op], ""] += 1
             versions = tuple(each.place for each in (read or {}).values() if each)
-            self._refuse(event, KIND_OF[op], outcome, versions or self._last.places(before))
+            self._report_mismatch(
+                event, KIND_OF[op], outcome, versions or self._last.places(before)
+            )
             self._journal, self._is_memory_whole = None, False
-        self._last.keep(call.after, event.place, is_new_view=op in INSTALLS or seen.brings_view)
+        self._last.remember(call.after, event.place, is_new_view=op in INSTALLS or seen.brings_view)
         if not CALLS[op].is_query:
             self._states = []
 
-    def _run_stamped(self, event: Event, call: Stamped, read: Read | None) -> Outcome:
-        if call.documented and event.name not in PRODUCES:
+    def _run_stamped(self, event: LogEvent, call: StampedCall, read: Read | None) -> Outcome:
+        """Run a call from its logged state; return new states, a mismatch, or why it cannot run."""
+        if call.documented and event.name not in stamped.PRODUCES:
             return [call.documented]
         seen, front, before, after, op = call.seen, call.front, call.before, call.after, event.name
-        if lacks_range(call):
+        if stamped.lacks_range(call):
             return "a stamp lacks a range or a topic that its call concerns"
-        if op in PRODUCES:
-            options = self.options or told_options(event)
+        if op in stamped.PRODUCES:
+            options = self.options or stamped.logged_options(event)
             if call.documented and (call.options is options or call.options == options):
                 return [call.documented]
-            front = producing(event, call, options)
+            front = stamped.state_before_produce(event, call, options)
         elif op in INSTALLS:
             ring = event.header.ring
             if ring.ring != front.view.ring:
                 front = replace(front, view=stamps.view_of(before, ring))
             view = (
-                stamps.view_of(after, ring) if read is None else sliced(ring, read, (before, after))
+                stamps.view_of(after, ring)
+                if read is None
+                else installed_view(ring, read, (before, after))
             )
             seen.args = {**seen.args, "view": view}
         elif op == "take_journal" and before.journal:
             if self._journal is None or len(self._journal) < before.journal:
-                return taken(front, seen, before, after, self._journal or ())
+                return judge_take_journal(front, seen, before, after, self._journal or ())
             front = replace(front, journal=self._journal)
         elif KIND_OF[op] == "start" and self.options:
             front = replace(front, options=self.options)
-        check = partial(state_mismatch, event, call, front)
-        found = as_documented(front, seen, check)
-        return [found] if found else self._run_otherwise(event, seen, front, before, check)
+        check = partial(stamped.state_mismatch, event, call, front)
+        found = logged_calls.exact_match(front, seen, check)
+        return [found] if found else self._try_alternatives(event, seen, front, before, check)
 
-    def _run_otherwise(
-        self, event: Event, seen: Observed, front: Frontend, before: Stamp, check: StateCheck
+    def _try_alternatives(
+        self, event: LogEvent, seen: LoggedCall, front: Frontend, before: Stamp, check: StateCheck
     ) -> Outcome:
         """Check whether a call that differs from the reference is one of the allowed alternatives.
 
         The log does not show which offset counters are only guesses, so several possibilities are
         tried.
         """
-        outcome = judge_call([front], seen, check)
+        outcome = logged_calls.judge_call([front], seen, check)
         seen = replace(seen, planned=frozenset(before.ranges.keys() - self._learned))
-        fronts = with_guesses(front, seen.planned)
+        fronts = logged_calls.with_guesses(front, seen.planned)
         if isinstance(outcome, Mismatch):
-            outcome = judge_call(fronts, seen, check)
-        lack = lack_of_stamp(event, before, front) or lack_of_event(event, seen, front)
+            outcome = logged_calls.judge_call(fronts, seen, check)
+        lack = why_stamp_incomplete(event, before, front) or why_event_incomplete(
+            event, seen, front
+        )
         if isinstance(outcome, Mismatch):
             if changes_of(seen.op, event.header.repairs) and not self._is_memory_whole:
                 return lack or "a repair may remember calls that the log does not show"
 
             def passes(fewer: Repairs) -> bool:
-                return isinstance(judge_call(fronts, replace(seen, repairs=fewer), check), list)
+                """Return whether the call is allowed for a frontend with only these repairs."""
+                return isinstance(
+                    logged_calls.judge_call(fronts, replace(seen, repairs=fewer), check), list
+                )
 
-            repair = blamed(seen.repairs, seen.op, passes)
+            repair = missing_repair(seen.repairs, seen.op, passes)
             return lack or outcome._replace(clause=(repair or outcome).clause)
-        if not lack and not any(as_documented(each, seen, check) for each in fronts):
-            self._report.allow(event.place, allowance_of(seen.op))
+        if not lack and not any(logged_calls.exact_match(each, seen, check) for each in fronts):
+            self._report.add_variation(event.place, logged_calls.allowance_of(seen.op))
         return outcome
 
-    def _follow(self, event: Event, seen: Observed, front: Frontend) -> None:
+    def _track_options(self, event: LogEvent, seen: LoggedCall, front: Frontend) -> None:
         """Update the frontend's known options, journal and memory, which stamps leave out."""
         op, self._memory = seen.op, front
         self._is_memory_whole |= op == "open" and event.header.kinds >= CHANGING
@@ -246,38 +237,42 @@ class FrontendLog:
             is_kept = not seen.brings_view and len(self._journal) < JOURNAL
             self._journal = self._journal + (front.journal or ()) if is_kept else None
 
-    def _learn(self, seen: Observed, front: Frontend, before: Stamp) -> None:
+    def _note_learned_ends(self, seen: LoggedCall, front: Frontend, before: Stamp) -> None:
         """[RFR-35] Note each range whose real end offset the frontend learns through this call.
 
         The call is rerun with all offset counters marked as guesses, to see which it confirms.
         """
-        found = documented(replace(front, guessed=frozenset(before.ranges)), seen)
+        found = logged_calls.replay_on_reference(
+            replace(front, guessed=frozenset(before.ranges)), seen
+        )
         if found and len(self._learned) < RANGES:
             self._learned.update(each for each in before.ranges if is_end_known(found[0], each))
 
-    def _take_bare(self, event: Event, seen: Observed, read: Read | None) -> None:
-        outcome, kind = self._run_bare(event, seen, read), KIND_OF[seen.op]
+    def _judge_unstamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
+        """Judge a call whose event has no states, from what earlier events show."""
+        outcome, kind = self._run_unstamped(event, seen, read), KIND_OF[seen.op]
         reason = outcome if isinstance(outcome, str) else ""
         self._report.tally["continuity", reason] += 1
         if seen.op in INSTALLS:
             self._report.tally["views", reason] += 1
         if isinstance(outcome, str):
-            self.pass_over(event, outcome)
+            self.skip_call(event, outcome)
             return
-        self._report.tally[kind, lack_of_reply(seen)] += 1
+        self._report.tally[kind, why_reply_missing(seen)] += 1
         if isinstance(outcome, Mismatch):
-            self._refuse(event, kind, outcome, self._changed)
+            self._report_mismatch(event, kind, outcome, self._changed)
             self.forget()
         elif not CALLS[seen.op].is_query:
             changed = self._changed if outcome == self._states else (*self._changed, event.place)
             begun = (self._states or outcome)[0]
-            self._planned = planned_after(seen.op, seen.args, begun, outcome[0], self._planned)
+            self._planned = planned_ranges(seen.op, seen.args, begun, outcome[0], self._planned)
             self._last, self._journal, self._is_memory_whole = LastStamps(), None, False
             self._changed, self.options = changed[-2:], outcome[0].options
             is_small = len(outcome) <= STATES and len(outcome[0].journal or ()) < JOURNAL
             self._states = outcome if is_small else []
 
-    def _run_bare(self, event: Event, seen: Observed, read: Read | None) -> Outcome:
+    def _run_unstamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> Outcome:
+        """Run a call from the known states; return new states, a mismatch, or why it cannot run."""
         op = seen.op
         fronts = [BLANK] if op == "open" else self._states
         if not fronts or not event.header.kinds >= CHANGING or seen.mode != "raft":
@@ -285,48 +280,49 @@ class FrontendLog:
         if (op in INSTALLS and read is None) or seen.brings_view:
             return "no stamp, and the view that came is not known"
         if op in INSTALLS and read is not None:
-            seen.args = {**seen.args, "view": sliced(event.header.ring, read)}
+            seen.args = {**seen.args, "view": installed_view(event.header.ring, read)}
         options = fronts[0].options
-        is_free = op in PRODUCES and not is_placement_known(event, seen, fronts[0])
+        is_free = op in stamped.PRODUCES and not stamped.is_placement_known(event, seen, fronts[0])
         if is_free:
-            placing = placing_as_seen(options, seen)
+            placing = with_logged_placement(options, seen)
             fronts = [replace(each, options=placing) for each in fronts]
-        outcome = judge_call(fronts, replace(seen, planned=self._planned), None)
+        outcome = logged_calls.judge_call(fronts, replace(seen, planned=self._planned), None)
         if isinstance(outcome, Mismatch):
-            return lack_of_event(event, seen, fronts[0]) or outcome
+            return why_event_incomplete(event, seen, fronts[0]) or outcome
         return [replace(each, options=options) for each in outcome] if is_free else outcome
 
     def _count_view(self, read: Read | None) -> None:
+        """Count an installed view as checked, or as unchecked if the plane is not known."""
         reason = "the control plane is not known at the index that was read" if read is None else ""
         self._report.tally["views", reason] += 1
 
-    def _refuse(self, event: Event, law: str, found: Mismatch, others: tuple[Place, ...]) -> None:
-        about = frozenset(named_by(event.fields))
-        self._report.refuse(Violation(event.place, law, found.clause, str(found), others, about))
+    def _report_mismatch(
+        self, event: LogEvent, law: str, found: Mismatch, others: tuple[EventPlace, ...]
+    ) -> None:
+        """Report a mismatch as a violation of an invariant."""
+        about = frozenset(log_format.ids_named_by(event.fields))
+        self._report.reject(LogViolation(event.place, law, found.clause, str(found), others, about))
 
 
-def taken(
-    front: Frontend, seen: Observed, before: Stamp, after: Stamp, known: tuple[Command, ...]
+def judge_take_journal(
+    front: Frontend, seen: LoggedCall, before: Stamp, after: Stamp, known: tuple[Command, ...]
 ) -> Outcome:
-    """Judge a `take_journal` call, although the journal's content is only partly known.
-
-    Only its length and some of its commands are known.
-    """
+    """Judge a `take_journal` call from the journal's length and those commands that are known."""
     clause = clause_of_call(seen.op)
     if isinstance(seen.reply, list) and len(seen.reply) != before.journal:
         return Mismatch("the number of commands", before.journal, len(seen.reply), clause)
     if isinstance(seen.reply, list):
-        given = (command_of(each, "reply") for each in seen.reply)
+        given = (log_format.command_of(each, "reply") for each in seen.reply)
         if not all(each in given for each in known):
-            due = {"in this order, among others,": reply_term(seen.op, known)}
+            due = {"in this order, among others,": logged_calls.reply_term(seen.op, known)}
             return Mismatch("reply", due, seen.reply, clause)
     if after != replace(before, journal=0):
-        allowed = stamps.written(replace(before, journal=0))
-        return Mismatch("the stamp after the call", allowed, stamps.written(after), clause)
+        allowed = stamps.encode_stamp(replace(before, journal=0))
+        return Mismatch("the stamp after the call", allowed, stamps.encode_stamp(after), clause)
     return [front]
 
 
-def sliced(ring: View, read: Read, shown: tuple[Stamp, ...] = ()) -> View:
+def installed_view(ring: View, read: Read, shown: tuple[Stamp, ...] = ()) -> View:
     """Build the view that a frontend installed, from what it read of each control plane shard.
 
     If logged states are given in `shown`, keep only the segments that they list or should list.
@@ -343,11 +339,11 @@ def sliced(ring: View, read: Read, shown: tuple[Stamp, ...] = ()) -> View:
     return View(ring.ring, Map(found))
 
 
-def lack_of_stamp(event: Event, before: Stamp, front: Frontend) -> str:
+def why_stamp_incomplete(event: LogEvent, before: Stamp, front: Frontend) -> str:
     """Return why a logged state is too incomplete to judge its call, or an empty string."""
     line = event.fields
-    due = stamps.ranges_due(line, named_by(line), front.view)
-    topics = stamps.topics_due(line, due)
+    due = stamps.required_ranges(line, log_format.ids_named_by(line), front.view)
+    topics = stamps.required_topics(line, due)
     if event.name == "take_journal" or (
         due <= before.ranges.keys() and topics <= before.topics.keys()
     ):
@@ -355,9 +351,13 @@ def lack_of_stamp(event: Event, before: Stamp, front: Frontend) -> str:
     return "a stamp lacks a range or a topic that its call concerns"
 
 
-def lack_of_event(event: Event, seen: Observed, front: Frontend) -> str:
+def why_event_incomplete(event: LogEvent, seen: LoggedCall, front: Frontend) -> str:
     """Return why an event is too incomplete to judge its call, or an empty string."""
-    if "effects" not in event.fields and CALLS[seen.op].effects and not documented(front, seen):
+    if (
+        "effects" not in event.fields
+        and CALLS[seen.op].effects
+        and not logged_calls.replay_on_reference(front, seen)
+    ):
         return "an event does not list the effects of its call"
     is_applied = any(getattr(got, "view", "") == "apply" for _, got in seen.effects)
     if is_applied and event.header.brings_views:
@@ -366,10 +366,10 @@ def lack_of_event(event: Event, seen: Observed, front: Frontend) -> str:
         case {"error": ["insufficient_domains", *_]} if front.options.min_domains is None:
             return "the options of the frontend are not known"
         case _:
-            return lack_of_reply(seen) if seen.op in PRODUCES else ""
+            return why_reply_missing(seen) if seen.op in stamped.PRODUCES else ""
 
 
-def lack_of_reply(seen: Observed) -> str:
+def why_reply_missing(seen: LoggedCall) -> str:
     """Return a message if an event lacks a reply that the judge needs, else an empty string.
 
     A reply that is always `ok` may be left out.

@@ -20,7 +20,7 @@ AT_ONCE = 512
 """The most objects in one batch of lines. A one-line JSON array is split into such batches."""
 
 
-def one_a_line(batches: Iterable[Batch]) -> Iterator[Batch]:
+def one_object_per_line(batches: Iterable[Batch]) -> Iterator[Batch]:
     """Yield the same log with each object on one line, numbered by the line where it begins.
 
     Raises UnreadableError for an object that is longer than a line may be.
@@ -32,7 +32,7 @@ def one_a_line(batches: Iterable[Batch]) -> Iterator[Batch]:
         return
     joiner = Joiner()
     for batch in chain([first], left):
-        found = (each for number, raw in batch for each in joiner.take(number, raw))
+        found = (each for number, raw in batch for each in joiner.add_line(number, raw))
         while some := list(islice(found, AT_ONCE)):
             yield some
     if joiner.held:
@@ -47,7 +47,7 @@ class Joiner:
         self.begun = 0
         self._depth = 0
 
-    def take(self, number: int, raw: bytes) -> Iterator[tuple[int, bytes]]:
+    def add_line(self, number: int, raw: bytes) -> Iterator[tuple[int, bytes]]:
         """Add one line; yield each JSON object that it completes, and any text between objects."""
         start = 0
         for token in TOKEN.finditer(raw):

@@ -13,26 +13,15 @@ from pathlib import Path
 
 import orjson
 
-from malachi_model.checker.model.calls.terms import MalformedError, count, field, quoted, text
+from malachi_model.checker.model.calls.terms import MalformedError, count, excerpt, field, text
 from malachi_model.checker.observe.histories.formats import OURS, PACKED
-from malachi_model.checker.observe.logs import otlp
-from malachi_model.checker.observe.logs.broker_names import Names
-from malachi_model.checker.observe.logs.json_documents import Batch, one_a_line
-from malachi_model.checker.observe.logs.log_format import (
-    FORMAT,
-    KIND_OF,
-    ROLE_OF,
-    Event,
-    Header,
-    Line,
-    Place,
-    header_of,
-    holds_event,
-    json_of,
-)
-from malachi_model.checker.observe.logs.log_report import Report
+from malachi_model.checker.observe.logs import log_format, otlp
+from malachi_model.checker.observe.logs.broker_names import BrokerNames
+from malachi_model.checker.observe.logs.json_documents import Batch, one_object_per_line
+from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, LogEvent, holds_event
+from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.logs.mapping import Item, LogMapping
-from malachi_model.checker.observe.logs.times import is_ordinary, time_of
+from malachi_model.checker.observe.logs.times import is_plausible, time_of
 from malachi_model.checker.observe.pipes import STANDARD_INPUT
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_batches
@@ -45,7 +34,7 @@ AHEAD = 1 << 18
 """The most bytes that are buffered ahead of the judge, summed over all files."""
 LINE = 512
 """The usual size in bytes of an event that includes the frontend's state."""
-ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
+ROLES = {name: log_format.ROLE_OF[kind] for name, kind in KIND_OF.items()}
 """Maps each event name to the role, such as frontend or store, of the node that logs it.
 
 A node numbers its events separately in each role.
@@ -71,14 +60,14 @@ OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
 
 
 @dataclass(slots=True)
-class Last:
+class LastEvent:
     """The last event that a node logged in one role, such as frontend or store."""
 
     incarnation: object
     number: int | None
     damaged: int
     """The number of unreadable lines before this event."""
-    header: Header
+    header: log_format.LogHeader
     begun: float | None = None
     """The time of the node's first event, the one with sequence number 1."""
     time: float = -inf
@@ -88,14 +77,14 @@ class Last:
 class Numbering:
     """Finds lost and repeated events in all log files, by their sequence numbers."""
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: LogReport) -> None:
         self._report = report
-        self._last: OrderedDict[tuple[str, str], Last] = OrderedDict()
-        self.names = Names(report)
+        self._last: OrderedDict[tuple[str, str], LastEvent] = OrderedDict()
+        self.names = BrokerNames(report)
         self.damaged = 0
         """How many lines could not be read. Each may have been an event of any node."""
 
-    def checked(self, events: Iterable[Event]) -> Iterator[Event]:
+    def deduplicate(self, events: Iterable[LogEvent]) -> Iterator[LogEvent]:
         """Yield the events without repetitions, marking each one that follows lost events."""
         for event in events:
             line, role = event.fields, (event.node, ROLES[event.name])
@@ -108,21 +97,21 @@ class Numbering:
                 and last.incarnation == line.get("incarnation")
             ):
                 last.number, last.damaged = number, self.damaged
-            elif not self._goes_on(event, role, last):
+            elif not self._accept_jump(event, role, last):
                 continue
             self._last.move_to_end(role)
             yield event
 
-    def _goes_on(self, event: Event, role: tuple[str, str], known: Last | None) -> bool:
+    def _accept_jump(self, event: LogEvent, role: tuple[str, str], known: LastEvent | None) -> bool:
         """Handle an event whose sequence number is not simply the next one of its node.
 
         Returns False if the event is a duplicate and should be skipped.
         """
         place, incarnation, number = event.place, *map(event.fields.get, ("incarnation", "n"))
         self._report.has_unnumbered |= number is None
-        last = known or Last(incarnation, 0, 0, event.header)
+        last = known or LastEvent(incarnation, 0, 0, event.header)
         if known is None or last.header is not event.header:
-            self._report.meet(role[1], place, event.header)
+            self._report.register_node(role[1], place, event.header)
         is_restart = number == 1 and incarnation is None and place.time != last.begun
         if last.incarnation != incarnation or is_restart:
             # A node that started again may have lost its last lines.
@@ -132,27 +121,27 @@ class Numbering:
             if last.header is not event.header:
                 is_lost = True
                 said = f"{place} goes on behind a footer or another header; without `n`, lines may"
-                self._report.flawed("seam", Exit.UNDETERMINED, f"{said} be missing or repeated")
+                self._report.add_flaw("seam", Exit.UNDETERMINED, f"{said} be missing or repeated")
         elif known and number <= last.number:
             said = f"{place} is skipped: it is event {number} of its node, behind {last.number}"
             said += "; lines are repeated, or files are joined in the wrong order"
-            self._report.flawed("repeated", Exit.UNDETERMINED, said)
+            self._report.add_flaw("repeated", Exit.UNDETERMINED, said)
             self._last.move_to_end(role)
             return False
         elif (is_lost := number > last.number + 1) and known:
             said = f"{place} is event {number} of its node, behind {last.number}: lines are missing"
-            self._report.flawed("gap", Exit.UNDETERMINED, said)
+            self._report.add_flaw("gap", Exit.UNDETERMINED, said)
             event.header.has_gap = True
-        is_lost |= self._goes_back(event, last)
+        is_lost |= self._is_out_of_order(event, last)
         begun = place.time if number == 1 else last.begun
         time = place.time if number is None else -inf
-        self._last[role] = Last(incarnation, number, self.damaged, event.header, begun, time)
+        self._last[role] = LastEvent(incarnation, number, self.damaged, event.header, begun, time)
         if len(self._last) > NODES:
             self._last.popitem(last=False)
         event.is_behind_gap = is_lost
         return True
 
-    def _goes_back(self, event: Event, last: Last) -> bool:
+    def _is_out_of_order(self, event: LogEvent, last: LastEvent) -> bool:
         """Return whether an event is much older than the previous one of its node, and report it.
 
         This is for events without a sequence number.
@@ -160,7 +149,7 @@ class Numbering:
         if is_back := event.until + self._report.margin + DISORDER < last.time:
             said = f"{event.place} is {last.time - event.until:,.0f} ms older than its node's last"
             said += " event: a time is damaged, or lines are repeated or out of order"
-            self._report.flawed("disorder", Exit.UNDETERMINED, said)
+            self._report.add_flaw("disorder", Exit.UNDETERMINED, said)
         return is_back
 
 
@@ -168,7 +157,7 @@ class LogFile:
     """Parses the lines of one log file, or of a pipe, into events."""
 
     def __init__(
-        self, name: str, report: Report, numbering: Numbering, mapping: LogMapping | None = None
+        self, name: str, report: LogReport, numbering: Numbering, mapping: LogMapping | None = None
     ) -> None:
         self._name = name
         self._report = report
@@ -189,7 +178,7 @@ class LogFile:
         if self._header:
             report.begin(self._header)
 
-    def events(self, batches: Iterable[Batch]) -> Iterator[Event]:
+    def events(self, batches: Iterable[Batch]) -> Iterator[LogEvent]:
         """Parse batches of numbered lines, and yield their events.
 
         Raises CommandError for a file of another format. Consecutive events in a batch are parsed
@@ -197,34 +186,34 @@ class LogFile:
         before it have been yielded.
         """
         number = 0
-        ahead: list[Event] = []
+        ahead: list[LogEvent] = []
         for batch in batches:
             for number, raw in batch:
                 for item in self._items(number, raw):
                     try:
                         if type(item) is dict and (name := event_named(item)):
-                            ahead.append(self._event(number, name, item))
+                            ahead.append(self._parse_event(number, name, item))
                         else:
-                            yield from handed_on(ahead)
-                            self._take_other(number, raw, item)
+                            yield from drain(ahead)
+                            self._handle_non_event(number, raw, item)
                     except (MalformedError, RecursionError) as error:
-                        yield from handed_on(ahead)
+                        yield from drain(ahead)
                         self._numbering.damaged += 1
                         self._has_damage = True
-                        self._flawed("damaged", Exit.USAGE, number, str(error))
-            yield from handed_on(ahead)
-        self._tell_unfit()
+                        self._report_flaw("damaged", Exit.USAGE, number, str(error))
+            yield from drain(ahead)
+        self._report_unmatched()
         if self._header is None:
-            said = f"{self._name} holds no event of {FORMAT}; --mapping reads other logs"
-            self._report.flawed("empty", Exit.USAGE, said)
+            said = f"{self._name} holds no event of {log_format.FORMAT}; --mapping reads other logs"
+            self._report.add_flaw("empty", Exit.USAGE, said)
         elif self._count or not self._has_footer:
             said = "the log ends without a footer, so it may be incomplete"
             if self._mapping:
                 said += '; if it is complete, append the line {"footer": {}}'
-            self._flawed("open", Exit.UNDETERMINED, number, said)
+            self._report_flaw("open", Exit.UNDETERMINED, number, said)
         elif not self._has_events:
             said = f"{self._name} holds no event: check its recorder, or leave the file out"
-            self._report.flawed("idle", Exit.UNDETERMINED, said)
+            self._report.add_flaw("idle", Exit.UNDETERMINED, said)
 
     def _items(self, number: int, raw: bytes) -> Sequence[Item]:
         """Return the JSON objects in a line. If the line is malformed, return `[error]` instead."""
@@ -237,29 +226,32 @@ class LogFile:
         """Return the objects in a line, ignoring text that a logger put around them."""
         if raw.startswith(b"{"):
             try:
-                found = json_of(raw)
+                found = log_format.parse_json(raw)
             except orjson.JSONDecodeError:
                 pass
             else:
-                return [found] if self._mapping is None else self._mapped(number, raw, found)
+                return [found] if self._mapping is None else self._apply_mapping(number, raw, found)
         raw = COLOUR.sub(b"", raw)
         try:
             is_otlp = self._mapping is not None and self._mapping.is_otlp
-            found = object_in(otlp.repaired(raw) if is_otlp else raw, is_native=not self._mapping)
+            found = object_in(
+                otlp.replace_surrogates(raw) if is_otlp else raw, is_native=not self._mapping
+            )
         except orjson.JSONDecodeError as error:
             if self._mapping and self._mapping.skips(raw.decode(errors="replace")):
                 return [{}]
-            self._refuse_packed(number, raw)
-            raise MalformedError(why_unread(raw, error)) from None
+            self._refuse_binary(number, raw)
+            raise MalformedError(why_invalid(raw, error)) from None
         if found is None or b"\0" in raw:
-            self._refuse_packed(number, raw)
-        return self._mapped(number, raw, found)
+            self._refuse_binary(number, raw)
+        return self._apply_mapping(number, raw, found)
 
-    def _mapped(self, number: int, raw: bytes, found: Line | None) -> Sequence[Item]:
+    def _apply_mapping(self, number: int, raw: bytes, found: Line | None) -> Sequence[Item]:
+        """Return the events that the mapping makes of a line; without one, its object."""
         if self._mapping is None:
             return [found or {}]
         lines = self._mapping.lines_of(found, raw) or [{}]
-        if not self._unfit and self._mapping.has_unfit_text(found, raw):
+        if not self._unfit and self._mapping.has_unmatched_text(found, raw):
             self._unfit = number
         if (
             "wide" not in self._report.flaws
@@ -269,88 +261,98 @@ class LogFile:
             said = (
                 "the mapping's `skip` also fits this event, so it may hide damaged ones: narrow it"
             )
-            self._flawed("wide", Exit.OK, number, said)
+            self._report_flaw("wide", Exit.OK, number, said)
         if found is None and any(lines) and not raw.endswith(b"\n"):
             said = "not judged: this line has no line end, so it may be cut off in the middle"
-            self._flawed("cut", Exit.UNDETERMINED, number, said)
+            self._report_flaw("cut", Exit.UNDETERMINED, number, said)
             return []
         return lines
 
-    def _refuse_packed(self, number: int, raw: bytes) -> None:
+    def _refuse_binary(self, number: int, raw: bytes) -> None:
+        """Raise an error for a line that is compressed, binary or in another encoding."""
         for magic, said in PACKED.items() if number == 1 else ():
             if raw.startswith(magic):
                 raise CommandError(f"{self._name} is {said}")
         if b"\0" in raw and self._header is None:
             raise CommandError(f"{self._name} is neither UTF-8 nor UTF-16: save it as UTF-8")
-        if b"\0" in raw or is_misread(raw):
+        if b"\0" in raw or has_other_encoding(raw):
             raise MalformedError("damaged or in another encoding, and counted as a lost event")
 
-    def _take_other(self, number: int, raw: bytes, line: Item) -> None:
+    def _handle_non_event(self, number: int, raw: bytes, line: Item) -> None:
         """Handle a line that is not an event: a header, a footer, an error or other text."""
         if isinstance(line, Exception):
             raise line
-        if isinstance(line, otlp.Cut):
+        if isinstance(line, otlp.TruncatedBody):
             self._unfit, line = self._unfit or number, {}
         name = line.get("event")
         if str(line.get("format")).startswith("malachi-"):
-            self._begin(number, line)
+            self._read_header(number, line)
         elif isinstance(line.get("footer"), dict) and self._header is not None:
-            self._header.is_ended = self._end(number, line["footer"]) and not self._header.has_gap
+            self._header.is_ended = (
+                self._read_footer(number, line["footer"]) and not self._header.has_gap
+            )
         elif isinstance(name, str) and "node" in line:
             said = unknown("event", name, KIND_OF, "malachi-model schema events")
-            self._flawed("unknown", Exit.UNDETERMINED, number, f"skipped, as {said}")
+            self._report_flaw("unknown", Exit.UNDETERMINED, number, f"skipped, as {said}")
         elif "resourceLogs" in line:
-            self._flawed("otlp", Exit.USAGE, number, "this is OpenTelemetry: add --mapping otlp")
+            self._report_flaw(
+                "otlp", Exit.USAGE, number, "this is OpenTelemetry: add --mapping otlp"
+            )
         elif self._mapping is None and self._header and holds_event(raw.decode(errors="replace")):
             raise MalformedError(
                 "an event is wrapped in other JSON or CSV; --mapping reads such lines"
             )
         elif self._mapping and self._mapping.is_otlp:
-            self._flawed("other", Exit.OK, number, "a record is skipped, as it is no event")
+            self._report_flaw("other", Exit.OK, number, "a record is skipped, as it is no event")
         else:
-            self._flawed("other", Exit.OK, number, f"skipped, as it is no event: {quoted(raw)}")
+            self._report_flaw(
+                "other", Exit.OK, number, f"skipped, as it is no event: {excerpt(raw)}"
+            )
 
-    def _end(self, number: int, footer: Line) -> bool:
+    def _read_footer(self, number: int, footer: Line) -> bool:
         """Process the footer of a log, and return whether all events before it are present."""
         due = None if footer.get("events") is None else count(footer["events"], "footer.events")
         counted, self._count, self._has_footer = self._count, 0, True
         is_whole = not (self._has_damage or self._unfit) if due is None else due == counted
         if due is None:
-            self._tell_unfit()
+            self._report_unmatched()
         self._unfit, self._has_damage = 0, False
         if due is not None and due != counted:
             said = f"the footer counts {due} events, and there are {counted}"
             if self._report.has_unnumbered:
                 said += "; without `n`, lost or repeated lines can make an event look impossible"
-            self._flawed("footer", Exit.USAGE, number, said)
+            self._report_flaw("footer", Exit.USAGE, number, said)
         return is_whole
 
-    def _tell_unfit(self) -> None:
+    def _report_unmatched(self) -> None:
+        """Report text that no rule of the mapping matched, as it may be a damaged event."""
         if self._unfit and self._has_footer:
             said = "text here fits no rule, and may be a damaged event: name other text in the"
             said += " mapping's `skip`, or give the footer the number of events"
-            self._flawed("unfit", Exit.UNDETERMINED, self._unfit, said)
+            self._report_flaw("unfit", Exit.UNDETERMINED, self._unfit, said)
 
-    def _begin(self, number: int, line: Line) -> None:
+    def _read_header(self, number: int, line: Line) -> None:
+        """Process the header line with which a recording begins."""
         for ours, said in OTHERS.items():
             if line["format"].startswith(ours):
                 raise CommandError(f"{self._name} is {said}")
         if self._count:
             said = "another recording begins, and the one before it has no footer"
-            self._flawed("open", Exit.UNDETERMINED, number, said)
+            self._report_flaw("open", Exit.UNDETERMINED, number, said)
         self._count, self._has_footer = 0, False
         try:
-            self._header = header_of(line)
+            self._header = log_format.parse_header(line)
         except MalformedError as error:
             raise CommandError(f"{self._name}:{number}: {error}") from None
         self._report.begin(self._header)
 
-    def _event(self, number: int, name: str, line: Line) -> Event:
+    def _parse_event(self, number: int, name: str, line: Line) -> LogEvent:
+        """Return the event of a line, with its node and its time."""
         if self._header is None:
             said = "no header comes before the first event, so no kind counts as complete"
             said += "; join rotated files in their order: `cat OLD NEW | malachi-model judge -`"
-            self._flawed("header", Exit.UNDETERMINED, number, said)
-            self._header = Header(repairs=self._report.repairs)
+            self._report_flaw("header", Exit.UNDETERMINED, number, said)
+            self._header = log_format.LogHeader(repairs=self._report.repairs)
         elif not self._count and self._has_footer:
             self._header = replace(self._header, has_gap=False)  # another recording
         self._count, self._has_events = self._count + 1, True
@@ -359,20 +361,23 @@ class LogFile:
         if self._numbering.names.rename(line) and not self._header.is_placement_own:
             self._header.is_placement_own = True
             said = "the choice of replicas is not judged, as brokers are not named by strings"
-            self._flawed("placement", Exit.OK, number, said)
+            self._report_flaw("placement", Exit.OK, number, said)
         node, time, unit = line.get("node"), line.get("time"), self._header.time_unit
         if type(node) is not str or type(line.get("n", 0)) is not int:
             count(line.get("n", 0), "n")
             node = text(field(line, "node", ""), "node")
-        if unit or type(time) is not int or not is_ordinary(time):
+        if unit or type(time) is not int or not is_plausible(time):
             time = time_of(field(line, "time", ""), "time", unit)
         until = time_of(line["until"], "until", unit) if "until" in line else time
         self._header.is_ended, self._header.until = False, time
-        place = tuple.__new__(Place, (time, self._name, number, node, name))  # in half the time
-        return Event(name, node, place, until, line, self._header)
+        place = tuple.__new__(
+            log_format.EventPlace, (time, self._name, number, node, name)
+        )  # in half the time
+        return LogEvent(name, node, place, until, line, self._header)
 
-    def _flawed(self, sort: str, code: Exit, number: int, said: str) -> None:
-        self._report.flawed(sort, code, f"{self._name}:{number}: {said}")
+    def _report_flaw(self, sort: str, code: Exit, number: int, said: str) -> None:
+        """Report a problem of the log at a line of this file."""
+        self._report.add_flaw(sort, code, f"{self._name}:{number}: {said}")
 
 
 def event_named(line: Line) -> str | None:
@@ -381,7 +386,7 @@ def event_named(line: Line) -> str | None:
     return name if type(name) is str and name in KIND_OF else None
 
 
-def handed_on(ahead: list[Event]) -> list[Event]:
+def drain(ahead: list[LogEvent]) -> list[LogEvent]:
     """Return the buffered events, and clear the buffer `ahead`.
 
     The first event gets the others in its `ahead` field, so that the judge can prepare them
@@ -407,12 +412,12 @@ def object_in(raw: bytes, *, is_native: bool) -> Line | None:
     end = raw.rfind(b"}") + 1
     found: Line
     try:
-        found = json_of(raw[begun.start() : None if b"{" in raw[end:] else end])
+        found = log_format.parse_json(raw[begun.start() : None if b"{" in raw[end:] else end])
     except orjson.JSONDecodeError as error:
         # Only in our own format can an event be told from a logger's object behind it.
         if not is_native or not is_remark(error.doc[error.pos :]):
             raise
-        found = json_of(error.doc[: error.pos].encode())
+        found = log_format.parse_json(error.doc[: error.pos].encode())
     return found
 
 
@@ -422,7 +427,7 @@ def is_remark(behind: str) -> bool:
     return is_closed and not re.search(r'"(event|node|footer|format)"', behind)
 
 
-def is_misread(raw: bytes) -> bool:
+def has_other_encoding(raw: bytes) -> bool:
     """Whether a line has another encoding than its file, as in files joined with `cat`."""
     if raw.isascii():
         return False
@@ -432,7 +437,7 @@ def is_misread(raw: bytes) -> bool:
     return is_binary or any(len(set(each)) >= VARIED for each in rows)
 
 
-def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:
+def why_invalid(raw: bytes, error: orjson.JSONDecodeError) -> str:
     """Explain why a line is not valid JSON, with a hint on how to fix it."""
     if raw.strip() == b"{" or re.match(rb"\[\s*\{", raw):
         return "not one object a line: `jq -c .` rewrites objects so, and `jq -c '.[]'` a list"
@@ -451,17 +456,17 @@ def batches_of(path: Path, size: int, stream: RawIOBase | None = None) -> Iterat
     """Yield the lines of a file or of standard input in batches. Raises CommandError."""
     try:
         source = Path("/dev/stdin") if path == STANDARD_INPUT else path
-        yield from one_a_line(read_batches(stream or source, size=size))
+        yield from one_object_per_line(read_batches(stream or source, size=size))
     except UnreadableError as error:
-        raise CommandError(error.located(path)) from None
+        raise CommandError(error.with_location(path)) from None
 
 
 def events_of(
     paths: Sequence[Path],
-    report: Report,
+    report: LogReport,
     mapping: LogMapping | None = None,
     streams: Mapping[Path, RawIOBase] | None = None,
-) -> Iterator[Event]:
+) -> Iterator[LogEvent]:
     """Yield the events of several files, merged by time. Each file's events keep their order.
 
     `streams` has the content of each path that is already open.
@@ -474,12 +479,14 @@ def events_of(
         )
         for path in paths
     ]
-    return numbering.checked(heapq.merge(*files, key=TIME))
+    return numbering.deduplicate(heapq.merge(*files, key=TIME))
 
 
-def events_in(lines: Iterable[bytes], report: Report, name: str = "log") -> Iterator[Event]:
+def events_in(lines: Iterable[bytes], report: LogReport, name: str = "log") -> Iterator[LogEvent]:
     """Yield the events of a log whose lines are already in memory."""
     numbering = Numbering(report)
     left = (each for each in enumerate(lines, 1) if not each[1].isspace())
     batches = iter(lambda: list(islice(left, AHEAD // LINE)), [])
-    return numbering.checked(LogFile(name, report, numbering).events(one_a_line(batches)))
+    return numbering.deduplicate(
+        LogFile(name, report, numbering).events(one_object_per_line(batches))
+    )

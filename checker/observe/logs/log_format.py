@@ -16,35 +16,17 @@ from malachi_model.checker.model.calls.environment import Mode
 from malachi_model.checker.model.calls.recording_codecs import RANGE, form_of
 from malachi_model.checker.model.calls.repairs import repairs_in, rules_with
 from malachi_model.checker.model.calls.rules import bring_own
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    Term,
-    count,
-    items,
-    text,
-    whole,
-    wrong,
-)
+from malachi_model.checker.model.calls.terms import MalformedError, count, items, text, whole, wrong
 from malachi_model.checker.model.calls.wire_codecs import Reader
 from malachi_model.checker.observe.logs.times import UNITS, time_of
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import hashing, vnodes
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import View
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command, RegisterSegment
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import (
-    Broker,
-    Offset,
-    Position,
-    RangeId,
-    Record,
-    Roll,
-    Segment,
-    SegmentId,
-    Sequence,
-    VnodeId,
-)
+from malachi_model.spec.vocabulary import Broker, Offset, RangeId, Roll, Segment, SegmentId, VnodeId
 
 FORMAT = "malachi-events/1"
 FRONTEND_KINDS: Mapping[str, tuple[str, ...]] = {
@@ -97,7 +79,7 @@ Line = dict[str, Any]
 
 
 @dataclass(eq=False, slots=True)
-class Header:
+class LogHeader:
     """The header of an event log, which describes the events that follow it."""
 
     kinds: frozenset[str] = frozenset()
@@ -130,7 +112,7 @@ class Header:
         return self.mode != "raft" or rules_with(self.repairs).bring is not bring_own
 
 
-def header_of(line: Line) -> Header:
+def parse_header(line: Line) -> LogHeader:
     """Parse the header line of an event log. Raises MalformedError."""
     if line["format"] != FORMAT:
         raise wrong("format", FORMAT, line["format"])
@@ -143,7 +125,7 @@ def header_of(line: Line) -> Header:
     for name, known in choices.items():
         if line.get(name, known[0]) not in known:
             raise wrong(name, " or ".join(known), line[name])
-    header = Header(frozenset(kinds), line.get("mode", "raft"), repairs=repairs_in(line))
+    header = LogHeader(frozenset(kinds), line.get("mode", "raft"), repairs=repairs_in(line))
     header.is_placement_own = line.get("placement") == "own"
     header.time_unit = line.get("time_unit")
     if "skew_ms" in line:
@@ -158,7 +140,7 @@ def header_of(line: Line) -> Header:
     return header
 
 
-def json_of(raw: bytes) -> Any:  # noqa: ANN401 # any value of JSON
+def parse_json(raw: bytes) -> Any:  # noqa: ANN401 # any value of JSON
     """Parse JSON, keeping large integers exact.
 
     Raises the JSONDecodeError of orjson. A hole in the protocol lets offsets double, and orjson
@@ -178,7 +160,7 @@ def without_nulls(term: Line) -> Line:
     return {key: each for key, each in term.items() if each is not None}
 
 
-class Place(NamedTuple):
+class EventPlace(NamedTuple):
     """Identifies an event by its time, file, line, node and name. Places sort by time."""
 
     time: float
@@ -192,19 +174,19 @@ class Place(NamedTuple):
 
 
 @dataclass(eq=False, slots=True)
-class Event:
+class LogEvent:
     """One event of a log, with its location and the header of its file."""
 
     name: str
     node: str
-    place: Place
+    place: EventPlace
     until: float
     """The latest time at which the logged call or operation can have ended."""
     fields: Line
-    header: Header
+    header: LogHeader
     is_behind_gap: bool = False
     """Whether events of the same node may be missing just before this one."""
-    ahead: Collection["Event"] = ()
+    ahead: Collection["LogEvent"] = ()
     """The later events of the same file that have already been read."""
     prepared: object = None
     """The parsed call with the results of its checks, if they were computed in advance.
@@ -213,11 +195,12 @@ class Event:
     """
 
 
-def remembered(read: Reader[Value]) -> Reader[Value]:
+def with_cache(read: Reader[Value]) -> Reader[Value]:
     """Wrap a decoding function with a cache, so that equal JSON values are decoded only once."""
     known: dict[bytes, Value] = {}
 
-    def recall(term: Term, name: str) -> Value:
+    def read_cached(term: terms.Term, name: str) -> Value:
+        """Decode a JSON value, or return its cached result."""
         try:
             key = dumps(term)  # unlike `==`, it tells 1 from 1.0 and true
         except TypeError:  # nested too deep, or a number of more than 64 bits
@@ -230,7 +213,7 @@ def remembered(read: Reader[Value]) -> Reader[Value]:
             known[bytes(memoryview(key))] = found  # a copy, as `dumps` leaves kilobytes of room
         return found
 
-    return recall
+    return read_cached
 
 
 class Unshown(str):
@@ -239,7 +222,7 @@ class Unshown(str):
     __slots__ = ()
 
 
-def stand_ins(record: Line) -> Line:
+def with_placeholders(record: Line) -> Line:
     """Fill in a placeholder key and value for a record that is logged only by hash and size."""
     key, value = f"hash {record.get('hash')}", f"{record.get('size')} bytes"
     return {"key": Unshown(key), "value": Unshown(value), **record}
@@ -266,29 +249,31 @@ class Withheld(bytes):
         return self.shown
 
 
-def position_of(key: bytes | None, size: int) -> Position:
+def position_of(key: bytes | None, size: int) -> vocabulary.Position:
     """Return a key's position in the keyspace, using the logged hash if there is one."""
     if isinstance(key, Withheld) and key.hash is not None:
-        return Position(key.hash % size)
+        return vocabulary.Position(key.hash % size)
     return hashing.position_of(key, size)
 
 
-@remembered
-def record_of(term: Term, name: str) -> Record:
+@with_cache
+def record_of(term: terms.Term, name: str) -> vocabulary.Record:
     """Parse a record that is logged with its key and value, or with its hash and size."""
     given: Any = terms.fields(term, name)
     key, value, offset = given.get("key", 0), given.get("value"), given.get("offset")
     is_plain = type(value) is str and "hash" not in given and "headers" not in given
     if is_plain and type(key) is str and (offset is None or type(offset) is int):
-        return Record(key.encode(), value.encode(), offset=given.get("offset"))
+        return vocabulary.Record(key.encode(), value.encode(), offset=given.get("offset"))
     shown = {each: given[each] for each in ("key", "value", "headers", "offset") if each in given}
     if shown.get("headers", ()) is None:
         del shown["headers"]
     if given.get("hash") is None:
-        plain: Record = form_of(Record).decode(shown, name)
+        plain: vocabulary.Record = form_of(vocabulary.Record).decode(shown, name)
         return plain
-    record: Record = form_of(Record).decode({"key": None, "value": "", **shown}, name)
-    key, value = map(stand_ins(given).get, ("key", "value"))
+    record: vocabulary.Record = form_of(vocabulary.Record).decode(
+        {"key": None, "value": "", **shown}, name
+    )
+    key, value = map(with_placeholders(given).get, ("key", "value"))
     bare = replace(record, key=Withheld(key, 0, count(given["hash"], f"{name}.hash")), value=b"")
     size = count(terms.field(given, "size", name), f"{name}.size")
     if not encoded_size(bare) <= size < 1 << 62:
@@ -296,23 +281,23 @@ def record_of(term: Term, name: str) -> Record:
     return replace(bare, value=Withheld(value, size - encoded_size(bare)))
 
 
-def records_of(term: Term, name: str) -> tuple[Record, ...]:
+def records_of(term: terms.Term, name: str) -> tuple[vocabulary.Record, ...]:
     """Parse a list of records."""
     return tuple([record_of(each, name) for each in items(term, name)])
 
 
-range_id_of: Reader[RangeId] = remembered(RANGE.decode)
+range_id_of: Reader[RangeId] = with_cache(RANGE.decode)
 
 
-@remembered
-def segment_of(term: Term, name: str) -> SegmentId:
+@with_cache
+def segment_of(term: terms.Term, name: str) -> SegmentId:
     """Parse a segment id."""
     range_id, number = items(term, name, 2)
-    return SegmentId(range_id_of(range_id, name), Sequence(count(number, name)))
+    return SegmentId(range_id_of(range_id, name), vocabulary.Sequence(count(number, name)))
 
 
-@remembered
-def command_of(term: Term, name: str) -> Command:
+@with_cache
+def command_of(term: terms.Term, name: str) -> Command:
     """Parse a command, accepting a negative start offset in a registration.
 
     A hole in the protocol lets correct frontends register such offsets.
@@ -326,7 +311,7 @@ def command_of(term: Term, name: str) -> Command:
             return found
 
 
-def listed_of(term: Term, name: str) -> tuple[SegmentId, Segment]:
+def listed_of(term: terms.Term, name: str) -> tuple[SegmentId, Segment]:
     """Parse a segment and its id, from the arguments of a call that a periodic sweep makes.
 
     The segment's start offset may be negative.
@@ -338,8 +323,8 @@ def listed_of(term: Term, name: str) -> tuple[SegmentId, Segment]:
     return one, replace(segment, start_offset=start)
 
 
-brokers_of: Reader[tuple[Broker, ...]] = remembered(form_of(tuple[Broker, ...]).decode)
-command_reply_of = remembered(recorded_calls.ANSWERS["command"])
+brokers_of: Reader[tuple[Broker, ...]] = with_cache(form_of(tuple[Broker, ...]).decode)
+command_reply_of = with_cache(recorded_calls.ANSWERS["command"])
 
 
 def roll_of(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSON
@@ -374,7 +359,7 @@ READERS = {
 }
 
 
-def arguments_in(call: str, term: Term) -> dict[str, Any]:
+def arguments_in(call: str, term: terms.Term) -> dict[str, Any]:
     """Parse the arguments of a logged call. Raises MalformedError if a required one is missing."""
     given, found = terms.fields(term, "args"), {}
     for name, said_as, path, read in READERS[call]:
@@ -403,7 +388,7 @@ def ids_in(term: Any) -> Iterator[RangeId | SegmentId]:  # noqa: ANN401 # any va
                     left += one
 
 
-def named_by(line: Line) -> set[RangeId | SegmentId]:
+def ids_named_by(line: Line) -> set[RangeId | SegmentId]:
     """Return the range and segment ids in an event, ignoring its `before` and `after` states."""
     effects = [[each.get("request"), each.get("reply")] for each in effects_in(line)]
     return set(ids_in([*effects, *map(line.get, ("args", "reply", "segment", "command"))]))

@@ -12,34 +12,18 @@ from malachi_model.checker.model.calls.environment import CommandEffect, ReadEff
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.calls.repairs import rules_with
 from malachi_model.checker.model.calls.terms import MalformedError, count, field, text, wrong
+from malachi_model.checker.observe.logs import log_format, stamped
 from malachi_model.checker.observe.logs.controlplane import CommandLog
 from malachi_model.checker.observe.logs.delivery import PAGES, Duties, omissions_of, shows_reads
-from malachi_model.checker.observe.logs.effects import observed_in
+from malachi_model.checker.observe.logs.effects import parse_call
 from malachi_model.checker.observe.logs.frontends import FrontendLog, Read
-from malachi_model.checker.observe.logs.log_format import (
-    KIND_OF,
-    STORE_KINDS,
-    Event,
-    Header,
-    Line,
-    command_of,
-    command_reply_of,
-    effects_in,
-    named_by,
-    segment_of,
-)
-from malachi_model.checker.observe.logs.log_report import Report, Violation
-from malachi_model.checker.observe.logs.logged_calls import Mismatch, Observed
+from malachi_model.checker.observe.logs.log_format import KIND_OF, LogEvent, effects_in, segment_of
+from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
+from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch
 from malachi_model.checker.observe.logs.segments import Segments
-from malachi_model.checker.observe.logs.stamped import (
-    INSTALLS,
-    PRODUCES,
-    Stamped,
-    first_stamp,
-    prepare,
-)
+from malachi_model.checker.observe.logs.stamped import INSTALLS, PRODUCES, StampedCall
 from malachi_model.checker.observe.logs.stamps import NOTHING, read_stamp
-from malachi_model.checker.observe.logs.stores import Store
+from malachi_model.checker.observe.logs.stores import StoreJudge
 from malachi_model.checker.observe.logs.views import Views
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import vnodes
@@ -56,56 +40,58 @@ SEEDS = frozenset({"seed_range_state", "seed_unrecovered_range"})
 Indexes = list[tuple[VnodeId, int]]
 
 
-class Judge:
+class EventLogJudge:
     """Passes each event of a log to the judge of its frontend, store or control plane shard."""
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: LogReport) -> None:
         self.report = report
         self._logs: dict[VnodeId, CommandLog] = {}
-        self._stores: OrderedDict[str, Store] = OrderedDict()
+        self._stores: OrderedDict[str, StoreJudge] = OrderedDict()
         self._frontends: OrderedDict[str, FrontendLog] = OrderedDict()
-        self._waiting: dict[str, deque[tuple[Event, Indexes]]] = {}
+        self._waiting: dict[str, deque[tuple[LogEvent, Indexes]]] = {}
         self._views = Views(report)
         self.segments = Segments(report, self._stores)
 
-    def take(self, event: Event) -> None:
+    def take(self, event: LogEvent) -> None:
         """Judge an event now, or queue it until the log entries that it refers to are read."""
         self.report.events += 1
         if event.ahead:
-            prepare(event.ahead, self._options_at)
+            stamped.prepare(event.ahead, self._options_at)
             event.ahead = ()
         kind = KIND_OF[event.name]
         self.report.seen.add(kind)
         if kind == "command":
-            self._guarded(self._take_entry, event)
+            self._catch_malformed(self._judge_entry, event)
             for node in list(self._waiting):
-                self._release(node)
-        elif kind in STORE_KINDS:
-            self._guarded(self._take_stored, event)
+                self._judge_queued(node)
+        elif kind in log_format.STORE_KINDS:
+            self._catch_malformed(self._judge_store_event, event)
         else:
-            self._queue(event)
+            self._judge_or_queue(event)
 
     def end(self) -> None:
         """Judge the events that are still queued, and run the checks for the end of the log."""
         for node in list(self._waiting):
-            self._release(node, WAITING + 1)
+            self._judge_queued(node, WAITING + 1)
         self.segments.end()
         self.report.note_absent_kinds()
 
     def _options_at(self, node: str) -> Options | None:
+        """Return the known options of the frontend on a node, or None."""
         return self._frontends[node].options if node in self._frontends else None
 
-    def _guarded(self, take: Callable[[Event], None], event: Event) -> None:
+    def _catch_malformed(self, take: Callable[[LogEvent], None], event: LogEvent) -> None:
         """Pass an event to `take`. If it is malformed, report that and treat it as lost."""
         try:
             take(event)
         except (MalformedError, RecursionError) as error:
-            self.report.flawed("malformed", Exit.USAGE, f"{event.place} cannot be read: {error}")
+            self.report.add_flaw("malformed", Exit.USAGE, f"{event.place} cannot be read: {error}")
             self._frontends.pop(event.node, None)
             if event.node in self._stores:
                 self._stores[event.node].lose(event)
 
-    def _take_entry(self, event: Event) -> None:
+    def _judge_entry(self, event: LogEvent) -> None:
+        """Judge an entry of the control plane's log, and the calls that waited for it."""
         line, ring = event.fields, event.header.ring
         if len(ring.vnodes) == 1 and "vnode" not in line:
             (vnode,) = ring.vnodes
@@ -117,61 +103,65 @@ class Judge:
         last, since = log.index, log.time
         found = None
         if event.name == "snapshot":
-            self.segments.restored(event, log.restore(event))
+            self.segments.note_snapshot(event, log.restore(event))
         else:
-            found = log.take(event)
+            found = log.judge_entry(event)
         if log.index > last and (not found or line.get("previous", log.index - 1) != last):
             self.segments.miss_commands(since, event.place.time)
         if found:
-            self.segments.applied(event, vnode, *found)
+            self.segments.note_entry(event, vnode, *found)
 
-    def _take_stored(self, event: Event) -> None:
+    def _judge_store_event(self, event: LogEvent) -> None:
+        """Judge an event of a store, and update the facts about its segment."""
         node = event.node
         if node not in self._stores:
-            self._stores[node] = Store(self.report, event)
+            self._stores[node] = StoreJudge(self.report, event)
         store = self._stores[node]
         if len(self._stores) > NODES:
             self._stores.popitem(last=False)
             store.lose(event)
-        if copy := store.take(event):
-            self.segments.answered(event, copy)
+        if copy := store.judge_event(event):
+            self.segments.note_answer(event, copy)
         elif event.name == "drop":
-            self.segments.dropped(event, segment_of(event.fields["segment"], "segment"))
+            self.segments.note_drop(event, segment_of(event.fields["segment"], "segment"))
 
-    def _queue(self, event: Event) -> None:
+    def _judge_or_queue(self, event: LogEvent) -> None:
+        """Judge a call now, or queue it until the log entries that it read have come."""
         node, line = event.node, event.fields
         needed: Indexes = []
         if ("index" in line or line.get("effects")) and "command" in self.report.kinds:
             try:
-                needed = indexes_read(event) + indexes_heard(event)
+                needed = indexes_read(event) + command_indexes(event)
             except (MalformedError, RecursionError):
                 needed = []  # it is told when the event is judged
-        if node not in self._waiting and (not needed or self._has(needed)):
-            self._guarded(self._take_call, event)
+        if node not in self._waiting and (not needed or self._has_entries(needed)):
+            self._catch_malformed(self._judge_call, event)
             return
         self._waiting.setdefault(node, deque()).append((event, needed))
         if sum(map(len, self._waiting.values())) > WAITING:
-            self._release(node, 1)
+            self._judge_queued(node, 1)
 
-    def _has(self, needed: Indexes) -> bool:
+    def _has_entries(self, needed: Indexes) -> bool:
+        """Return whether each vnode's log has been read up to the given index."""
         for vnode, index in needed:
             if index > (self._logs[vnode].index if vnode in self._logs else 0):
                 return False
         return True
 
-    def _release(self, node: str, forced: int = 0) -> None:
+    def _judge_queued(self, node: str, forced: int = 0) -> None:
         """Judge those queued calls of a node whose control plane log entries have now been read.
 
         The first `forced` calls are judged even without their entries.
         """
         waiting = self._waiting[node]
-        while waiting and (forced > 0 or self._has(waiting[0][1])):
+        while waiting and (forced > 0 or self._has_entries(waiting[0][1])):
             forced -= 1
-            self._guarded(self._take_call, waiting.popleft()[0])
+            self._catch_malformed(self._judge_call, waiting.popleft()[0])
         if not waiting:
             del self._waiting[node]
 
-    def _take_call(self, event: Event) -> None:
+    def _judge_call(self, event: LogEvent) -> None:
+        """Judge a call of a frontend, and note what it shows of segments and consumers."""
         node, op = event.node, event.name
         frontend = self._frontends.get(node)
         if frontend is None:
@@ -179,28 +169,28 @@ class Judge:
             if len(self._frontends) > NODES:
                 self._frontends.popitem(last=False)
         if "args" not in event.fields and ARGUMENTS[op]:
-            frontend.pass_over(event, "an event does not give the arguments of its call")
+            frontend.skip_call(event, "an event does not give the arguments of its call")
             frontend.duties = Duties()  # the call may be a restart
             return
-        seen = event.prepared.seen if type(event.prepared) is Stamped else observed_in(event)
-        read = self._read_by(event, seen) if op in INSTALLS else None
-        frontend.take(event, seen, read)
+        seen = event.prepared.seen if type(event.prepared) is StampedCall else parse_call(event)
+        read = self._plane_read_by(event, seen) if op in INSTALLS else None
+        frontend.judge_event(event, seen, read)
         if op in INSTALLS and read is None and "before" in event.fields and is_as_read(event):
-            after = read_stamp(event.fields.get("after", {}), "after", first_stamp(event))
-            self._views.installed(event, after, indexes_reached(event, seen))
+            after = read_stamp(event.fields.get("after", {}), "after", stamped.first_stamp(event))
+            self._views.check_installed(event, after, indexes_reached(event, seen))
         if op in PRODUCES:
             self.report.produces += 1
         if op in ROUTING:
-            self.segments.consumers.routed(event)
+            self.segments.consumers.note_ranges(event)
         self._note_duties(event, seen, frontend)
         if op in PAGES and shows_reads(event):
-            self._take_page(event, seen, frontend.duties)
+            self._note_omissions(event, seen, frontend.duties)
         if seen.effects:
             self._compare_replies(event)
         if seen.effects or "segment" in seen.args or "roll" in seen.args:
-            self._claim(event, seen, frontend.duties)
+            self._collect_claims(event, seen, frontend.duties)
 
-    def _note_duties(self, event: Event, seen: Observed, frontend: FrontendLog) -> None:
+    def _note_duties(self, event: LogEvent, seen: LoggedCall, frontend: FrontendLog) -> None:
         """Note a refresh or a recovery, after which a frontend has to deliver more records."""
         if seen.op in INSTALLS:
             indexes, entries = indexes_read(event), {}
@@ -208,19 +198,19 @@ class Judge:
                 log, index = self._logs.get(vnode), dict(indexes).get(vnode, -1)
                 version = log.versions.get(index) if log else None
                 entries[vnode] = version.place if version else None
-            frontend.duties.installed(event, entries, frontend.time)
+            frontend.duties.note_view(event, entries, frontend.time)
         elif seen.op in SEEDS:
-            frontend.duties.recovered(event, seen.args["range"], seen.args.get("next_offset"))
+            frontend.duties.note_recovery(event, seen.args["range"], seen.args.get("next_offset"))
         frontend.time = event.place.time
 
-    def _take_page(self, event: Event, seen: Observed, duties: Duties) -> None:
+    def _note_omissions(self, event: LogEvent, seen: LoggedCall, duties: Duties) -> None:
         """Note which offsets a consumer's page omits.
 
         The range's ancestors come from the stamp, or else from the control plane's log.
         """
         range_id, is_stamped = seen.args["range"], "before" in event.fields
         if is_stamped:
-            block = first_stamp(event).ranges.get(range_id, NOTHING).block
+            block = stamped.first_stamp(event).ranges.get(range_id, NOTHING).block
         else:
             log = self._logs.get(vnodes.route(event.header.ring, range_id.topic) or VnodeId(""))
             version = log.versions.get(log.index) if log else None
@@ -228,12 +218,12 @@ class Judge:
         if block is None:
             return
         if seen.op == "read_consume":
-            self.segments.consumers.paged(event, seen, block.parents)
+            self.segments.consumers.note_page(event, seen, block.parents)
         is_certain = is_stamped or not block.parents
         for each in omissions_of(event, seen, block.parents, is_certain=is_certain):
-            self.segments.delivery.omitted(each, duties.of(each.range_id))
+            self.segments.delivery.note_omission(each, duties.of(each.range_id))
 
-    def _read_by(self, event: Event, seen: Observed) -> Read | None:
+    def _plane_read_by(self, event: LogEvent, seen: LoggedCall) -> Read | None:
         """Return the state of each control plane shard that a call read; None if one is unknown."""
         indexes = indexes_reached(event, seen)
         read = {}
@@ -244,12 +234,13 @@ class Judge:
                 return None
         return read
 
-    def _compare_replies(self, event: Event) -> None:
+    def _compare_replies(self, event: LogEvent) -> None:
+        """Check that each command of a call has the reply that the control plane logged."""
         for effect in event.fields["effects"]:
             if effect["kind"] != "command":
                 continue
             entry = [effect["request"], effect["reply"]]
-            if isinstance(command_reply_of(entry[1], "reply"), (Failed, Unexpected)):
+            if isinstance(log_format.command_reply_of(entry[1], "reply"), (Failed, Unexpected)):
                 continue
             vnode, index = entry_of(event.header, effect)
             version = self._logs[vnode].versions.get(index) if vnode in self._logs else None
@@ -260,12 +251,12 @@ class Judge:
             self.report.tally["replies", ""] += 1
             if version.entry != entry:
                 said = str(Mismatch(f"entry {index}, as it was heard,", version.entry, entry))
-                about = frozenset(named_by(event.fields))
-                self.report.refuse(
-                    Violation(event.place, "replies", "RNG-43", said, (version.place,), about)
+                about = frozenset(log_format.ids_named_by(event.fields))
+                self.report.reject(
+                    LogViolation(event.place, "replies", "RNG-43", said, (version.place,), about)
                 )
 
-    def _claim(self, event: Event, seen: Observed, duties: Duties) -> None:
+    def _collect_claims(self, event: LogEvent, seen: LoggedCall, duties: Duties) -> None:
         """Collect the answers that a logged call got from stores and the control plane.
 
         `Segments` compares them with what those nodes logged themselves.
@@ -273,36 +264,36 @@ class Judge:
         segments, args, is_page = self.segments, seen.args, seen.op in PAGES
         for effect, got in seen.effects:
             if isinstance(effect, CommandEffect):
-                segments.asked(event, effect.command, got.reply)
+                segments.note_command(event, effect.command, got.reply)
             elif isinstance(effect, ReplicateEffect) and isinstance(got, Appended):
                 segments.acknowledge(event, duties, effect.segment, got.last, len(effect.records))
             elif isinstance(effect, ReplicateEffect) and isinstance(got, Sealed):
                 segments.claim(event, effect.segment, "refused", got.end_offset)
             elif isinstance(effect, ReadEffect) and isinstance(got, Eof):
-                segments.found_nothing(event, effect)
+                segments.note_eof(event, effect)
             elif (
                 isinstance(effect, ReadEffect)
                 and is_page
                 and isinstance(got, Records)
                 and got.records
             ):
-                segments.found(event, effect, got.records)
+                segments.note_read(event, effect, got.records)
         if seen.op == "adopt_offsets":
             segments.acknowledge(event, duties, args["segment"], args["last"])
         elif seen.op == "forget_sealed":
             segments.claim(event, args["segment"], "refused", args["end_offset"])
         elif KIND_OF[seen.op] == "seal":
             roll = args["roll"]
-            segments.of(roll.segment_id, event.until).replicas.add(roll.primary)
+            segments.facts_of(roll.segment_id, event.until).replicas.add(roll.primary)
             segments.claim(event, roll.segment_id, "fenced", args["end_offset"])
 
 
-def is_as_read(event: Event) -> bool:
+def is_as_read(event: LogEvent) -> bool:
     """Return whether a call installs a view as it was read. A repair may keep newer parts."""
     return event.name == "open" or "install" not in dict(rules_with(event.header.repairs).around)
 
 
-def indexes_read(event: Event) -> Indexes:
+def indexes_read(event: LogEvent) -> Indexes:
     """Return the log index at which a call read each vnode (shard of the control plane)."""
     index, ring = event.fields.get("index"), event.header.ring
     if index is None:
@@ -314,26 +305,28 @@ def indexes_read(event: Event) -> Indexes:
     return [(vnode, count(index, "index")) for vnode in ring.vnodes]
 
 
-def indexes_reached(event: Event, seen: Observed) -> dict[VnodeId, int]:
+def indexes_reached(event: LogEvent, seen: LoggedCall) -> dict[VnodeId, int]:
     """Map each vnode (control plane shard) to the log index that a call read; 0 if unreachable."""
     return dict(indexes_read(event)) | dict.fromkeys(seen.args.get("unreachable", ()), 0)
 
 
-def indexes_heard(event: Event) -> Indexes:
+def command_indexes(event: LogEvent) -> Indexes:
     """Return the vnode (control plane shard) and log index of each command that a call sent."""
     return [entry_of(event.header, each) for each in effects_in(event.fields) if "index" in each]
 
 
-def entry_of(header: Header, effect: Line) -> tuple[VnodeId, int]:
+def entry_of(header: log_format.LogHeader, effect: log_format.Line) -> tuple[VnodeId, int]:
     """Return a command's vnode (control plane shard) and its log index there; 0 if unknown."""
     ring, index = header.ring, count(effect.get("index") or 0, "effects.index")
     if len(ring.ring) == 1:
         return ring.ring[0][1], index
-    topic = vnodes.topic_of(command_of(effect.get("request"), "effects.request"))
+    topic = vnodes.topic_of(log_format.command_of(effect.get("request"), "effects.request"))
     return (topic and vnodes.route(ring, topic)) or ring.ring[0][1], index if topic else 0
 
 
-def judge_events(events: Iterable[Event], judge: Judge, beyond: int | None = None) -> None:
+def judge_events(
+    events: Iterable[LogEvent], judge: EventLogJudge, beyond: int | None = None
+) -> None:
     """Judge the events of a log.
 
     If `beyond` is given, stop that many events after the first event that no correct node could
@@ -345,6 +338,6 @@ def judge_events(events: Iterable[Event], judge: Judge, beyond: int | None = Non
         if report.impossible and beyond is not None:
             beyond -= 1
             if beyond < 0:
-                report.flawed("stop", Exit.OK, f"stopped at {event.place}; --all reads on")
+                report.add_flaw("stop", Exit.OK, f"stopped at {event.place}; --all reads on")
                 break
     judge.end()

@@ -6,13 +6,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from malachi_model.checker.observe.logs.log_format import (
-    FRONTEND_KINDS,
-    ROLE_OF,
-    ROLES,
-    Header,
-    Place,
-)
+from malachi_model.checker.observe.logs import log_format
+from malachi_model.checker.observe.logs.log_format import FRONTEND_KINDS, EventPlace, LogHeader
 from malachi_model.checker.support.exits import Exit, worst
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import sentence_of
@@ -27,7 +22,7 @@ TOLD = 10
 IDLE = "no event puts it to the test"
 
 
-class Law(NamedTuple):
+class LogInvariant(NamedTuple):
     """An invariant that is checked on an event log."""
 
     sentence: str
@@ -35,36 +30,39 @@ class Law(NamedTuple):
     """The kinds of events that must be logged for the invariant to be judged completely."""
 
 
-LAWS: Mapping[str, Law] = {
-    **{kind: Law("each call does what the reference does", (kind,)) for kind in FRONTEND_KINDS},
-    "continuity": Law("a frontend changes only by its calls", ()),
-    "commands": Law("the control plane answers as the reference does", ("command",)),
-    "replies": Law("a frontend hears what the control plane answered", ("command",)),
-    "views": Law("a refresh installs the view that it read", ("command", "refresh")),
-    "stores": Law("a store answers as the reference does", ("append", "fence")),
-    "answers": Law(
+LAWS: Mapping[str, LogInvariant] = {
+    **{
+        kind: LogInvariant("each call does what the reference does", (kind,))
+        for kind in FRONTEND_KINDS
+    },
+    "continuity": LogInvariant("a frontend changes only by its calls", ()),
+    "commands": LogInvariant("the control plane answers as the reference does", ("command",)),
+    "replies": LogInvariant("a frontend hears what the control plane answered", ("command",)),
+    "views": LogInvariant("a refresh installs the view that it read", ("command", "refresh")),
+    "stores": LogInvariant("a store answers as the reference does", ("append", "fence")),
+    "answers": LogInvariant(
         "a frontend hears what a store answered", ("append", "fence", "produce", "seal")
     ),
-    "lengths": Law("a sealed length is what a fence answered", ("command", "fence")),
-    "durability": Law("acknowledged records are in the log", ("command", "produce")),
+    "lengths": LogInvariant("a sealed length is what a fence answered", ("command", "fence")),
+    "durability": LogInvariant("acknowledged records are in the log", ("command", "produce")),
 }
 
 
 def roles_of(law: str) -> set[str]:
     """Return the roles of the nodes whose events an invariant compares."""
-    roles = {ROLE_OF[kind] for kind in LAWS[law].kinds}
+    roles = {log_format.ROLE_OF[kind] for kind in LAWS[law].kinds}
     return roles | {"frontend"} if law in {"continuity", "replies"} else roles
 
 
-class Violation(NamedTuple):
+class LogViolation(NamedTuple):
     """An event that breaks an invariant."""
 
-    place: Place
+    place: EventPlace
     law: str
     clause: str
     text: str
     """A description of what the log shows, and of what the specification allows."""
-    contradicts: tuple[Place, ...] = ()
+    contradicts: tuple[EventPlace, ...] = ()
     about: frozenset[RangeId | SegmentId] = frozenset()
 
     def lines(self, word: str) -> Iterator[str]:
@@ -81,10 +79,10 @@ class Violation(NamedTuple):
         return {"event": self.place._asdict(), **said, "contradicts": others}
 
 
-class Sign(NamedTuple):
+class LossHint(NamedTuple):
     """An event that suggests, but does not prove, that consumers of a range missed a record."""
 
-    place: Place
+    place: EventPlace
     range_id: RangeId
     text: str
 
@@ -92,13 +90,13 @@ class Sign(NamedTuple):
 class Variation(NamedTuple):
     """Counts the calls of one function that differ from the reference, but are allowed."""
 
-    first: Place
+    first: EventPlace
     times: int
     allowance: str
     """What allows the difference: choices that the specification leaves open, or remedies."""
 
 
-class Share(NamedTuple):
+class CheckedShare(NamedTuple):
     """How often an invariant applied to an event, and how often it could be checked."""
 
     law: str
@@ -109,7 +107,7 @@ class Share(NamedTuple):
 
 
 @dataclass(slots=True)
-class Report:
+class LogReport:
     """Collects the violations, the problems of the log itself, and the counts of checks."""
 
     events: int = 0
@@ -117,15 +115,15 @@ class Report:
     """How many calls of `produce` and `produce_plan` are logged."""
     acknowledged: int = 0
     """How often a frontend learned that a batch is stored."""
-    impossible: list[Violation] = field(default_factory=list)
+    impossible: list[LogViolation] = field(default_factory=list)
     """The events that no correct node could have logged, the earliest first."""
-    harm: list[Violation] = field(default_factory=list)
+    harm: list[LogViolation] = field(default_factory=list)
     """The broken guarantees to clients, such as a lost acknowledged record.
 
     A hole in the protocol can cause these even if every node followed the rules.
     """
     variations: dict[str, Variation] = field(default_factory=dict)
-    signs: list[Sign] = field(default_factory=list)
+    signs: list[LossHint] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     tally: dict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
     """Counts the skipped checks, by invariant and by the reason for skipping.
@@ -146,7 +144,7 @@ class Report:
     """The greatest difference between two nodes' clocks, in milliseconds."""
     has_history: bool = False
     """Whether a complete client history is judged together with the log."""
-    announce: Callable[[str, Violation], None] | None = None
+    announce: Callable[[str, LogViolation], None] | None = None
     """A callback that is given each violation as soon as it is found.
 
     A violation is an event that no correct node could log, or a broken guarantee to clients.
@@ -161,41 +159,42 @@ class Report:
     has_unnumbered: bool = False
     """Whether any event lacked its sequence number `n`."""
 
-    def begin(self, header: Header) -> None:
+    def begin(self, header: LogHeader) -> None:
         """Note a header's clock skew, and the kinds of events it says are logged completely."""
         header.repairs |= self.repairs
         self.kinds |= header.kinds
         self.margin = max(self.margin, 2 * (header.skew or 0))
 
-    def meet(self, role: str, place: Place, header: Header) -> None:
+    def register_node(self, role: str, place: EventPlace, header: LogHeader) -> None:
         """Register a node and its role, such as store, at its first event after a header."""
         if len(self.nodes.setdefault(role, set())) < KEPT:
             self.nodes[role].add(place.node)
         # Of the replicated log, one whole replica is enough.
-        for kind in set(ROLES[role]) - header.kinds - {"command"}:
+        for kind in set(log_format.ROLES[role]) - header.kinds - {"command"}:
             self.lacking.setdefault(kind, place.file)
 
-    def refuse(self, found: Violation) -> None:
+    def reject(self, found: LogViolation) -> None:
         """Record an event that no correct node could have logged."""
         self._keep("impossible", self.impossible, found)
 
-    def harmed(self, found: Violation) -> None:
+    def add_harm(self, found: LogViolation) -> None:
         """Record harm: a guarantee to clients was broken."""
         self._keep("harm", self.harm, found)
 
-    def allow(self, place: Place, allowance: str) -> None:
+    def add_variation(self, place: EventPlace, allowance: str) -> None:
         """Count a call that differs from the reference in a way that the specification allows."""
         first, times, _ = self.variations.get(place.name, (place, 0, allowance))
         self.variations[place.name] = Variation(min(first, place), times + 1, allowance)
 
-    def _keep(self, sort: str, kept: list[Violation], found: Violation) -> None:
+    def _keep(self, sort: str, kept: list[LogViolation], found: LogViolation) -> None:
+        """Count a violation, keep it if it is among the earliest, and announce it."""
         self.counts[sort] += 1
         insort(kept, found, key=lambda each: each.place)
         del kept[KEPT:]
         if self.announce:
             self.announce(sort, found)
 
-    def flawed(self, sort: str, code: Exit, text: str) -> None:
+    def add_flaw(self, sort: str, code: Exit, text: str) -> None:
         """Record a problem with the log itself, and the exit code that it implies."""
         self.counts[sort] += 1
         if sort not in self.flaws:
@@ -213,9 +212,9 @@ class Report:
             absent &= {kind for each in self.impossible for kind in LAWS[each.law].kinds}
         if absent:
             said = f"no event of these kinds came: {', '.join(sorted(absent))}. If they were"
-            self.flawed("absent", Exit.OK, f"{said} filtered out, take them out of the header")
+            self.add_flaw("absent", Exit.OK, f"{said} filtered out, take them out of the header")
 
-    def doubt(self, sort: str, sign: Sign) -> None:
+    def add_hint(self, sort: str, sign: LossHint) -> None:
         """Record an event that suggests that consumers missed a record.
 
         This leaves the verdict undecided, unless a complete client history is judged too.
@@ -224,7 +223,7 @@ class Report:
             self.signs.append(sign)
         if not self.has_history:
             said = "Consumers may have missed records; --history decides that"
-            self.flawed(sort, Exit.OK, f"{sign.place}: {sign.text}. {said}")
+            self.add_flaw(sort, Exit.OK, f"{sign.place}: {sign.text}. {said}")
             self.tally["durability", "only a client history shows what readers get"] += 1
 
     def notes(self) -> list[str]:
@@ -234,7 +233,7 @@ class Report:
             for sort, (_, text) in self.flaws.items()
         ]
 
-    def shares(self) -> Iterator[Share]:
+    def shares(self) -> Iterator[CheckedShare]:
         """Yield for each invariant how often it was checked, and why some checks were skipped."""
         for name, law in LAWS.items():
             reasons = Counter({why: n for (each, why), n in self.tally.items() if each == name})
@@ -248,7 +247,7 @@ class Report:
                 reason = f"no {absent[0]} is logged"
             elif name == "durability" and self.produces and not self.acknowledged:
                 reason = f"nothing is acknowledged in {counted(self.produces, 'produce')}"
-            yield Share(name, judged, total, reason if reason or total else IDLE)
+            yield CheckedShare(name, judged, total, reason if reason or total else IDLE)
 
     def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
         """Return the exit code, which is 0 only if the required invariants were fully judged.
@@ -283,8 +282,8 @@ class Report:
             yield f"{first}: differs from the reference in a way that is allowed{more}"
         yield from self.notes()
         if self.events and not self.impossible:
-            yield from self._checks(required)
-            nodes = ", ".join(listing(*each) for each in sorted(self.nodes.items()))
+            yield from self._unchecked_lines(required)
+            nodes = ", ".join(nodes_phrase(*each) for each in sorted(self.nodes.items()))
             calls = f"; {counted(self.produces, 'produce')}, {self.acknowledged:,} acknowledged"
             yield f"Logged: {nodes}{calls if self.produces else ''}"
         said = f"{counted(self.events, 'event')}: {self.counts['impossible'] or 'none'} impossible"
@@ -295,7 +294,7 @@ class Report:
             said += f"; {whole} of {len(LAWS)} checks judged whole"
         yield said
 
-    def _checks(self, required: Collection[str]) -> Iterator[str]:
+    def _unchecked_lines(self, required: Collection[str]) -> Iterator[str]:
         """Yield the lines on checks that lack events. If some are required, describe only those."""
         shares = [each for each in self.shares() if not required or each.law in required]
         harmed = {each.law for each in self.harm}
@@ -328,7 +327,7 @@ class Report:
         }
 
 
-def listing(role: str, nodes: set[str]) -> str:
+def nodes_phrase(role: str, nodes: set[str]) -> str:
     """List the nodes with one role, such as store, so that the user can see if a log is missing."""
     names = sorted(nodes)[:TOLD] + ["..."] * (len(nodes) > TOLD)
     return f"{counted(len(nodes), role)} ({', '.join(names)})"

@@ -1,18 +1,7 @@
 """The JSON Schema of one line of an event log; arguments are derived from the table of calls."""
 
-from malachi_model.checker.model.calls.json_schemas import (
-    COUNT,
-    WHOLE,
-    WORD,
-    array,
-    by_name,
-    line,
-    one_of,
-    or_null,
-    ref,
-    row,
-    said,
-)
+from malachi_model.checker.model.calls import json_schemas
+from malachi_model.checker.model.calls.json_schemas import COUNT, WHOLE, WORD, array, line, said
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.calls.recording_codecs import NOUNS
 from malachi_model.checker.model.calls.wire_codecs import Schema
@@ -30,22 +19,22 @@ HEADER = line(
     skew_ms=said("By how much a clock is off at most.", COUNT),
     since=TIME,
     time_unit=said("The unit of times that are numbers. The default is ms.", {"enum": list(UNITS)}),
-    vnodes=said("Each vnode with its token.", array(row(WORD, WHOLE))),
+    vnodes=said("Each vnode with its token.", array(json_schemas.fixed_array(WORD, WHOLE))),
     segment_max_bytes=COUNT,
     placement={"enum": ["phash2", "own"]},
 )
 EFFECT = line(
     {"kind": {"enum": ["command", "replicate", "read", "policy"]}, "request": {}, "reply": REPLY},
-    index=said("Of a command: its entry in the replicated log.", or_null(COUNT)),
-    view=ref("stamp"),
+    index=said("Of a command: its entry in the replicated log.", json_schemas.or_null(COUNT)),
+    view=json_schemas.ref("stamp"),
 )
-RECORD = one_of(
-    line({"key": or_null(WORD), "value": WORD}, offset=or_null(WHOLE)),
-    line({"hash": COUNT, "size": COUNT}, offset=or_null(WHOLE)),
+RECORD = json_schemas.one_of(
+    line({"key": json_schemas.or_null(WORD), "value": WORD}, offset=json_schemas.or_null(WHOLE)),
+    line({"hash": COUNT, "size": COUNT}, offset=json_schemas.or_null(WHOLE)),
 )
 
 
-def arguments_of(name: str) -> Schema:
+def arguments_schema(name: str) -> Schema:
     """Return the schema of the named call's arguments."""
     arguments = ARGUMENTS[name].values()
     needed = {each.said_as: each.form.used() for each in arguments if each.is_needed}
@@ -53,24 +42,28 @@ def arguments_of(name: str) -> Schema:
     return line(needed, **others)
 
 
-def of_call(name: str) -> Schema:
+def call_schema(name: str) -> Schema:
     """Return the schema of the event for the named call of a frontend."""
-    return {**ref("call"), "properties": {"args": arguments_of(name)}}
+    return {**json_schemas.ref("call"), "properties": {"args": arguments_schema(name)}}
 
 
 def events_schema() -> Schema:
     """Return the JSON Schema of one line of an event log."""
-    segment, entry = {"segment": ref("segment")}, {"index": COUNT}
+    segment, entry = {"segment": json_schemas.ref("segment")}, {"index": COUNT}
     fields = {
         "command": line(
-            {**entry, "command": ref("command"), "reply": REPLY}, vnode=WORD, previous=COUNT
+            {**entry, "command": json_schemas.ref("command"), "reply": REPLY},
+            vnode=WORD,
+            previous=COUNT,
         ),
-        "snapshot": line({**entry, "state": ref("stamp")}, vnode=WORD),
-        "append": line({**segment, "count": COUNT, "reply": REPLY}, records=array(ref("record"))),
+        "snapshot": line({**entry, "state": json_schemas.ref("stamp")}, vnode=WORD),
+        "append": line(
+            {**segment, "count": COUNT, "reply": REPLY}, records=array(json_schemas.ref("record"))
+        ),
         "fence": line({**segment, "reply": REPLY}),
         "copy": line({**segment, "end": COUNT}),
         "drop": line(segment),
-        **{name: of_call(name) for names in FRONTEND_KINDS.values() for name in names},
+        **{name: call_schema(name) for names in FRONTEND_KINDS.values() for name in names},
     }
     event = line(
         {"event": {"enum": list(fields)}, "node": WORD, "time": TIME},
@@ -83,11 +76,16 @@ def events_schema() -> Schema:
         {},
         reply=REPLY,
         effects=array(EFFECT),
-        index=said("Up to which entry a view was read.", one_of(COUNT, by_name(COUNT))),
-        options=said("Of a produce: the frontend's options.", arguments_of("open")),
-        unlogged=said("By kind, the calls so far that have no event.", by_name(COUNT)),
-        before=ref("stamp"),
-        after=ref("stamp"),
+        index=said(
+            "Up to which entry a view was read.",
+            json_schemas.one_of(COUNT, json_schemas.string_map(COUNT)),
+        ),
+        options=said("Of a produce: the frontend's options.", arguments_schema("open")),
+        unlogged=said(
+            "By kind, the calls so far that have no event.", json_schemas.string_map(COUNT)
+        ),
+        before=json_schemas.ref("stamp"),
+        after=json_schemas.ref("stamp"),
     )
     own = {"stamp": stamp_schema(), "call": call, "record": RECORD}
     nouns = {name: NOUNS[name] for name in sorted(NOUNS.keys() - {"state", "store", "metadata"})}

@@ -10,58 +10,27 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform import mismatches
+from malachi_model.checker.conform import mismatches, ways
 from malachi_model.checker.conform.steps import EPOCH
 from malachi_model.checker.conform.variants import NONE, Repairs
-from malachi_model.checker.conform.ways import (
-    UNLEARNED,
-    Ahead,
-    Asked,
-    Branch,
-    Way,
-    is_readable,
-    known_of,
-    other_ways,
-    remedied,
-    way_of,
-    ways,
-)
+from malachi_model.checker.conform.ways import PossibleState, cut_at_known_end, remedied_calls
+from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments
-from malachi_model.checker.model.calls.environment import (
-    KINDS,
-    CommandAnswer,
-    CommandEffect,
-    Effect,
-    Exchange,
-    Fault,
-    Mode,
-    ReadEffect,
-    World,
-    came,
-    replicating,
-)
+from malachi_model.checker.model.calls.environment import Backend, CommandEffect, Effect, ReadEffect
 from malachi_model.checker.model.calls.operations import OPERATIONS, with_changes
 from malachi_model.checker.model.calls.recorded_calls import REQUESTS, answer, reply_writer
 from malachi_model.checker.model.calls.terms import Term
-from malachi_model.checker.observe.logs.log_format import KIND_OF, Unshown, stand_ins
+from malachi_model.checker.observe.logs.log_format import KIND_OF, Unshown, with_placeholders
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command, SealSegment
 from malachi_model.spec.freedoms import FREEDOMS, READS
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Eof, Failed, Ok, ReadReply, Records, Refusal
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import (
-    Broker,
-    Count,
-    Dispatch,
-    Offset,
-    PolicyName,
-    RangeId,
-    SegmentId,
-    TopicPolicy,
-)
+from malachi_model.spec.vocabulary import Broker, Count, Offset, PolicyName, RangeId, TopicPolicy
 
 UNSAID = "(absent)"
 SHOWN_EQUAL = 4
@@ -72,7 +41,7 @@ WRITERS = {name: reply_writer(call.reply) for name, call in CALLS.items()}
 
 
 @dataclass(slots=True)
-class Observed:
+class LoggedCall:
     """A call as the log shows it: its arguments, its effects with their answers, and its reply."""
 
     op: str
@@ -80,7 +49,7 @@ class Observed:
     effects: Sequence[tuple[Effect, Any]]
     """The requests that the call made (commands, batches and reads), each with its answer."""
     reply: Term
-    mode: Mode
+    mode: environment.Mode
     policies: Map[PolicyName, TopicPolicy] = NO_POLICIES
     planned: frozenset[RangeId] = frozenset()
     """The ranges whose real end offset the frontend may not know.
@@ -126,14 +95,11 @@ def reply_term(op: str, reply: object) -> Term:
 
 
 def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
-    """Return the first difference between two JSON values, or None.
-
-    Only the fields that both objects have are compared.
-    """
+    """Return the first difference in the fields that two JSON values share, or None."""
     if allowed == observed or isinstance(allowed, Unshown) != isinstance(observed, Unshown):
         return None
     if isinstance(observed, dict) and observed.get("hash") is not None:
-        observed = stand_ins(observed)
+        observed = with_placeholders(observed)
     if isinstance(allowed, dict) and isinstance(observed, dict) and allowed.keys() & observed:
         inside = [
             (f"{path}.{key}", allowed[key], observed[key]) for key in allowed if key in observed
@@ -162,21 +128,21 @@ class Replay:
 
     __slots__ = ("_seen", "left")
 
-    def __init__(self, seen: Observed) -> None:
+    def __init__(self, seen: LoggedCall) -> None:
         self._seen = seen
         self.left = iter(seen.effects)
 
     def command(self, view: View, command: Command) -> tuple[View, Any]:
         """Return the new view and the logged reply for a command to the control plane."""
         found = self._answer(CommandEffect(command))
-        return came(found.view, view, command, EPOCH), found.reply
+        return environment.next_view(found.view, view, command, EPOCH), found.reply
 
-    def replicate(self, dispatch: Dispatch) -> Any:  # noqa: ANN401 # what was seen
+    def replicate(self, dispatch: vocabulary.Dispatch) -> Any:  # noqa: ANN401 # what was seen
         """Return the logged answer to a batch."""
-        return self._answer(replicating(dispatch))
+        return self._answer(environment.as_effect(dispatch))
 
     def read(
-        self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
+        self, broker: Broker, segment_id: vocabulary.SegmentId, offset: Offset, max_records: Count
     ) -> Any:  # noqa: ANN401
         """Return the logged answer to a read from a store."""
         return self._answer(ReadEffect(broker, segment_id, offset, max_records))
@@ -186,13 +152,14 @@ class Replay:
         return self._seen.policies.get(name)
 
     def _answer(self, effect: Effect) -> Any:  # noqa: ANN401 # what was seen
+        """Return the logged answer; raise OtherEffectError if the log has another request."""
         asked, answered = next(self.left, (None, None))
         if asked != effect:
             raise OtherEffectError
         return answered
 
 
-def documented(front: Frontend, seen: Observed) -> Answered | None:
+def replay_on_reference(front: Frontend, seen: LoggedCall) -> Answered | None:
     """Run a logged call on the reference with its repairs; return the frontend and the reply.
 
     Returns None if the reference's effects differ from the logged ones.
@@ -209,35 +176,35 @@ def documented(front: Frontend, seen: Observed) -> Answered | None:
     return None if next(replay.left, None) else found
 
 
-def as_documented(front: Frontend, seen: Observed, check: StateCheck | None) -> Frontend | None:
+def exact_match(front: Frontend, seen: LoggedCall, check: StateCheck | None) -> Frontend | None:
     """Return the frontend after a logged call if it matches the reference exactly, else None."""
-    found = documented(front, seen)
+    found = replay_on_reference(front, seen)
     if found is None:
         return None
     after, reply = found
-    if reply_term(seen.op, reply) != seen.reply and of_reply(reply, seen):
+    if reply_term(seen.op, reply) != seen.reply and reply_mismatch(reply, seen):
         return None
     return None if check and check(after) else after
 
 
 def judge_call(
-    fronts: Sequence[Frontend], seen: Observed, check: StateCheck | None, *, is_whole: bool = True
+    fronts: Sequence[Frontend], seen: LoggedCall, check: StateCheck | None, *, is_whole: bool = True
 ) -> list[Frontend] | Mismatch:
     """Return the frontend's possible states after a logged call, or else the mismatch.
 
     `fronts` are its possible states before the call. `check` compares a resulting state with the
-    logged one. If that covers the whole state (`is_whole`), the first allowed behaviour that fits
+    logged one. If that covers the whole state (`is_integer`), the first allowed behaviour that fits
     is enough.
     """
     is_determined = len(fronts) == 1 and ((check and is_whole) or CALLS[seen.op].is_query)
-    if is_determined and not seen.repairs and (found := as_documented(fronts[0], seen, check)):
+    if is_determined and not seen.repairs and (found := exact_match(fronts[0], seen, check)):
         return [found]
     fitting: list[Frontend] = []
     wrong: list[tuple[int, Mismatch]] = []
     for way in (each for front in fronts for each in allowed_ways(front, seen)):
-        if differs := of_effects(way, seen):
+        if differs := effects_mismatch(way, seen):
             wrong.append((0, differs))
-        elif differs := of_reply(way.reply, seen):
+        elif differs := reply_mismatch(way.reply, seen):
             wrong.append((1, differs))
         elif check and (differs := check(way.front)):
             wrong.append((2, differs))
@@ -255,75 +222,76 @@ def allowance_of(op: str) -> str:
     findings.
     """
     freedoms = [f"`{each.name}`" for each in FREEDOMS if op in each.calls]
-    findings = sorted({name for each in remedied().get(op, ()) for name in each.findings})
+    findings = sorted({name for each in remedied_calls().get(op, ()) for name in each.findings})
     named = ("the freedom", freedoms), ("the remedy of", findings)
     return ", or ".join(f"{what} {' or '.join(some)}" for what, some in named if some)
 
 
-def allowed_ways(front: Frontend, seen: Observed) -> Iterator[Way]:
+def allowed_ways(front: Frontend, seen: LoggedCall) -> Iterator[ways.Behaviour]:
     """Yield every allowed behaviour of a logged call, given the answers that it received."""
     authority = seen.authorities[0] if seen.authorities else front.view
-    world = World(seen.mode, authority, policies=seen.policies, repairs=seen.repairs.of_plane)
-    asked = Asked(OPERATIONS[seen.op], seen.args, tuple(script_of(seen)), EPOCH)
+    world = Backend(seen.mode, authority, policies=seen.policies, repairs=seen.repairs.of_plane)
+    asked = ways.CallInput(OPERATIONS[seen.op], seen.args, tuple(faults_from_log(seen)), EPOCH)
     repairs = seen.repairs
     if seen.op not in READS.calls:
-        yield from ways(
-            asked, Branch(front), world, lambda one, *rest: way_of(*one, *rest), repairs
+        yield from ways.all_ways(
+            asked,
+            PossibleState(front),
+            world,
+            lambda one, *rest: ways.run_on_reference(*one, *rest),
+            repairs,
         )
-        yield from other_ways(asked, front, world, repairs)
-        if seen.op == UNLEARNED.name and seen.args["range"] in seen.planned & {*front.offsets}:
-            yield way_of(*asked._replace(operation=UNLEARNED), front, world)
+        yield from ways.other_ways(asked, front, world, repairs)
+        if seen.op == ways.UNLEARNED.name and seen.args["range"] in seen.planned & {*front.offsets}:
+            yield ways.run_on_reference(*asked._replace(operation=ways.UNLEARNED), front, world)
         return
     reads = [(one, got) for one, got in seen.effects if isinstance(one, ReadEffect)]
     made = [one for one, _ in reads]
     for knows in (None, front):
-        yield from ways(
-            asked, Branch(front), world, partial(reading_way, reads, knows), repairs, made
+        yield from ways.all_ways(
+            asked, PossibleState(front), world, partial(replay_read, reads, knows), repairs, made
         )
-    yield from (Way((), got, front) for _, got in reads if isinstance(got, Refusal))
+    yield from (ways.Behaviour((), got, front) for _, got in reads if isinstance(got, Refusal))
 
 
-def script_of(seen: Observed) -> Iterator[Fault]:
-    """Yield `Fault` entries that make the simulated environment answer as the log shows.
-
-    There is one for each logged answer to a command or a batch.
-    """
+def faults_from_log(seen: LoggedCall) -> Iterator[environment.Injected]:
+    """Yield a `Fault` per logged answer to a command or a batch, for a simulation to repeat."""
     for kind in ("command", "replicate"):
-        answers = (got for effect, got in seen.effects if KINDS[type(effect)] == kind)
+        answers = (got for effect, got in seen.effects if environment.KINDS[type(effect)] == kind)
         for at, got in enumerate(answers):
-            if isinstance(got, CommandAnswer):
+            if isinstance(got, environment.CommandAnswer):
                 authority = seen.authorities[at + 1] if seen.authorities else None
-                yield Fault(kind, at, got.reply, view=got.view, authority=authority)
+                yield environment.Injected(kind, at, got.reply, view=got.view, authority=authority)
             else:
-                yield Fault(kind, at, got)
-        yield Fault(kind, None, UNANSWERED)
+                yield environment.Injected(kind, at, got)
+        yield environment.Injected(kind, None, UNANSWERED)
 
 
 Reads = Sequence[tuple[ReadEffect, ReadReply]]
 
 
-def reading_way(
-    reads: Reads, knows: Frontend | None, asked: Asked, front: Frontend, world: World
-) -> Way:
+def replay_read(
+    reads: Reads, knows: Frontend | None, asked: ways.CallInput, front: Frontend, world: Backend
+) -> ways.Behaviour:
     """Run a read call against simulated stores that hold the records that the log shows."""
-    stores = SeenStores(world, reads, knows)
+    stores = LoggedStores(world, reads, knows)
     return stores.way(asked.operation, *asked.operation.run(front, asked.args, stores))
 
 
-class SeenStores(Ahead):
+class LoggedStores(ways.PredictionEffects):
     """Simulated stores that hold only what the logged reads of one call returned.
 
     A read that they cannot answer is added to `exchanges`.
     """
 
-    def __init__(self, world: World, reads: Reads, knows: Frontend | None) -> None:
+    def __init__(self, world: Backend, reads: Reads, knows: Frontend | None) -> None:
         super().__init__(world)
         self._reads = reads
         self._knows = knows
         """If set, reads of an active segment stop at this frontend's offset counter."""
 
     def read(
-        self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
+        self, broker: Broker, segment_id: vocabulary.SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
         """Answer a read with the logged answer of any replica for this offset.
 
@@ -337,23 +305,25 @@ class SeenStores(Ahead):
             above = tuple(each for each in records if (each.offset or 0) >= offset)
             if above:
                 some = Records(above[:max_records])
-                return some if self._knows is None else known_of(self._knows, segment_id, some)
+                return (
+                    some if self._knows is None else cut_at_known_end(self._knows, segment_id, some)
+                )
             if effect.offset == offset:
                 found = got if found is None or effect.primary == broker else found
             elif records and len(records) < effect.max:
                 found = found or Eof()
         if found is None:
             missed = ReadEffect(broker, segment_id, offset, max_records)
-            self.exchanges.append(Exchange(missed, UNANSWERED, self.world))
+            self.exchanges.append(environment.RoundTrip(missed, UNANSWERED, self.world))
         return found or UNANSWERED
 
 
-def of_effects(way: Way, seen: Observed) -> Mismatch | None:
+def effects_mismatch(way: ways.Behaviour, seen: LoggedCall) -> Mismatch | None:
     """Compare a call's logged requests with the allowed ones; return the first mismatch or None."""
     due: list[Effect | None] = [each.effect for each in way.exchanges]
     made: list[Effect | None] = [effect for effect, _ in seen.effects]
     if seen.op in READS.calls:
-        is_free = partial(is_readable, way.front, seen.op, seen.args["range"])
+        is_free = partial(ways.is_readable, way.front, seen.op, seen.args["range"])
         made = [each for each in made if not (isinstance(each, ReadEffect) and is_free(each))]
     for one, other in zip([*due, None], [*made, None], strict=False):
         if one != other:
@@ -361,11 +331,13 @@ def of_effects(way: Way, seen: Observed) -> Mismatch | None:
                 UNSAID if each is None else REQUESTS[type(each)](each) for each in (one, other)
             )
             if one is not None and other is not None and type(one) is not type(other):
-                allowed = {KINDS[type(one)]: allowed}
+                allowed = {environment.KINDS[type(one)]: allowed}
             if isinstance(other, CommandEffect) and is_out_of_place(other.command, due, seen.op):
-                return unasked(other.command, allowed, observed, seen.op)
+                return extra_command_mismatch(other.command, allowed, observed, seen.op)
             clause = mismatches.clause_of_effect(seen.op, one, "")
-            return Mismatch(f"effect ({KINDS[type(other or one)]})", allowed, observed, clause)
+            return Mismatch(
+                f"effect ({environment.KINDS[type(other or one)]})", allowed, observed, clause
+            )
     return None
 
 
@@ -375,7 +347,7 @@ def is_out_of_place(command: Command, due: Sequence[Effect | None], op: str) -> 
     return not is_due and KIND_OF[op] not in {"seal", "heal"}
 
 
-def unasked(command: Command, allowed: Term, observed: Term, op: str) -> Mismatch:
+def extra_command_mismatch(command: Command, allowed: Term, observed: Term, op: str) -> Mismatch:
     """Return the mismatch for a command that the call should not send, with its clause."""
     if isinstance(command, SealSegment):
         return Mismatch("a seal without a fence: effect (command)", allowed, observed, "ROL-3")
@@ -383,14 +355,14 @@ def unasked(command: Command, allowed: Term, observed: Term, op: str) -> Mismatc
     return Mismatch("effect (command)", allowed, observed, clause)
 
 
-def of_reply(reply: object, seen: Observed) -> Mismatch | None:
+def reply_mismatch(reply: object, seen: LoggedCall) -> Mismatch | None:
     """Return the mismatch between the logged reply and the allowed `reply`, or None."""
     found = mismatch("reply", reply_term(seen.op, reply), seen.reply)
     if found is None or seen.reply == UNSAID:
         return None
     path = found.path
     if seen.op in {"produce", "produce_plan"} and in_range_order(seen.reply) != seen.reply:
-        return of_reply(reply, replace(seen, reply=in_range_order(seen.reply)))
+        return reply_mismatch(reply, replace(seen, reply=in_range_order(seen.reply)))
     parts = mismatches.REPLY_PARTS.get(
         "read_consume" if seen.op == "stream_history" else seen.op, ()
     )
@@ -410,7 +382,8 @@ def of_reply(reply: object, seen: Observed) -> Mismatch | None:
 def in_range_order(reply: Term) -> Term:
     """Return an encoded produce reply with its placements and dispatches sorted by range."""
 
-    def key(one: Term) -> tuple[str, int]:
+    def sort_key(one: Term) -> tuple[str, int]:
+        """Return the topic and the range number of a placement or a dispatch."""
         match one:
             case [[str(topic), int(number)], _] | {"range_id": [str(topic), int(number)]}:
                 return topic, number
@@ -419,9 +392,9 @@ def in_range_order(reply: Term) -> Term:
 
     match reply:
         case {"ok": [list() as placements, [dict(), *_] as dispatches]}:
-            return {"ok": [sorted(placements, key=key), sorted(dispatches, key=key)]}
+            return {"ok": [sorted(placements, key=sort_key), sorted(dispatches, key=sort_key)]}
         case {"ok": list() as placements}:
-            return {"ok": sorted(placements, key=key)}
+            return {"ok": sorted(placements, key=sort_key)}
         case _:
             return reply
 

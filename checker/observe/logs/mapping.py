@@ -12,10 +12,10 @@ import orjson
 
 from malachi_model.checker.model.calls.terms import MalformedError, fields, items, only, text, wrong
 from malachi_model.checker.observe.logs import log_format, otlp
-from malachi_model.checker.observe.logs.log_format import KIND_OF, Header, Line, header_of, json_of
+from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, parse_header, parse_json
 from malachi_model.checker.observe.logs.otlp import UNDECODED
-from malachi_model.checker.observe.logs.patterns import pattern_of
-from malachi_model.checker.observe.logs.times import UNITS, converted
+from malachi_model.checker.observe.logs.patterns import compile_pattern
+from malachi_model.checker.observe.logs.times import UNITS, to_milliseconds
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml, shipped_toml
 from malachi_model.checker.support.wording import unknown
@@ -25,20 +25,20 @@ PACKAGE = "malachi_model.checker.observe.logs"
 PARTS = frozenset({"format", "envelope", "skip", "header", "fields", "events"})
 MISSING = object()
 CONVERSIONS: Mapping[str, Callable[[Any], Any]] = {
-    "int": lambda value: json_of(b"%d" % int(str(value))),
+    "int": lambda value: parse_json(b"%d" % int(str(value))),
     "text": str,
-    "json": lambda value: json_of(value.encode()) if isinstance(value, str) else value,
-    **{unit: partial(converted, unit=unit) for unit in UNITS},
+    "json": lambda value: parse_json(value.encode()) if isinstance(value, str) else value,
+    **{unit: partial(to_milliseconds, unit=unit) for unit in UNITS},
 }
 SEPARATOR = re.compile(r"""[\s,;|)\]}"']|[.:](?!\S)|$""")
 """Matches the characters that may follow the last field of an event in a line of text."""
-Item = Line | otlp.Cut | Exception
+Item = Line | otlp.TruncatedBody | Exception
 """One thing read from a log line: a JSON object, a truncated record body, or a parse error."""
 Template = Callable[[Line], Any]
 """A function that computes one field of an event from a line of the user's log."""
 
 
-def looked_up(value: Any, path: str) -> Any:  # noqa: ANN401 # any value of JSON
+def value_at(value: Any, path: str) -> Any:  # noqa: ANN401 # any value of JSON
     """Return the value at a dotted path, or `MISSING`. A key may itself contain dots."""
     if isinstance(value, list):
         value = {str(at): each for at, each in enumerate(value)}
@@ -47,24 +47,24 @@ def looked_up(value: Any, path: str) -> Any:  # noqa: ANN401 # any value of JSON
     if path in value:
         return value[path]
     for dot in re.finditer(r"\.", path):
-        found = looked_up(value.get(path[: dot.start()]), path[dot.end() :])
+        found = value_at(value.get(path[: dot.start()]), path[dot.end() :])
         if found is not MISSING:
             return found
     return MISSING
 
 
-def template_of(term: object) -> Template:
+def compile_template(term: object) -> Template:
     """Compile a value of a mapping file to a function that computes it from a log line.
 
     In the value, `$path` refers to a field of the line.
     """
     if isinstance(term, dict):
-        parts = {key: template_of(each) for key, each in term.items()}
+        parts = {key: compile_template(each) for key, each in term.items()}
         return lambda line: {
             key: value for key, part in parts.items() if (value := part(line)) is not MISSING
         }
     if isinstance(term, list):
-        row = [template_of(each) for each in term]
+        row = [compile_template(each) for each in term]
         return lambda line: [None if (value := part(line)) is MISSING else value for part in row]
     if not isinstance(term, str | int):
         raise MalformedError(f"{term} is not a valid value for an event")
@@ -72,10 +72,10 @@ def template_of(term: object) -> Template:
         return lambda _: term
     if term.startswith("$$") or term == "$null":
         return lambda _: None if term == "$null" else term[1:]
-    return reference_of(term)
+    return compile_reference(term)
 
 
-def reference_of(term: str) -> Template:
+def compile_reference(term: str) -> Template:
     """Compile a mapping's reference to a log field, such as `$path`, to a function that reads it.
 
     The forms are `$path`, `$one|other`, `$path:conversion`, and `$path?` for a field that may be
@@ -86,7 +86,8 @@ def reference_of(term: str) -> Template:
         raise MalformedError(unknown("conversion", conversion, CONVERSIONS))
 
     def look_up(line: Line) -> object:
-        values = [one for each in paths.split("|") if (one := looked_up(line, each)) is not MISSING]
+        """Return the value of the referenced field in a line, converted if requested."""
+        values = [one for each in paths.split("|") if (one := value_at(line, each)) is not MISSING]
         value = next((each for each in values if each is not None), None)
         if value is None and values and not conversion:
             return None
@@ -115,10 +116,10 @@ class Rule:
         """The rule's regular expression, or None if the rule cannot match lines of plain text."""
         return None if self.when else self.pattern
 
-    def applied(self, line: Line, raw: str) -> Line | None:
+    def event_from(self, line: Line, raw: str) -> Line | None:
         """Return the event that the rule makes from a line, or None if the rule does not match."""
         for path, wanted in self.when.items():
-            found = looked_up(line, path)
+            found = value_at(line, path)
             if found is MISSING or wanted not in ("*", found):
                 return None
         if self.pattern is not None:
@@ -137,7 +138,7 @@ class Rule:
 class LogMapping:
     """A parsed mapping file, which converts the lines of an existing log into events."""
 
-    header: Header | None
+    header: log_format.LogHeader | None
     is_otlp: bool
     rules: tuple[Rule, ...]
     skip: re.Pattern[str] | None = None
@@ -152,17 +153,14 @@ class LogMapping:
         """Return whether the `skip` pattern is too broad: it matches a line that holds an event."""
         return bool(self.skip) and not is_footer(value) and self.skips(raw.decode(errors="replace"))
 
-    def has_unfit_text(self, value: Line | None, raw: bytes) -> bool:
-        """Whether a line has text that no rule matches.
-
-        That text may be part of a damaged event.
-        """
+    def has_unmatched_text(self, value: Line | None, raw: bytes) -> bool:
+        """Whether a line has text that no rule matches, and that may be part of a damaged event."""
         if self.is_otlp or not any(rule.text_pattern for rule in self.rules):
             return False
         said = raw.decode(errors="replace").rstrip("\r\n")
         start, end = (0, 0) if value is None else (said.find("{"), said.rfind("}") + 1)
         if (start, end) != (0, len(said)) and not is_footer(value):
-            rule = next((each for each in self.rules if each.applied(value or {}, said)), None)
+            rule = next((each for each in self.rules if each.event_from(value or {}, said)), None)
             if rule is None and self.skips(said):
                 return False
             if rule and rule.text_pattern and (found := rule.text_pattern.search(said)):
@@ -170,24 +168,21 @@ class LogMapping:
         return not (self.skips(said[:start]) and self.skips(said[end:]))
 
     def lines_of(self, value: Line | None, raw: bytes) -> list[Item]:
-        """Convert a log line to its events.
-
-        A log record that is not an event gives an empty object.
-        """
+        """Convert a log line to its events; a record that is not an event gives an empty object."""
         if value and is_footer(value):
             return [value]
         if self.is_otlp:
             is_repaired = UNDECODED.encode() not in raw
             return list(self._records(value or {}, is_repaired=is_repaired))
         said = raw.decode(errors="replace").rstrip("\r\n")
-        if value is None and self._has_two(said):
+        if value is None and self._has_two_events(said):
             raise MalformedError("this line has two events; both count as lost")
-        if value is None and self._is_run_into(said):
+        if value is None and self._has_trailing_text(said):
             raise MalformedError(
                 "other text touches the last field of this event, which may be cut short; if that"
                 " text belongs there, let `match` read it"
             )
-        line = self._mapped(value or {}, said)
+        line = self._first_match(value or {}, said)
         if UNDECODED in said and UNDECODED.encode() not in raw and UNDECODED in str(line):
             raise MalformedError("a field of this event is not UTF-8: save the file as UTF-8")
         return [line]
@@ -204,17 +199,18 @@ class LogMapping:
             yield error
 
     def _record(self, record: Line, *, is_repaired: bool) -> Item:
+        """Return the event that one OpenTelemetry record holds; empty if it holds none."""
         given, said = otlp.with_plain_values(record)
-        line = self._mapped(given, said)
+        line = self._first_match(given, said)
         name = line.get("event")
         if isinstance(name, str) and name not in KIND_OF and otlp.OWN.isdisjoint(line):
             return {}
         if name and is_repaired and UNDECODED in said + str(given["attributes"]):
             raise MalformedError("a field of this event is not UTF-8")
-        is_cut = not line and isinstance(given["body"], otlp.Cut) and not self.skips(said)
+        is_cut = not line and isinstance(given["body"], otlp.TruncatedBody) and not self.skips(said)
         return given["body"] if is_cut else line
 
-    def _is_run_into(self, said: str) -> bool:
+    def _has_trailing_text(self, said: str) -> bool:
         """Return whether other text follows an event's last field without a separator.
 
         The field's value may then be cut off, or joined with another line.
@@ -225,15 +221,16 @@ class LogMapping:
             return False
         return found.end() in map(found.end, found.groupdict())
 
-    def _has_two(self, said: str) -> bool:
+    def _has_two_events(self, said: str) -> bool:
         """Return whether one line of text holds two events, each of which matches a rule."""
         patterns = [each for rule in self.rules if (each := rule.text_pattern)]
         found = next(filter(None, (each.search(said) for each in patterns)), None)
         rests = filter(None, (said[: found.start()], said[found.end() :]) if found else ())
         return any(each.search(rest) for rest in rests for each in patterns)
 
-    def _mapped(self, line: Line, raw: str) -> Line:
-        return next(filter(None, (rule.applied(line, raw) for rule in self.rules)), {})
+    def _first_match(self, line: Line, raw: str) -> Line:
+        """Return the event that the first matching rule makes of a line; empty if none does."""
+        return next(filter(None, (rule.event_from(line, raw) for rule in self.rules)), {})
 
 
 def is_footer(value: Line | None) -> bool:
@@ -241,25 +238,25 @@ def is_footer(value: Line | None) -> bool:
     return value is not None and value.keys() == {"footer"}
 
 
-def flattened(table: Line, prefix: str = "") -> Iterator[tuple[str, object]]:
+def flatten(table: Line, prefix: str = "") -> Iterator[tuple[str, object]]:
     """Yield each value of a nested table with its dotted path, undoing TOML's dotted keys."""
     for key, value in table.items():
         if isinstance(value, dict):
-            yield from flattened(value, f"{prefix}{key}.")
+            yield from flatten(value, f"{prefix}{key}.")
         else:
             yield prefix + key, value
 
 
-def rule_of(given: Line) -> Rule:
+def parse_rule(given: Line) -> Rule:
     """Parse one `[[events]]` table of a mapping, already merged with the shared fields."""
     when, pattern = fields(given.pop("when", {}), "when"), given.pop("match", None)
     name = text(given.get("event", "$" if "from" in given else None), "event")
     if not name.startswith("$") and name not in KIND_OF:
         raise MalformedError(unknown("event", name, KIND_OF, "malachi-model schema events"))
-    return Rule(dict(flattened(when)), pattern_of(pattern, "match"), template_of(given))
+    return Rule(dict(flatten(when)), compile_pattern(pattern, "match"), compile_template(given))
 
 
-def mapping_of(content: Line) -> LogMapping:
+def parse_mapping(content: Line) -> LogMapping:
     """Validate the content of a mapping file, and return the mapping. Raises MalformedError."""
     content = orjson.loads(orjson.dumps(content))  # dates become text
     if content.get("format") != FORMAT:
@@ -269,13 +266,15 @@ def mapping_of(content: Line) -> LogMapping:
         raise wrong("envelope", "otlp", content["envelope"])
     header = None
     if "header" in content:
-        header = header_of({"format": log_format.FORMAT, **fields(content["header"], "header")})
+        header = parse_header({"format": log_format.FORMAT, **fields(content["header"], "header")})
     shared = fields(content.get("fields", {}), "fields")
     tables = [fields(each, "events") for each in items(content.get("events", []), "events")]
-    rules = tuple(rule_of(shared | each) for each in tables)
+    rules = tuple(parse_rule(shared | each) for each in tables)
     if not rules:
         raise MalformedError("it has no [[events]]")
-    return LogMapping(header, "envelope" in content, rules, pattern_of(content.get("skip"), "skip"))
+    return LogMapping(
+        header, "envelope" in content, rules, compile_pattern(content.get("skip"), "skip")
+    )
 
 
 def read_mapping(name: str) -> LogMapping:
@@ -283,9 +282,9 @@ def read_mapping(name: str) -> LogMapping:
     path = Path(name)
     try:
         if name.isalpha() and not path.is_file() and (files(PACKAGE) / f"{name}.toml").is_file():
-            return mapping_of(shipped_toml(PACKAGE, f"{name}.toml"))
-        return mapping_of(read_toml(path))
+            return parse_mapping(shipped_toml(PACKAGE, f"{name}.toml"))
+        return parse_mapping(read_toml(path))
     except UnreadableError as error:
-        raise CommandError(error.located(path)) from None
+        raise CommandError(error.with_location(path)) from None
     except (MalformedError, orjson.JSONEncodeError) as error:
         raise CommandError(f"{path}: {error}") from None

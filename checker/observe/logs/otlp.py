@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 
 from malachi_model.checker.model.calls.terms import MalformedError, fields, items
-from malachi_model.checker.observe.logs.log_format import Line, holds_event, json_of
+from malachi_model.checker.observe.logs.log_format import Line, holds_event, parse_json
 
 OWN = frozenset(
     {"args", "reply", "effects", "before", "after", "segment", "command", "state", "incarnation"}
@@ -23,16 +23,13 @@ SURROGATE = re.compile(r"(?i)(\\ud[89ab]..\\ud[c-f]..)|\\ud[89a-f]..")
 UNDECODED = "\N{REPLACEMENT CHARACTER}"
 
 
-class Cut(str):
-    """The body of a log record that starts like a JSON object, but is invalid JSON.
-
-    It may be a truncated event.
-    """
+class TruncatedBody(str):
+    """A record's body that starts like a JSON object but is invalid, as a truncated event is."""
 
     __slots__ = ()
 
 
-def repaired(raw: bytes) -> bytes:
+def replace_surrogates(raw: bytes) -> bytes:
     """Replace each half of a broken Unicode character in an export request by a placeholder."""
     said = raw.decode(errors="replace").replace("\\\\", "\0")  # no valid line has a zero byte
     said = SURROGATE.sub(lambda found: found[1] or UNDECODED, said)
@@ -57,7 +54,7 @@ def with_plain_values(record: Line) -> tuple[Line, str]:
 
     Raises MalformedError.
     """
-    body = plain(record.get("body"))
+    body = unwrap_value(record.get("body"))
     held = object_of(body) if isinstance(body, str) else body
     line = record | {"attributes": plain_pairs(record, "attributes"), "body": held}
     return line, str(held if str(body).startswith('{"') else body)
@@ -72,19 +69,16 @@ def object_of(body: str) -> object:
     if not begun and not holds_event(body):
         return body
     try:
-        return json_of(body[body.find("{") : body.rfind("}") + 1].encode())
+        return parse_json(body[body.find("{") : body.rfind("}") + 1].encode())
     except orjson.JSONDecodeError as error:
         is_foreign = begun and begun[2] and begun[1] not in OWN | {"event", "node", "footer"}
         if is_foreign and not holds_event(body):
-            return Cut(body)
+            return TruncatedBody(body)
         raise MalformedError(f"a body is not JSON: {error.msg}") from None
 
 
 def objects(term: Line, key: str) -> list[Line]:
-    """Return the list of objects under `key`; empty if it is missing or null.
-
-    Raises MalformedError.
-    """
+    """Return the list of objects under `key`; empty if missing or null. Raises MalformedError."""
     return [fields(each, key) for each in items(term.get(key) or [], key) if each is not None]
 
 
@@ -92,20 +86,20 @@ def plain_pairs(term: object, key: str) -> Line:
     """Convert an OpenTelemetry list of key-value pairs to an object, skipping invalid entries."""
     pairs = term.get(key) if isinstance(term, dict) else None
     return {
-        one["key"]: plain(one.get("value"))
+        one["key"]: unwrap_value(one.get("value"))
         for one in (pairs if isinstance(pairs, list) else ())
         if isinstance(one, dict) and isinstance(one.get("key"), str)
     }
 
 
-def plain(value: Any) -> Any:  # noqa: ANN401 # any value of JSON
+def unwrap_value(value: Any) -> Any:  # noqa: ANN401 # any value of JSON
     """Unwrap a typed OpenTelemetry value. An `intValue` string becomes an integer."""
     match value:
         case {"intValue": str(digits)} if re.fullmatch("-?[0-9]{1,19}", digits):
             return int(digits)
         case {"arrayValue": dict(inside)}:
             values = inside.get("values")
-            return list(map(plain, values)) if isinstance(values, list) else []
+            return list(map(unwrap_value, values)) if isinstance(values, list) else []
         case {"kvlistValue": dict(inside)}:
             return plain_pairs(inside, "values")
         case dict():

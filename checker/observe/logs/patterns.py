@@ -35,7 +35,7 @@ It also matches escapes and character sets, so that their content is not mistake
 """
 
 
-def in_python(piece: re.Match[str]) -> str:
+def to_python_syntax(piece: re.Match[str]) -> str:
     """Translate one piece of a regular expression to the syntax of Python's `re`."""
     if piece["group"]:
         return f"(?P<{piece['group']}>"
@@ -46,14 +46,14 @@ def in_python(piece: re.Match[str]) -> str:
     return {r"\z": r"\Z", r"\h": r"[ \t]"}.get(piece[0], piece[0])
 
 
-def pattern_of(term: Term, name: str) -> re.Pattern[str] | None:
+def compile_pattern(term: Term, name: str) -> re.Pattern[str] | None:
     """Return a compiled pattern, if one is given. Raises MalformedError."""
     if term is None:
         return None
     if len(pattern := text(term, name)) > LONGEST:
         raise MalformedError(f"{name} is longer than {LONGEST:,} characters: split the rule")
     try:
-        return re.compile(PIECE.sub(in_python, pattern))
+        return re.compile(PIECE.sub(to_python_syntax, pattern))
     except (re.error, OverflowError, ValueError) as error:
         raise MalformedError(f"{name} is not a regular expression: {error!s:.200}") from None
     except RecursionError:

@@ -6,7 +6,7 @@ from itertools import product
 from math import inf
 from typing import NamedTuple
 
-from malachi_model.checker.observe.logs.log_format import Header, Place
+from malachi_model.checker.observe.logs.log_format import EventPlace, LogHeader
 from malachi_model.spec.vocabulary import RangeId, VnodeId
 
 
@@ -14,17 +14,17 @@ class Loss(NamedTuple):
     """An acknowledged offset that no reader can get, with the reason and the causing event."""
 
     offset: int
-    acknowledged: Place
+    acknowledged: EventPlace
     why: str
-    cause: Place
+    cause: EventPlace
 
 
 class Omission(NamedTuple):
     """Consecutive offsets of a range that a page passes unread, or says to be empty."""
 
-    page: Place
+    page: EventPlace
     until: float
-    header: Header
+    header: LogHeader
     range_id: RangeId
     start: float
     stop: float
@@ -37,7 +37,7 @@ class Omission(NamedTuple):
         """Return whether an offset is one of these."""
         return self.start <= offset < self.stop
 
-    def may_follow(self, event: Place | None, margin: float) -> bool:
+    def may_follow(self, event: EventPlace | None, margin: float) -> bool:
         """Return whether the page may have ended after an event, if clocks differ by `margin`."""
         return event is not None and event.time <= self.until + margin
 
@@ -46,39 +46,39 @@ class Omitted(NamedTuple):
     """An acknowledged offset that a page omits."""
 
     offset: int
-    acknowledged: Place
+    acknowledged: EventPlace
     omission: Omission
 
 
-class Span(NamedTuple):
+class OffsetSpan(NamedTuple):
     """The offsets from the lowest to the highest of some batches, with the latest append."""
 
     start: int
     end: int
-    place: Place
+    place: EventPlace
 
 
-def widen(spans: dict[str, Span], new: Span) -> None:
+def widen_span(spans: dict[str, OffsetSpan], new: OffsetSpan) -> None:
     """Add a batch to the span of the store that took it."""
     old = spans.get(new.place.node, new)
-    spans[new.place.node] = Span(min(old.start, new.start), max(old.end, new.end), new.place)
+    spans[new.place.node] = OffsetSpan(min(old.start, new.start), max(old.end, new.end), new.place)
 
 
 @dataclass(slots=True)
-class Batch:
+class LoggedBatch:
     """The logged appends and acknowledgements of one batch, identified by its last offset."""
 
-    appended: Place | None = None
+    appended: EventPlace | None = None
     count: int = 1
-    again: Place | None = None
+    again: EventPlace | None = None
     """The append of a second batch that ends at the same offset, if any."""
-    acknowledged: Place | None = None
+    acknowledged: EventPlace | None = None
     latest: float = -inf
     """The time of the batch's latest acknowledgement."""
 
 
 @dataclass(slots=True)
-class Facts:
+class SegmentFacts:
     """Everything that the event log shows about the segment with one id."""
 
     latest: float = -inf
@@ -93,63 +93,63 @@ class Facts:
     """All brokers that were ever named as replicas of the segment."""
     listed: tuple[str, ...] = ()
     """The segment's replicas according to the control plane."""
-    latches: dict[tuple[int, str], Place] = field(default_factory=dict)
+    latches: dict[tuple[int, str], EventPlace] = field(default_factory=dict)
     """The first event in which a store's fenced copy reported an end offset.
 
     The key is the pair (end offset, store).
     """
-    stored: tuple[int, Place] | None = None
+    stored: tuple[int, EventPlace] | None = None
     """The highest end offset that an append reached, with its event."""
     is_rising: bool = True
     """Whether all appends to the segment went to one store, with ever higher end offsets."""
     ends: dict[str, int] = field(default_factory=dict)
     """The last known end offset of each store's copy."""
-    dropped: dict[str, Place] = field(default_factory=dict)
+    dropped: dict[str, EventPlace] = field(default_factory=dict)
     """The stores whose last action was to drop their copy of the segment, with that event."""
-    lowest: tuple[int, Place] | None = None
+    lowest: tuple[int, EventPlace] | None = None
     """The lowest acknowledged offset in the segment, with its event."""
-    acknowledged: tuple[int, Place] | None = None
+    acknowledged: tuple[int, EventPlace] | None = None
     """The highest acknowledged end offset, with its event."""
-    begun: tuple[int, Place] | None = None
+    begun: tuple[int, EventPlace] | None = None
     """The lowest start offset of any acknowledged append, with its event."""
     overwritten: Loss | None = None
     """The lost record at the first offset that was acknowledged for two different batches."""
-    newest: tuple[Place, int, Place] | None = None
+    newest: tuple[EventPlace, int, EventPlace] | None = None
     """The latest acknowledged append: its event, its last offset, and the acknowledging event."""
     rewound: Loss | None = None
     """The first loss caused by a store that wrote a batch over acknowledged offsets."""
-    read: tuple[tuple[int, Place], tuple[int, Place]] | None = None
+    read: tuple[tuple[int, EventPlace], tuple[int, EventPlace]] | None = None
     """The lowest and the highest offset that a consumer's page has read."""
-    unanswered: tuple[int, Place] | None = None
+    unanswered: tuple[int, EventPlace] | None = None
     """The first offset at which the primary answered `eof` though it should hold a record."""
     omitted: dict[bool, Omitted] = field(default_factory=dict)
     """The first page that omits a record, by whether it certainly had to deliver it if stored."""
-    appended: dict[str, Span] = field(default_factory=dict)
+    appended: dict[str, OffsetSpan] = field(default_factory=dict)
     """The batches that each store accepted."""
-    confirmed: dict[str, Span] = field(default_factory=dict)
+    confirmed: dict[str, OffsetSpan] = field(default_factory=dict)
     """The batches that each store accepted, and that were then acknowledged."""
-    rewritten: Place | None = None
+    rewritten: EventPlace | None = None
     """The first read from a store that had accepted a batch after the segment was sealed."""
-    doubled: tuple[int, Place] | None = None
+    doubled: tuple[int, EventPlace] | None = None
     """An acknowledged offset at which two batches were stored, with the second append.
 
     The log does not show which of the two was acknowledged.
     """
     vnode: VnodeId | None = None
     """The vnode (shard of the control plane) whose log holds the segment's commands."""
-    registered: tuple[int, Place] | None = None
+    registered: tuple[int, EventPlace] | None = None
     """The segment's start offset in the control plane, with the registering event."""
-    refused: Place | None = None
-    sealed: tuple[int, Place] | None = None
+    refused: EventPlace | None = None
+    sealed: tuple[int, EventPlace] | None = None
     """The end offset at which the segment is sealed, with the sealing event."""
-    deleted: Place | None = None
+    deleted: EventPlace | None = None
     is_reused: bool = False
     """Whether several segments may have had this id, so that their facts may be mixed up."""
     is_told: bool = False
     """Whether a loss in the segment has already been reported."""
 
 
-def lasting_losses(facts: Facts, margin: float) -> Iterator[Loss]:
+def permanent_losses(facts: SegmentFacts, margin: float) -> Iterator[Loss]:
     """[ROL-35] Yield the losses of acknowledged records that no later event can undo.
 
     Two events count as ordered only if their times differ by more than `margin`.
@@ -172,14 +172,14 @@ def lasting_losses(facts: Facts, margin: float) -> Iterator[Loss]:
         yield back
 
 
-def signs_of_loss(facts: Facts, margin: float) -> Iterator[tuple[Place, str]]:
+def signs_of_loss(facts: SegmentFacts, margin: float) -> Iterator[tuple[EventPlace, str]]:
     """Yield each event that suggests consumers lost a record, but could also be harmless."""
     expiry = facts.deleted.time - margin if facts.deleted else inf
     if facts.unanswered and facts.unanswered[1].time < expiry:
         yield facts.unanswered[1], f"its primary answers eof for offset {facts.unanswered[0]}"
     if facts.doubled:
         yield facts.doubled[1], f"two batches are stored at acknowledged offset {facts.doubled[0]}"
-    yield from forks(facts)
+    yield from conflicting_appends(facts)
     if facts.rewritten:
         yield facts.rewritten, "a page is read from a store that took batches behind the seal"
     start = facts.registered[0] if facts.registered else -inf
@@ -194,7 +194,7 @@ def signs_of_loss(facts: Facts, margin: float) -> Iterator[tuple[Place, str]]:
             yield place, f"offset {offset} is read, and the registration was refused"
 
 
-def forks(facts: Facts) -> Iterator[tuple[Place, str]]:
+def conflicting_appends(facts: SegmentFacts) -> Iterator[tuple[EventPlace, str]]:
     """Yield each acknowledged append at whose offsets the primary may have other records."""
     for (store, own), (other, span) in product(facts.confirmed.items(), facts.appended.items()):
         is_shared = store != other and max(own.start, span.start) < min(own.end, span.end)
@@ -202,11 +202,8 @@ def forks(facts: Facts) -> Iterator[tuple[Place, str]]:
             yield own.place, f"{store} is not the primary, and {other} took the same offsets"
 
 
-def open_losses(facts: Facts) -> Iterator[Loss]:
-    """[ROL-35] Yield the losses of records that are not yet final.
-
-    A later registration, copy or deletion could still undo them.
-    """
+def provisional_losses(facts: SegmentFacts) -> Iterator[Loss]:
+    """[ROL-35] Yield the losses that a later registration, copy or deletion could still undo."""
     if not facts.acknowledged or facts.deleted:
         return
     end, place = facts.acknowledged

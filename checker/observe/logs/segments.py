@@ -13,22 +13,23 @@ from typing import Literal, NamedTuple
 
 from malachi_model.checker.model.calls.environment import ReadEffect
 from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.observe.logs import delivery
 from malachi_model.checker.observe.logs.consumers import Consumers, Top
-from malachi_model.checker.observe.logs.delivery import Delivery, Duties, omission_text, undelivered
-from malachi_model.checker.observe.logs.log_format import KIND_OF, Event, Header, Place
-from malachi_model.checker.observe.logs.log_report import Report, Sign, Violation
+from malachi_model.checker.observe.logs.delivery import DeliveryChecker, Duties
+from malachi_model.checker.observe.logs.log_format import KIND_OF, EventPlace, LogEvent, LogHeader
+from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation, LossHint
 from malachi_model.checker.observe.logs.segment_facts import (
-    Batch,
-    Facts,
+    LoggedBatch,
     Loss,
+    OffsetSpan,
     Omission,
-    Span,
-    lasting_losses,
-    open_losses,
+    SegmentFacts,
+    permanent_losses,
+    provisional_losses,
     signs_of_loss,
-    widen,
+    widen_span,
 )
-from malachi_model.checker.observe.logs.stores import GROWING, Copy, Store
+from malachi_model.checker.observe.logs.stores import GROWING, CopyState, StoreJudge
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec import commands
 from malachi_model.spec.commands import Command
@@ -70,12 +71,12 @@ clause.
 """
 
 
-class Claim(NamedTuple):
+class ReportedAnswer(NamedTuple):
     """A node's statement that a store answered with a certain end offset or length."""
 
-    place: Place
+    place: EventPlace
     until: float
-    header: Header
+    header: LogHeader
     segment_id: SegmentId
     sort: Sort
     number: int
@@ -84,13 +85,13 @@ class Claim(NamedTuple):
 class Segments:
     """Tracks recent segments, and checks that stores gave the answers that other nodes report."""
 
-    def __init__(self, report: Report, stores: Mapping[str, Store]) -> None:
+    def __init__(self, report: LogReport, stores: Mapping[str, StoreJudge]) -> None:
         self._report = report
         self._stores = stores
         self.consumers = Consumers(report)
-        self.delivery = Delivery(report)
-        self._facts: OrderedDict[SegmentId, Facts] = OrderedDict()
-        self._claims: deque[Claim] = deque()
+        self.delivery = DeliveryChecker(report)
+        self._facts: OrderedDict[SegmentId, SegmentFacts] = OrderedDict()
+        self._claims: deque[ReportedAnswer] = deque()
         self._forgotten = -inf
         """The time before which the judge no longer remembers what was logged about segments."""
         self._gaps: list[tuple[float, float]] = []
@@ -99,10 +100,10 @@ class Segments:
         """The creation time of each recently created range."""
         self._edges: OrderedDict[RangeId, float] = OrderedDict()
         """For each range, the offset below which no new segment can start."""
-        self._last_entry: Event | None = None
-        self._entries: dict[VnodeId | None, Event] = {}
+        self._last_entry: LogEvent | None = None
+        self._entries: dict[VnodeId | None, LogEvent] = {}
         """The latest log entry of each vnode (shard of the control plane)."""
-        self._batches: OrderedDict[tuple[SegmentId, int], Batch] = OrderedDict()
+        self._batches: OrderedDict[tuple[SegmentId, int], LoggedBatch] = OrderedDict()
         """The appends and acknowledgements of each batch, by its segment and last offset."""
         self._suspects: set[SegmentId] = set()
         """The segments that seem to have lost records, but are not reported yet.
@@ -118,38 +119,36 @@ class Segments:
             self._gaps[:2] = [(min(begins), max(ends))]
 
     def _has_gap(self, since: float, until: float = inf) -> bool:
+        """Return whether commands may be missing from the log between two times."""
         return any(begin < until and since < end for begin, end in self._gaps)
 
-    def restored(self, event: Event, listed: Mapping[SegmentId, Segment]) -> None:
+    def note_snapshot(self, event: LogEvent, listed: Mapping[SegmentId, Segment]) -> None:
         """Record the facts about the active segments in a snapshot of the control plane."""
         for one, segment in listed.items():
-            if segment.length is None and not (facts := self.of(one, event.until)).registered:
+            if segment.length is None and not (facts := self.facts_of(one, event.until)).registered:
                 facts.registered = segment.start_offset, event.place
                 facts.listed = segment.replica_set
                 facts.replicas.update(segment.replica_set)
                 facts.starts.add(segment.start_offset)
 
-    def of(self, segment_id: SegmentId, time: float) -> Facts:
-        """Return what is known of a segment, and mark it as recently used.
-
-        An unknown segment gets an empty `Facts`.
-        """
+    def facts_of(self, segment_id: SegmentId, time: float) -> SegmentFacts:
+        """Return the facts about a segment, empty if it is new, and mark it as recently used."""
         facts = self._facts.get(segment_id)
         if facts is None:
-            facts = self._facts[segment_id] = Facts()
+            facts = self._facts[segment_id] = SegmentFacts()
             if len(self._facts) > SEGMENTS:
                 oldest = self._facts.popitem(last=False)
                 self._forgotten = max(self._forgotten, oldest[1].latest)
-                self._close(*oldest)
+                self._judge_losses(*oldest)
                 self.delivery.forget(oldest[0])
         self._facts.move_to_end(segment_id)
         facts.latest = max(facts.latest, time)
         return facts
 
-    def asked(self, event: Event, command: Command, reply: CommandReply) -> None:
+    def note_command(self, event: LogEvent, command: Command, reply: CommandReply) -> None:
         """Update what is known of a segment from a logged control plane command."""
         if isinstance(command, commands.RegisterSegment | commands.SetSegmentReplicas):
-            facts = self.of(command.segment_id, event.until)
+            facts = self.facts_of(command.segment_id, event.until)
             facts.replicas.update(command.replica_set)
             if event.name == "command" and isinstance(reply, Ok):
                 facts.listed = command.replica_set
@@ -158,23 +157,25 @@ class Segments:
                 if isinstance(reply, Ok):
                     facts.opened = min(facts.opened, event.place.time)
 
-    def applied(self, event: Event, vnode: VnodeId, command: Command, reply: CommandReply) -> None:
+    def note_entry(
+        self, event: LogEvent, vnode: VnodeId, command: Command, reply: CommandReply
+    ) -> None:
         """Update what is known of segments and ranges from an entry of the control plane's log."""
-        self.asked(event, command, reply)
+        self.note_command(event, command, reply)
         self._last_entry = self._entries[vnode] = event
         match command, reply:
             case commands.RegisterSegment(segment_id=one, start_offset=start), Ok():
-                facts = self.of(one, event.until)
+                facts = self.facts_of(one, event.until)
                 facts.is_reused |= bool(facts.registered or facts.deleted)
                 facts.registered, facts.sealed, facts.vnode = (start, event.place), None, vnode
             case commands.RegisterSegment(segment_id=one), SegmentExists():
-                facts = self.of(one, event.until)
+                facts = self.facts_of(one, event.until)
                 facts.is_reused |= facts.registered is None
             case commands.RegisterSegment(segment_id=one), Refusal():
-                facts = self.of(one, event.until)
+                facts = self.facts_of(one, event.until)
                 facts.refused, facts.vnode = facts.refused or event.place, vnode
             case commands.SealSegment(one, length), Ok():
-                facts = self.of(one, event.until)
+                facts = self.facts_of(one, event.until)
                 facts.is_reused |= facts.registered is None
                 facts.vnode = vnode
                 if facts.registered and not facts.sealed:
@@ -186,18 +187,22 @@ class Segments:
             case commands.DeleteTopic(topic), Ok():
                 self._delete_topic(event, topic)
             case _, Created(ranges):
-                self._create(event, command, ranges)
+                self._note_new_ranges(event, command, ranges)
             case _:
                 pass
         for one in sorted(self._suspects):
-            self._suspect(one, self._facts[one])
+            self._report_or_defer(one, self._facts[one])
 
     def _raise_edge(self, range_id: RangeId, edge: float) -> None:
+        """Raise the highest known sealed end of a range to at least `edge`."""
         self._edges[range_id] = max(edge, self._edges.pop(range_id, edge))
         if len(self._edges) > SEGMENTS:
             self._edges.popitem(last=False)
 
-    def _create(self, event: Event, command: Command, ranges: tuple[RangeId, ...]) -> None:
+    def _note_new_ranges(
+        self, event: LogEvent, command: Command, ranges: tuple[RangeId, ...]
+    ) -> None:
+        """Note when ranges were created, and that a split or merge has closed their parents."""
         if isinstance(command, commands.SplitRange):
             self._raise_edge(command.range_id, inf)
         elif isinstance(command, commands.MergeRanges):
@@ -209,8 +214,9 @@ class Segments:
         while len(self._created) > SEGMENTS:
             self._created.popitem(last=False)
 
-    def _delete_segment(self, event: Event, one: SegmentId) -> None:
-        facts = self.of(one, event.until)
+    def _delete_segment(self, event: LogEvent, one: SegmentId) -> None:
+        """Note that the control plane deleted a segment."""
+        facts = self.facts_of(one, event.until)
         is_over = facts.deleted and facts.registered and facts.registered[1] < facts.deleted
         if is_over and not self._has_gap(facts.deleted.time if facts.deleted else inf):
             return  # [REP-10] a range's last segment stays listed, and may be deleted again
@@ -218,26 +224,29 @@ class Segments:
         if facts.sealed and facts.sealed[0] == self._edges.get(one.range_id):
             del self._edges[one.range_id]  # the control plane forgets that edge too
 
-    def _delete_topic(self, event: Event, topic: str) -> None:
+    def _delete_topic(self, event: LogEvent, topic: str) -> None:
+        """Note that the control plane deleted a topic with all its segments."""
         self.consumers.end(topic)
         for one, facts in self._facts.items():
             if one.range_id.topic == topic:
                 facts.deleted = facts.deleted or event.place
 
-    def dropped(self, event: Event, segment_id: SegmentId) -> None:
+    def note_drop(self, event: LogEvent, segment_id: SegmentId) -> None:
         """Record that a store removed or truncated its copy of a segment."""
         if segment_id in self._facts and event.header.kinds >= GROWING:
-            self.of(segment_id, event.until).dropped[event.node] = event.place
+            self.facts_of(segment_id, event.until).dropped[event.node] = event.place
 
-    def answered(self, event: Event, copy: Copy) -> None:
+    def note_answer(self, event: LogEvent, copy: CopyState) -> None:
         """Update a segment's facts from an answer that a store logged.
 
         Then check again the answers that other nodes reported and that no store had confirmed.
         """
-        facts, place = self.of(copy.segment_id, event.until), event.place
+        facts, place = self.facts_of(copy.segment_id, event.until), event.place
         is_taken = place.name == "append" and not copy.is_fenced
         if is_taken:
-            widen(facts.appended, Span(copy.end - event.fields["count"], copy.end, place))
+            widen_span(
+                facts.appended, OffsetSpan(copy.end - event.fields["count"], copy.end, place)
+            )
             is_highest = facts.stored is None or facts.stored[0] < copy.end
             facts.stored = (copy.end, place) if is_highest else facts.stored
             facts.is_rising &= is_highest and len(facts.appended) == 1
@@ -246,14 +255,14 @@ class Segments:
                 batch.appended, batch.count = place, event.fields["count"]
             elif (batch.appended.time, batch.appended.node) != (place.time, place.node):
                 batch.again = batch.again or place
-            self._pair(facts, copy.end - 1, batch)
+            self._note_confirmed(facts, copy.end - 1, batch)
         if is_taken and facts.acknowledged:
             first, (end, told) = copy.end - event.fields["count"], facts.acknowledged
             is_again = first < min(end, facts.ends.get(place.node, first))
             if is_again and not facts.rewound and told.time + self._report.margin < place.time:
                 why = f"whose store goes back to offset {first} afterwards"
                 facts.rewound = Loss(end - 1, told, why, place)
-                self._suspect(copy.segment_id, facts)
+                self._report_or_defer(copy.segment_id, facts)
         facts.ends[place.node] = copy.end
         facts.dropped.pop(place.node, None)
         if copy.is_fenced:
@@ -261,10 +270,10 @@ class Segments:
         self.settle()
 
     def acknowledge(
-        self, event: Event, duties: Duties, segment_id: SegmentId, last: int, count: int = 1
+        self, event: LogEvent, duties: Duties, segment_id: SegmentId, last: int, count: int = 1
     ) -> None:
         """Record that a frontend learned that a batch of at least `count` records is stored."""
-        facts, place = self.of(segment_id, event.until), event.place
+        facts, place = self.facts_of(segment_id, event.until), event.place
         self._report.acknowledged += 1
         if facts.acknowledged is None or facts.acknowledged[0] <= last:
             facts.acknowledged = last + 1, place
@@ -273,19 +282,19 @@ class Segments:
         batch = self._batch(segment_id, last)
         other = batch.acknowledged = batch.acknowledged or place
         batch.latest = max(batch.latest, event.until)
-        self._pair(facts, last, batch)
+        self._note_confirmed(facts, last, batch)
         # One frontend may be handed the same answer twice.
         is_new = other.node != place.node or (place.name == "produce" and other.time != place.time)
         if is_new and not facts.overwritten and other.time > self._forgotten:
             earlier, later = sorted((other, place))
             facts.overwritten = Loss(last, earlier, "and once more for another batch", later)
         top = Top(last, place, facts)
-        self.consumers.acknowledged(segment_id.range_id, top)
-        self.delivery.acknowledged(segment_id, top)
-        duties.acknowledged(segment_id.range_id, top)
+        self.consumers.note_acknowledged(segment_id.range_id, top)
+        self.delivery.note_acknowledged(segment_id, top)
+        duties.note_acknowledged(segment_id.range_id, top)
         self.claim(event, segment_id, "stored", last + 1)
 
-    def found_nothing(self, event: Event, read: ReadEffect) -> None:
+    def note_eof(self, event: LogEvent, read: ReadEffect) -> None:
         """Record that a primary answered `eof` for an offset that it should hold.
 
         This is only a sign of loss, because a new primary may still catch up.
@@ -298,25 +307,26 @@ class Segments:
             if read.offset < end and told.time + self._report.margin < event.place.time:
                 facts.unanswered = read.offset, event.place
 
-    def found(self, event: Event, read: ReadEffect, records: tuple[Record, ...]) -> None:
+    def note_read(self, event: LogEvent, read: ReadEffect, records: tuple[Record, ...]) -> None:
         """Record that a store returned records for a consumer's page."""
-        facts, place = self.of(read.segment, event.until), event.place
+        facts, place = self.facts_of(read.segment, event.until), event.place
         taken = facts.appended.get(read.primary)
         if taken and facts.sealed and facts.sealed[1].time + self._report.margin < taken.place.time:
             facts.rewritten = facts.rewritten or place
         first, last = (records[0].offset or 0, place), (records[-1].offset or 0, place)
         lowest, highest = facts.read or (first, last)
         facts.read = min(lowest, first), max(highest, last)
-        self.consumers.delivered(read.segment.range_id, records, Top(*last, facts))
+        self.consumers.note_delivered(read.segment.range_id, records, Top(*last, facts))
         if not facts.acknowledged or facts.acknowledged[0] <= last[0]:
-            self.delivery.acknowledged(read.segment, Top(*last, facts))
+            self.delivery.note_acknowledged(read.segment, Top(*last, facts))
 
-    def _batch(self, segment_id: SegmentId, last: int) -> Batch:
+    def _batch(self, segment_id: SegmentId, last: int) -> LoggedBatch:
+        """Return what is known of the batch that ends at an offset, creating it if needed."""
         if len(self._batches) > CLAIMS:
             self._batches.popitem(last=False)
-        return self._batches.setdefault((segment_id, last), Batch())
+        return self._batches.setdefault((segment_id, last), LoggedBatch())
 
-    def _pair(self, facts: Facts, last: int, batch: Batch) -> None:
+    def _note_confirmed(self, facts: SegmentFacts, last: int, batch: LoggedBatch) -> None:
         """Update what is known of a segment once a batch is both appended and acknowledged."""
         appended, told, margin = batch.appended, batch.acknowledged, self._report.margin
         if appended is None or told is None:
@@ -325,27 +335,27 @@ class Segments:
             facts.doubled = facts.doubled or (last, batch.again)
         if appended.time <= told.time + margin:
             begun = last - batch.count + 1, appended
-            widen(facts.confirmed, Span(begun[0], last + 1, appended))
+            widen_span(facts.confirmed, OffsetSpan(begun[0], last + 1, appended))
             facts.begun = min(facts.begun or begun, begun)
             if not facts.newest or facts.newest[0] <= appended:
                 facts.newest = appended, last, told
 
-    def claim(self, event: Event, segment_id: SegmentId, sort: Sort, number: int) -> None:
+    def claim(self, event: LogEvent, segment_id: SegmentId, sort: Sort, number: int) -> None:
         """Record that a node reports a store's answer, which the store's own events must confirm.
 
         `number` is the reported end offset or length.
         """
-        facts = self.of(segment_id, event.until)
+        facts = self.facts_of(segment_id, event.until)
         if sort in {"stored", "length"}:
-            self._suspect(segment_id, facts)
-        claim = Claim(event.place, event.until, event.header, segment_id, sort, number)
+            self._report_or_defer(segment_id, facts)
+        claim = ReportedAnswer(event.place, event.until, event.header, segment_id, sort, number)
         if self._is_supported(claim, facts):
             self._report.tally[NEEDS[sort][0], ""] += 1
             return
         self._claims.append(claim)
         self.settle()
 
-    def _answers(self, claim: Claim, facts: Facts) -> list[Place]:
+    def _matching_answers(self, claim: ReportedAnswer, facts: SegmentFacts) -> list[EventPlace]:
         """Return the events in which a store gave the answer that another node has reported."""
         if claim.sort != "stored":
             starts = facts.starts if claim.sort == "length" else {0}
@@ -356,22 +366,24 @@ class Segments:
         # Which append was the first to reach so far is known only while they rise.
         return [batch.appended if batch and batch.appended and facts.is_rising else claim.place]
 
-    def _in_time(self, claim: Claim, facts: Facts) -> list[Place]:
+    def _timely_answers(self, claim: ReportedAnswer, facts: SegmentFacts) -> list[EventPlace]:
         """Return the store events that confirm a reported answer, and are early enough.
 
         `claim` is another node's report of that answer. An event is early enough if it may have
         come before the report, given the clock skew.
         """
         latest = inf if claim.header.skew is None else claim.until + self._report.margin + LATE
-        return [each for each in self._answers(claim, facts) if each.time <= latest]
+        return [each for each in self._matching_answers(claim, facts) if each.time <= latest]
 
-    def _is_supported(self, claim: Claim, facts: Facts) -> bool:
+    def _is_supported(self, claim: ReportedAnswer, facts: SegmentFacts) -> bool:
         """Return whether a store's own event confirms the answer that `claim` reports.
 
         For the sealed length of a registered segment, that store must be one of its replicas.
         """
         is_any = claim.sort != "length" or not facts.registered
-        return any(is_any or each.node in facts.replicas for each in self._in_time(claim, facts))
+        return any(
+            is_any or each.node in facts.replicas for each in self._timely_answers(claim, facts)
+        )
 
     def settle(self, *, is_last: bool = False) -> None:
         """Decide the queued claims, which are other nodes' reports of a store's answer.
@@ -381,22 +393,24 @@ class Segments:
         """
         while self._claims:
             claim = self._claims[0]
-            facts = self._facts.get(claim.segment_id) or Facts()
+            facts = self._facts.get(claim.segment_id) or SegmentFacts()
             reason = ""
             if not self._is_supported(claim, facts):
-                reason = self._doubt(claim, facts)
+                reason = self._why_unsure(claim, facts)
                 is_due = is_last or len(self._claims) > CLAIMS
                 if not is_due and self._may_hear_more(claim, reason):
                     return
                 if not reason:
-                    self._report.refuse(refuted(claim, facts, tuple(self._answers(claim, facts))))
+                    self._report.reject(
+                        refutation(claim, facts, tuple(self._matching_answers(claim, facts)))
+                    )
                 elif reason in {OTHER_START, STRANGER}:
-                    said = f"{claim.place}: {refuted(claim, facts).text}; undecided, as {reason}"
-                    self._report.flawed("length", Exit.OK, said)
+                    said = f"{claim.place}: {refutation(claim, facts).text}; undecided, as {reason}"
+                    self._report.add_flaw("length", Exit.OK, said)
             self._report.tally[NEEDS[claim.sort][0], reason] += 1
             self._claims.popleft()
 
-    def _may_hear_more(self, claim: Claim, doubt: str) -> bool:
+    def _may_hear_more(self, claim: ReportedAnswer, doubt: str) -> bool:
         """Return whether later log lines may still confirm or refute a reported store answer.
 
         While this `claim` waits, all claims after it in the queue wait too.
@@ -408,7 +422,7 @@ class Segments:
         latest = max(one.last.until for one in self._stores.values())
         return bool(doubt) and latest < claim.until + 2 * (claim.header.skew or 0) + LAG
 
-    def _doubt(self, claim: Claim, facts: Facts) -> str:  # noqa: PLR0911 - one for each reason
+    def _why_unsure(self, claim: ReportedAnswer, facts: SegmentFacts) -> str:  # noqa: PLR0911 - one for each reason
         """Return why the stores' logs may lack an answer that another node reports in `claim`.
 
         Returns an empty string if a real answer would certainly have been logged.
@@ -422,7 +436,7 @@ class Segments:
             return "the log does not show how the segment began"
         if claim.sort == "length" and self._has_gap(begun - 1):
             return "commands are missing"
-        if self._in_time(claim, facts):
+        if self._timely_answers(claim, facts):
             return STRANGER  # a frontend may keep the replicas of a heal that was lost (HEA-2)
         for store in stores:
             if store is None:
@@ -453,22 +467,22 @@ class Segments:
         self.consumers.end()
         self.delivery.end()
         for pair in self._facts.items():
-            self._close(*pair)
+            self._judge_losses(*pair)
 
-    def _suspect(self, segment_id: SegmentId, facts: Facts) -> None:
+    def _report_or_defer(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
         """Report that a segment lost records for good, unless a missing command may explain it."""
         self._suspects.discard(segment_id)
         margin = self._report.margin
-        loss = next(lasting_losses(facts, margin), None)
+        loss = next(permanent_losses(facts, margin), None)
         if loss is None or facts.is_told or facts.deleted:
             return
         last = self._newest_entry(facts)
         if not last or last.place.time <= max(loss.acknowledged, loss.cause).time + margin:
             self._suspects.add(segment_id)
-        elif not self._unknown(segment_id, facts, loss):
-            self._tell(segment_id, facts, loss)
+        elif not self._why_undecided(segment_id, facts, loss):
+            self._report_loss(segment_id, facts, loss)
 
-    def _unknown(self, segment_id: SegmentId, facts: Facts, loss: Loss | None) -> str:
+    def _why_undecided(self, segment_id: SegmentId, facts: SegmentFacts, loss: Loss | None) -> str:
         """Return why the log cannot decide whether a segment lost records; empty if it can."""
         if facts.is_reused or not (facts.registered or loss):
             return "the log does not show exactly one registration of the segment"
@@ -477,22 +491,22 @@ class Segments:
             since = -inf  # that may have been in an earlier segment with this id
         elif loss and facts.registered and facts.registered[1].name == "command":
             # So may a late answer, unless its batch is seen to come behind the registration.
-            came = self._batches.get((segment_id, loss.offset), Batch()).appended
+            came = self._batches.get((segment_id, loss.offset), LoggedBatch()).appended
             if loss is facts.overwritten or not came or came.time <= since + self._report.margin:
                 since = min(since, loss.acknowledged.time - self._report.margin - LAG)
         is_final = facts.deleted or (facts.sealed and not facts.dropped)
         if self._has_gap(since, facts.latest + self._report.margin if is_final else inf):
             return "commands are missing"
-        return self._undone_later(segment_id, facts, loss) if loss else ""
+        return self._why_reversible(segment_id, facts, loss) if loss else ""
 
-    def _undone_later(self, segment_id: SegmentId, facts: Facts, loss: Loss) -> str:
+    def _why_reversible(self, segment_id: SegmentId, facts: SegmentFacts, loss: Loss) -> str:
         """Return why an event after the end of the log may still undo a loss; empty if none can."""
         last, place = self._newest_entry(facts), max(loss.acknowledged, loss.cause)
         if last is None:
             return ""
         is_over = last.header.is_ended and last.place.file == place.file
         margin = self._report.margin
-        if loss in open_losses(facts) and not is_over and last.until <= place.time + margin:
+        if loss in provisional_losses(facts) and not is_over and last.until <= place.time + margin:
             return "the replicated log ends before that"
         is_refused = facts.refused and not facts.registered and not facts.deleted
         is_deleted = facts.deleted and facts.deleted.time <= loss.acknowledged.time + margin
@@ -508,7 +522,7 @@ class Segments:
             return "the log is cut off, and a heal may still copy it from another store"
         return ""
 
-    def _may_be_copied_back(self, facts: Facts) -> bool:
+    def _may_be_copied_back(self, facts: SegmentFacts) -> bool:
         """Return whether a repair after the end of the log may still restore a dropped segment.
 
         That is possible if the log of one of its replicas is cut off, and another store may have a
@@ -523,7 +537,7 @@ class Segments:
                     return True
         return False
 
-    def _newest_entry(self, facts: Facts) -> Event | None:
+    def _newest_entry(self, facts: SegmentFacts) -> LogEvent | None:
         """Return the control plane log entry up to which a segment's commands are known.
 
         This is the latest entry of any vnode. But if the segment's vnode has its own file, which
@@ -533,26 +547,26 @@ class Segments:
         is_apart = own and last and own.header is not last.header and not own.header.is_ended
         return own if is_apart else last
 
-    def _close(self, segment_id: SegmentId, facts: Facts) -> None:
+    def _judge_losses(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
         """Decide whether a segment lost acknowledged records, and report the result."""
         self._suspects.discard(segment_id)
         margin = self._report.margin
-        loss = next(chain(lasting_losses(facts, margin), open_losses(facts)), None)
+        loss = next(chain(permanent_losses(facts, margin), provisional_losses(facts)), None)
         if not loss:
             self._judge_readers(segment_id, facts)
         if facts.acknowledged is None:
             return
-        reason = "" if facts.is_told else self._unknown(segment_id, facts, loss)
+        reason = "" if facts.is_told else self._why_undecided(segment_id, facts, loss)
         self._report.tally["durability", reason] += 1
         if loss is None or facts.is_told or facts.is_reused:
             return
         if reason:
-            said = f"{loss.acknowledged}: {text_of(segment_id, loss)}; undecided, as {reason}"
-            self._report.flawed("loss", Exit.OK, said)
+            said = f"{loss.acknowledged}: {loss_sentence(segment_id, loss)}; undecided, as {reason}"
+            self._report.add_flaw("loss", Exit.OK, said)
         else:
-            self._tell(segment_id, facts, loss)
+            self._report_loss(segment_id, facts, loss)
 
-    def _judge_readers(self, segment_id: SegmentId, facts: Facts) -> None:
+    def _judge_readers(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
         """Report a page that omits a stored record of a segment, or else the first sign of loss."""
         report, name = self._report, key_text(segment_id)
         signs = [
@@ -565,15 +579,15 @@ class Segments:
             if is_due and self._is_listed(facts, omission):
                 # One page may omit records of several segments.
                 if not facts.is_told and all(each.place != omission.page for each in report.harm):
-                    report.harmed(undelivered(segment_id, omitted))
+                    report.add_harm(delivery.omission_violation(segment_id, omitted))
                 return
             if not omission.may_follow(facts.deleted, report.margin):
-                said = f"{omission_text(segment_id, omitted)} at {omitted.acknowledged}"
+                said = f"{delivery.omission_text(segment_id, omitted)} at {omitted.acknowledged}"
                 signs.append((omission.page, said))
         for place, text in signs[:1]:
-            report.doubt("sign", Sign(place, segment_id.range_id, text))
+            report.add_hint("sign", LossHint(place, segment_id.range_id, text))
 
-    def _is_listed(self, facts: Facts, omission: Omission) -> bool:
+    def _is_listed(self, facts: SegmentFacts, omission: Omission) -> bool:
         """Return whether the log proves that a segment had not expired when a page was read.
 
         The replica that logs commands may learn of a deletion later than a frontend does.
@@ -591,27 +605,28 @@ class Segments:
             and not omission.may_follow(facts.deleted, margin)
         )
 
-    def _tell(self, segment_id: SegmentId, facts: Facts, loss: Loss) -> None:
+    def _report_loss(self, segment_id: SegmentId, facts: SegmentFacts, loss: Loss) -> None:
+        """Report the loss of an acknowledged record as harm."""
         facts.is_told = True
-        text, about = text_of(segment_id, loss), frozenset({segment_id})
-        self._report.harmed(
-            Violation(loss.acknowledged, "durability", "ROL-35", text, (loss.cause,), about)
+        text, about = loss_sentence(segment_id, loss), frozenset({segment_id})
+        self._report.add_harm(
+            LogViolation(loss.acknowledged, "durability", "ROL-35", text, (loss.cause,), about)
         )
 
 
-def text_of(segment_id: SegmentId, loss: Loss) -> str:
+def loss_sentence(segment_id: SegmentId, loss: Loss) -> str:
     """Describe the loss of an acknowledged offset in one sentence."""
     return f"offset {loss.offset} is acknowledged in segment {key_text(segment_id)}, {loss.why}"
 
 
-def ends_before(last: Event, loss: Loss, margin: float) -> bool:
+def ends_before(last: LogEvent, loss: Loss, margin: float) -> bool:
     """Return whether the control plane's log ends before the events that show a lost record."""
     shown = (each for each in (loss.acknowledged, loss.cause) if KIND_OF[each.name] != "command")
     time, header = max(shown).time + margin, last.header
     return not header.is_ended and last.until <= time and header.until <= time + LAG
 
 
-def is_past(store: Store, claim: Claim) -> bool:
+def is_past(store: StoreJudge, claim: ReportedAnswer) -> bool:
     """Return whether a store's log has been read past the time of another node's `claim`.
 
     A claim is that node's report of a store's answer. Clock skew is allowed for.
@@ -623,7 +638,9 @@ def is_past(store: Store, claim: Claim) -> bool:
     return until > claim.until + (claim.header.skew or 0) + (last.header.skew or 0)
 
 
-def refuted(claim: Claim, facts: Facts, late: tuple[Place, ...] = ()) -> Violation:
+def refutation(
+    claim: ReportedAnswer, facts: SegmentFacts, late: tuple[EventPlace, ...] = ()
+) -> LogViolation:
     """Return the violation for a reported store answer that no store's log confirms.
 
     `late` holds the events in which a store gave that answer, but only after `claim` reported it.
@@ -640,4 +657,4 @@ def refuted(claim: Claim, facts: Facts, late: tuple[Place, ...] = ()) -> Violati
     if late:
         text = f"segment {name} is said to end at {end} before any store has answered that"
     about = frozenset({claim.segment_id})
-    return Violation(claim.place, law, clause, text, late or tuple(answers.values()), about)
+    return LogViolation(claim.place, law, clause, text, late or tuple(answers.values()), about)

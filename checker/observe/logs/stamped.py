@@ -16,22 +16,10 @@ from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.calls.environment import CommandAnswer, Installed
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.observe.logs import stamps
-from malachi_model.checker.observe.logs.effects import (
-    observed_in,
-    options_of,
-    placing_as_seen,
-    rolling_as_seen,
-)
-from malachi_model.checker.observe.logs.log_format import KIND_OF, KINDS, Event, Value, remembered
-from malachi_model.checker.observe.logs.logged_calls import Mismatch, Observed, as_documented
-from malachi_model.checker.observe.logs.stamps import (
-    FIELDS,
-    HELD,
-    UNKNOWN_OPTIONS,
-    Selection,
-    Stamp,
-)
+from malachi_model.checker.observe.logs import effects, log_format, stamps
+from malachi_model.checker.observe.logs.log_format import KIND_OF, KINDS, LogEvent, Value
+from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, exact_match
+from malachi_model.checker.observe.logs.stamps import FIELDS, HELD, UNKNOWN_OPTIONS, Stamp
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.freedoms import LEAST, is_documented
@@ -49,10 +37,10 @@ They depend only on their logged state and arguments, and on the frontend's opti
 
 
 @dataclass(slots=True)
-class Stamped:
+class StampedCall:
     """A logged call with its stamps: the frontend's logged states before and after it."""
 
-    seen: Observed
+    seen: LoggedCall
     before: Stamp
     front: Frontend
     """The frontend built from the logged state before the call."""
@@ -63,54 +51,54 @@ class Stamped:
     """The frontend options that were assumed when this produce call was checked in advance."""
 
 
-@remembered
-def before_of(term: Term, name: str) -> tuple[Stamp, Frontend]:
+@log_format.with_cache
+def parse_before(term: Term, name: str) -> tuple[Stamp, Frontend]:
     """Parse a frontend's logged state, and return it together with a `Frontend` in that state."""
     stamp = stamps.read_stamp(term, name)
     return stamp, stamps.frontend_of(stamp)
 
 
-def first_stamp(event: Event) -> Stamp:
+def first_stamp(event: LogEvent) -> Stamp:
     """Return the logged state before an event's call. Raises MalformedError."""
-    if type(event.prepared) is Stamped:
+    if type(event.prepared) is StampedCall:
         return event.prepared.before
-    return before_of(event.fields["before"], "before")[0]
+    return parse_before(event.fields["before"], "before")[0]
 
 
-def stamped_in(event: Event, seen: Observed) -> Stamped:
+def parse_stamped(event: LogEvent, seen: LoggedCall) -> StampedCall:
     """Parse the states before and after an event's call. Raises MalformedError."""
     line = event.fields
-    before, front = before_of(line["before"], "before")
+    before, front = parse_before(line["before"], "before")
     after = stamps.read_stamp(line["after"], "after", before) if "after" in line else before
-    return Stamped(seen, before, front, after)
+    return StampedCall(seen, before, front, after)
 
 
-def prepare(events: Collection[Event], options_at: Callable[[str], Options | None]) -> None:
+def prepare(events: Collection[LogEvent], options_at: Callable[[str], Options | None]) -> None:
     """Parse the calls that have logged states, and run the reference on each in advance.
 
     A call that does not match here is judged later, in log order. `options_at` returns a frontend's
     currently known options, which are assumed for its upcoming produce calls.
     """
     opened: dict[str, Options] = {}
-    calls: list[tuple[Event, Options | None]] = []
+    calls: list[tuple[LogEvent, Options | None]] = []
     for event in events:
         if event.name == "open":
             with suppress(*UNREADABLE):
-                opened[event.node] = options_of(event.fields.get("args"), "args")
+                opened[event.node] = effects.parse_options(event.fields.get("args"), "args")
         if "before" in event.fields and event.name in CALLS:
             is_placing = event.name in PRODUCES
             likely = (opened.get(event.node) or options_at(event.node)) if is_placing else None
             calls.append((event, likely))
     calls.sort(key=lambda pair: pair[0].name)
-    observed = [or_none(observed_in, event) for event, _ in calls]
+    observed = [or_none(effects.parse_call, event) for event, _ in calls]
     stamped = [
-        or_none(stamped_in, event, seen) if seen else None
+        or_none(parse_stamped, event, seen) if seen else None
         for (event, _), seen in zip(calls, observed, strict=True)
     ]
     for (event, known), call in zip(calls, stamped, strict=True):
         if call:
             event.prepared = call
-            call.documented = or_none(tried, event, call, known)
+            call.documented = or_none(replay_alone, event, call, known)
 
 
 def or_none(work: Callable[..., Value], *given: object) -> Value | None:
@@ -121,7 +109,7 @@ def or_none(work: Callable[..., Value], *given: object) -> Value | None:
         return None
 
 
-def tried(event: Event, call: Stamped, options: Options | None) -> Frontend | None:
+def replay_alone(event: LogEvent, call: StampedCall, options: Options | None) -> Frontend | None:
     """Run the reference on a logged call, using only the call's own event.
 
     Returns the frontend after the call if the reference does exactly what was logged. Returns None
@@ -133,36 +121,36 @@ def tried(event: Event, call: Stamped, options: Options | None) -> Frontend | No
     if event.header.repairs or (op in LEAST and not is_documented(op, seen.args)):
         return None  # a repair may remember earlier calls
     if op in PRODUCES:
-        call.options = options or told_options(event)
-        front = producing(event, call, call.options)
-    return as_documented(front, seen, partial(state_mismatch, event, call, front))
+        call.options = options or logged_options(event)
+        front = state_before_produce(event, call, call.options)
+    return exact_match(front, seen, partial(state_mismatch, event, call, front))
 
 
-def lacks_range(call: Stamped) -> bool:
+def lacks_range(call: StampedCall) -> bool:
     """Return whether a call's arguments name a range that is missing from its logged state."""
     args = call.seen.args
     one = args["roll"].range_id if "roll" in args else args.get("range")
     return one is not None and one not in call.before.ranges
 
 
-def told_options(event: Event) -> Options | None:
+def logged_options(event: LogEvent) -> Options | None:
     """Return the frontend options that a produce event includes, or None."""
     told = event.fields.get("options")
-    return None if told is None else options_of(told, "options")
+    return None if told is None else effects.parse_options(told, "options")
 
 
-def producing(event: Event, call: Stamped, options: Options | None) -> Frontend:
+def state_before_produce(event: LogEvent, call: StampedCall, options: Options | None) -> Frontend:
     """Return the frontend's state before a logged produce call, with its options filled in.
 
     Options that the log does not give are inferred from the call.
     """
     seen, front, limit = call.seen, call.front, event.header.segment_max_bytes
-    known = options or rolling_as_seen(UNKNOWN_OPTIONS, limit, call.before, call.after)
+    known = options or effects.with_segment_limit(UNKNOWN_OPTIONS, limit, call.before, call.after)
     is_known = options is not None and is_placement_known(event, seen, front)
-    return replace(front, options=known if is_known else placing_as_seen(known, seen))
+    return replace(front, options=known if is_known else effects.with_logged_placement(known, seen))
 
 
-def is_placement_known(event: Event, seen: Observed, front: Frontend) -> bool:
+def is_placement_known(event: LogEvent, seen: LoggedCall, front: Frontend) -> bool:
     """Return whether the log shows enough to know which replicas a produce call must choose.
 
     That depends on the frontend's options and on the topic's policy.
@@ -187,7 +175,7 @@ def policies_named(name: TopicName, views: Iterable[View]) -> list[PolicyName]:
 
 
 def state_mismatch(
-    event: Event, call: Stamped, begun: Frontend, front: Frontend
+    event: LogEvent, call: StampedCall, begun: Frontend, front: Frontend
 ) -> Mismatch | None:
     """Return the mismatch between the logged state after a call and the reference's, or None."""
     seen, before, after = call.seen, call.before, call.after
@@ -199,7 +187,7 @@ def state_mismatch(
     if front.view is begun.view:
         listed = before.ranges
         ranges: Any = {
-            each: stamps.held_of(front, each) + listed.get(each, stamps.NOTHING)[HELD:]
+            each: stamps.local_fields(front, each) + listed.get(each, stamps.NOTHING)[HELD:]
             for each in after.ranges
         }
         due = Stamp(ranges, before.topics, journal)
@@ -207,7 +195,7 @@ def state_mismatch(
         ids: dict[Any, list[Any]] = {each: [] for each in after.ranges}
         for each in {one for known in front.view.vnodes.values() for one in known.segments}:
             ids.get(each.range_id, []).append(each)
-        selection = Selection(ids, after.topics, stamps.has_positions(event.fields))
+        selection = stamps.StampSelection(ids, after.topics, stamps.has_positions(event.fields))
         due = stamps.stamp_of(front, selection)
         due.journal = journal
     if seen.brings_view:
@@ -223,12 +211,12 @@ def stamp_mismatch(due: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mi
     pairs: list[tuple[Any, ...]] = [
         (
             key_text(each),
-            *(stamps.written_range(each, stamps.RangeStamp(*x)) for x in (due.ranges[each], one)),
+            *(stamps.encode_range(each, stamps.RangeStamp(*x)) for x in (due.ranges[each], one)),
         )
         for each, one in after.ranges.items()
     ]
     pairs += [
-        (name, *(stamps.written_topic(name, x) for x in (due.topics.get(name, one), one)))
+        (name, *(stamps.encode_topic(name, x) for x in (due.topics.get(name, one), one)))
         for name, one in after.topics.items()
     ]
     for name, allowed, observed in pairs:

@@ -13,63 +13,24 @@ from operator import itemgetter
 from types import NoneType
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls.json_schemas import (
-    COUNT,
-    FLAG,
-    WHOLE,
-    WORD,
-    array,
-    line,
-    or_null,
-)
+from malachi_model.checker.model.calls import json_schemas, terms
+from malachi_model.checker.model.calls.json_schemas import COUNT, FLAG, WHOLE, WORD, array, line
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.calls.recording_codecs import RANGE, form_of
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    Term,
-    field,
-    fields,
-    flag,
-    items,
-    text,
-    wrong,
-)
-from malachi_model.checker.model.calls.wire_codecs import Schema, once
-from malachi_model.checker.observe.logs.log_format import (
-    KEPT,
-    KIND_OF,
-    Line,
-    brokers_of,
-    named_by,
-    position_of,
-    range_id_of,
-    range_of,
-    remembered,
-    without_nulls,
-)
+from malachi_model.checker.model.calls.terms import field, fields, items, text, wrong
+from malachi_model.checker.model.calls.wire_codecs import Schema, memoize
+from malachi_model.checker.observe.logs import log_format
+from malachi_model.checker.observe.logs.log_format import KEPT, KIND_OF, Line, without_nulls
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.repairs import MovedSegment
 from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Positions
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import (
-    Fencing,
-    Group,
-    Head,
-    Offset,
-    Range,
-    RangeId,
-    Roll,
-    Segment,
-    SegmentId,
-    Sequence,
-    State,
-    Topic,
-    TopicName,
-)
+from malachi_model.spec.vocabulary import Head, Range, RangeId, Segment, SegmentId, State, TopicName
 
 Listed = tuple[SegmentId, Segment]
 
@@ -77,11 +38,11 @@ Listed = tuple[SegmentId, Segment]
 class RangeStamp(NamedTuple):
     """The logged state of one range: the frontend's own fields, and the entries in its view."""
 
-    counter: Offset | None
-    sequence: Sequence | None
+    counter: vocabulary.Offset | None
+    sequence: vocabulary.Sequence | None
     head: Head | None
-    roll: Roll | None
-    fence: Fencing | None
+    roll: vocabulary.Roll | None
+    fence: vocabulary.Fencing | None
     unrecovered: bool
     block: Range | None
     segments: tuple[Listed, ...]
@@ -103,9 +64,9 @@ NOTHING = RangeStamp(None, None, None, None, None, False, None, ())
 class TopicStamp(NamedTuple):
     """The logged state of one topic, as the frontend's view lists it."""
 
-    topic: Topic | None
+    topic: vocabulary.Topic | None
     migrating: bool
-    committed: Map[Group, Positions]
+    committed: Map[vocabulary.Group, Positions]
 
 
 @dataclass(slots=True)
@@ -118,7 +79,7 @@ class Stamp:
     """The number of commands in the frontend's journal; None if it keeps no journal."""
 
 
-class Selection(NamedTuple):
+class StampSelection(NamedTuple):
     """The ranges, segments and topics to include when a frontend's state is logged."""
 
     ranges: Mapping[RangeId, Collection[SegmentId]]
@@ -126,7 +87,7 @@ class Selection(NamedTuple):
     has_positions: bool
 
 
-UNKNOWN_OPTIONS = Options((), position_fun=position_of)
+UNKNOWN_OPTIONS = Options((), position_fun=log_format.position_of)
 ONE_VNODE = vnodes.single()
 EMPTY: Map[Any, Any] = Map()
 
@@ -183,7 +144,7 @@ def frontend_of(stamp: Stamp) -> Frontend:
     )
 
 
-def held_of(front: Frontend, one: RangeId) -> tuple[Any, ...]:
+def local_fields(front: Frontend, one: RangeId) -> tuple[Any, ...]:
     """Return what a frontend stores for one range outside its view, in the order of `FIELDS`."""
     return (
         front.offsets.get(one),
@@ -195,13 +156,17 @@ def held_of(front: Frontend, one: RangeId) -> tuple[Any, ...]:
     )
 
 
-def stamp_of(front: Frontend, selection: Selection) -> Stamp:
+def stamp_of(front: Frontend, selection: StampSelection) -> Stamp:
     """Return the selected ranges and topics of a frontend's state, as an event would log them."""
     ranges, topics = {}, {}
     for range_id, ids in selection.ranges.items():
         known = metadata_of(front.view, range_id.topic)
-        listed = [(one, bare(known.segments[one])) for one in sorted(ids) if one in known.segments]
-        parts = (*held_of(front, range_id), known.ranges.get(range_id), tuple(listed))
+        listed = [
+            (one, without_size_and_times(known.segments[one]))
+            for one in sorted(ids)
+            if one in known.segments
+        ]
+        parts = (*local_fields(front, range_id), known.ranges.get(range_id), tuple(listed))
         ranges[range_id] = RangeStamp._make(parts)
     for name in selection.topics:
         known = metadata_of(front.view, name)
@@ -211,7 +176,7 @@ def stamp_of(front: Frontend, selection: Selection) -> Stamp:
     return Stamp(ranges, topics, None if front.journal is None else len(front.journal))
 
 
-def bare(one: Segment) -> Segment:
+def without_size_and_times(one: Segment) -> Segment:
     """Return a segment without its size and its times, which no frontend uses."""
     if one.byte_size is None and one.opened_at is None:
         return one
@@ -235,7 +200,7 @@ def has_positions(event: Line) -> bool:
     return KIND_OF[name] in {"admin", "heal"} or name in {"replay_journal", "put_cache", "open"}
 
 
-def topics_due(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
+def required_topics(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
     """Return the topics that a call's logged states must include.
 
     These are the topics that the call names. If the call may change the view, the topics of
@@ -250,9 +215,9 @@ def topics_due(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
     return {TopicName(each) for each in named if isinstance(each, str)}
 
 
-def ranges_due(event: Line, named: Iterable[RangeId | SegmentId], view: View) -> set[RangeId]:
+def required_ranges(event: Line, named: Iterable[RangeId | SegmentId], view: View) -> set[RangeId]:
     """Return the ranges that an event names. For a read of history, add their ancestors."""
-    ranges = set(map(range_of, named))
+    ranges = set(map(log_format.range_of, named))
     if KIND_OF[event["event"]] == "read" and event["event"] != "read":
         for each in list(ranges):
             block = metadata_of(view, each.topic).ranges.get(each)
@@ -260,11 +225,13 @@ def ranges_due(event: Line, named: Iterable[RangeId | SegmentId], view: View) ->
     return ranges
 
 
-def selection_of(event: Line, before: Frontend, after: Frontend, *between: Frontend) -> Selection:
+def selection_of(
+    event: Line, before: Frontend, after: Frontend, *between: Frontend
+) -> StampSelection:
     """Return the ranges, segments and topics that a call's logged states must include."""
-    named, name = named_by(event), event["event"]
-    ranges, fronts = ranges_due(event, named, before.view), (before, after, *between)
-    topics = topics_due(event, ranges)
+    named, name = log_format.ids_named_by(event), event["event"]
+    ranges, fronts = required_ranges(event, named, before.view), (before, after, *between)
+    topics = required_topics(event, ranges)
     is_placed = name not in {"produce", "produce_plan"} or "ok" in event["reply"]
     if has_positions(event) or not is_placed:
         for listed in (one for front in fronts for one in front.view.vnodes.values()):
@@ -278,19 +245,19 @@ def selection_of(event: Line, before: Frontend, after: Frontend, *between: Front
         ranges.update(before.heads, before.rolling, before.fencing)
     if after is not before:
         held = {one for front in fronts for part in FIELDS.values() for one in getattr(front, part)}
-        ranges.update(one for one in held if held_of(before, one) != held_of(after, one))
+        ranges.update(one for one in held if local_fields(before, one) != local_fields(after, one))
     args = event.get("args", {})
     cursor = args.get("cursor")
     offset = cursor[1] if isinstance(cursor, list) else args.get("offset")
     ids = [each for each in named if isinstance(each, SegmentId)]
-    shown = {each: segments_due(before, each, ids, offset) for each in sorted(ranges)}
+    shown = {each: required_segments(before, each, ids, offset) for each in sorted(ranges)}
     for front in (after, *between):
         for each in shown if front.view is not before.view else ():
-            shown[each] |= segments_due(front, each, ids, offset)
-    return Selection(shown, sorted(topics), has_positions(event))
+            shown[each] |= required_segments(front, each, ids, offset)
+    return StampSelection(shown, sorted(topics), has_positions(event))
 
 
-@once
+@memoize
 def by_range(metadata: Metadata) -> Mapping[RangeId, list[Listed]]:
     """Group the segments in the metadata by range, each list sorted by id."""
     found: dict[RangeId, list[Listed]] = {}
@@ -299,7 +266,7 @@ def by_range(metadata: Metadata) -> Mapping[RangeId, list[Listed]]:
     return found
 
 
-def segments_due(
+def required_segments(
     front: Frontend, range_id: RangeId, named: Iterable[SegmentId], offset: int | None
 ) -> set[SegmentId]:
     """Return the segments of a range that a call may look at, and so must be logged.
@@ -331,12 +298,12 @@ def segments_due(
 
 # How a stamp is written
 
-TOPIC = form_of(Topic | None)
-COMMITTED = form_of(Map[Group, Positions])
+TOPIC = form_of(vocabulary.Topic | None)
+COMMITTED = form_of(Map[vocabulary.Group, Positions])
 
 
 @lru_cache(KEPT)
-def written_range(range_id: RangeId, one: RangeStamp) -> Line:
+def encode_range(range_id: RangeId, one: RangeStamp) -> Line:
     """Encode the logged state of one range as JSON."""
     head, roll, fence, block = one.head, one.roll, one.fence, one.block
     return {
@@ -360,7 +327,7 @@ def written_range(range_id: RangeId, one: RangeStamp) -> Line:
     }
 
 
-def written_topic(name: TopicName, one: TopicStamp) -> Line:
+def encode_topic(name: TopicName, one: TopicStamp) -> Line:
     """Encode the logged state of one topic as JSON."""
     term: Line = {"name": name, "topic": TOPIC.encode(one.topic)}
     if one.migrating:
@@ -370,19 +337,12 @@ def written_topic(name: TopicName, one: TopicStamp) -> Line:
     return term
 
 
-def written(stamp: Stamp, before: Stamp | None = None) -> Line:
-    """Encode a frontend's logged state as JSON.
-
-    Ranges and topics that are unchanged from the state `before` are omitted.
-    """
+def encode_stamp(stamp: Stamp, before: Stamp | None = None) -> Line:
+    """Encode a logged state as JSON, without the ranges and topics unchanged since `before`."""
     ranges, topics = ({}, {}) if before is None else (before.ranges, before.topics)
     term: Line = {
-        "ranges": [
-            written_range(*one) for one in stamp.ranges.items() if one not in ranges.items()
-        ],
-        "topics": [
-            written_topic(*one) for one in stamp.topics.items() if one not in topics.items()
-        ],
+        "ranges": [encode_range(*one) for one in stamp.ranges.items() if one not in ranges.items()],
+        "topics": [encode_topic(*one) for one in stamp.topics.items() if one not in topics.items()],
     }
     return {name: some for name, some in term.items() if some} | {"journal": stamp.journal}
 
@@ -406,63 +366,63 @@ SHAPES: Mapping[str, set[tuple[type, ...]]] = {
 }
 
 
-@remembered
-def row_of(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
+@log_format.with_cache
+def read_row(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
     """Parse a field of a range's logged state that is written as a JSON list.
 
     `term` holds the field's name, the range, and the list.
     """
-    part, range_id, row = term[0], range_id_of(term[1], name), term[2]
+    part, range_id, row = term[0], log_format.range_id_of(term[1], name), term[2]
     if type(row) is not list or tuple(map(type, row)) not in SHAPES[part]:
         raise wrong(f"{name}.{part}", f"[{ROWS[part]}]", row)
     one = SegmentId(range_id, row[0])
     match part:
         case "head":
-            return Head(one, row[1], row[2], brokers_of(row[3], name))
+            return Head(one, row[1], row[2], log_format.brokers_of(row[3], name))
         case "roll":
-            return Roll(range_id, one, row[2], row[1], row[3])
+            return vocabulary.Roll(range_id, one, row[2], row[1], row[3])
         case "fence":
-            return Fencing(one, row[1])
+            return vocabulary.Fencing(one, row[1])
         case "block":
-            parents = tuple(range_id_of([range_id.topic, each], name) for each in row[4])
+            parents = tuple(log_format.range_id_of([range_id.topic, each], name) for each in row[4])
             return Range(
                 row[0], row[1], max(row[2], 1), form_of(State).decode(row[3], name), parents
             )
         case _:
             state = State.ACTIVE if row[2] is None else State.SEALED
-            parts = range_id, brokers_of(row[3], name), row[1], state, row[2]
+            parts = range_id, log_format.brokers_of(row[3], name), row[1], state, row[2]
             return one, MovedSegment(*parts, moves=row[4]) if row[4:] else Segment(*parts)
 
 
-@remembered
-def listing_of(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Listed, ...]]:  # noqa: ANN401
+@log_format.with_cache
+def read_listing(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Listed, ...]]:  # noqa: ANN401
     """Parse what a logged view says about one range: its id, its `Range` and its segments."""
     one, block, segments = term
-    listed = dict([row_of(["segments", one, each], name) for each in items(segments, name)])
+    listed = dict([read_row(["segments", one, each], name) for each in items(segments, name)])
     return (
-        range_id_of(one, f"{name}.range"),
-        None if block is None else row_of(["block", one, block], name),
+        log_format.range_id_of(one, f"{name}.range"),
+        None if block is None else read_row(["block", one, block], name),
         tuple(sorted(listed.items())),
     )
 
 
-@remembered
-def read_range(term: Term, name: str) -> tuple[RangeId, RangeStamp]:
+@log_format.with_cache
+def read_range(term: terms.Term, name: str) -> tuple[RangeId, RangeStamp]:
     """Parse the logged state of one range. Every part must be present, even if it is null."""
     try:
         one, counter, sequence, head, roll, fence, waits, block, listed = PARTS(fields(term, name))
     except KeyError as error:
-        raise MalformedError(f"{name}.ranges: {error.args[0]} is missing") from None
+        raise terms.MalformedError(f"{name}.ranges: {error.args[0]} is missing") from None
     if type(counter) not in NUMBER or type(sequence) not in NUMBER or type(waits) is not bool:
         said = "counter and sequence are whole numbers or null, and unrecovered is true or false"
-        raise MalformedError(f"{name}.ranges: {said}")
-    range_id, block, listed = listing_of([one, block, listed], name)
+        raise terms.MalformedError(f"{name}.ranges: {said}")
+    range_id, block, listed = read_listing([one, block, listed], name)
     parts = (
         counter,
         sequence,
-        None if head is None else row_of(["head", one, head], name),
-        None if roll is None else row_of(["roll", one, roll], name),
-        None if fence is None else row_of(["fence", one, fence], name),
+        None if head is None else read_row(["head", one, head], name),
+        None if roll is None else read_row(["roll", one, roll], name),
+        None if fence is None else read_row(["fence", one, fence], name),
         waits,
         block,
         listed,
@@ -470,18 +430,18 @@ def read_range(term: Term, name: str) -> tuple[RangeId, RangeStamp]:
     return range_id, tuple.__new__(RangeStamp, parts)
 
 
-@remembered
-def read_topic(term: Term, name: str) -> tuple[TopicName, TopicStamp]:
+@log_format.with_cache
+def read_topic(term: terms.Term, name: str) -> tuple[TopicName, TopicStamp]:
     """Parse the logged state of one topic."""
     given = fields(term, name)
     return TopicName(text(field(given, "name", name), f"{name}.name")), TopicStamp(
         TOPIC.decode(field(given, "topic", name), f"{name}.topic"),
-        flag(without_nulls(given).get("migrating", False), f"{name}.migrating"),
+        terms.as_boolean(without_nulls(given).get("migrating", False), f"{name}.migrating"),
         COMMITTED.decode(without_nulls(given).get("committed", {}), f"{name}.committed"),
     )
 
 
-def read_stamp(term: Term, name: str, before: Stamp | None = None) -> Stamp:
+def read_stamp(term: terms.Term, name: str, before: Stamp | None = None) -> Stamp:
     """Parse a logged state. Ranges and topics that it omits are taken from `before`."""
     given = fields(term, name)
     ranges, topics = ({}, {}) if before is None else ({**before.ranges}, {**before.topics})
@@ -498,22 +458,23 @@ def read_stamp(term: Term, name: str, before: Stamp | None = None) -> Stamp:
 def stamp_schema() -> Schema:
     """Return the JSON Schema of a stamp, the logged state of a frontend."""
 
-    def row(said: str, *parts: Schema) -> Schema:
+    def row_schema(said: str, *parts: Schema) -> Schema:
+        """Return the schema of a JSON list with exactly these items."""
         shape = {"prefixItems": list(parts), "minItems": len(parts), "items": False}
         return {"description": said, "type": "array", **shape}
 
-    number, brokers = or_null(WHOLE), array(WORD)
+    number, brokers = json_schemas.or_null(WHOLE), array(WORD)
     block = (COUNT, COUNT, COUNT, form_of(State).schema, array(COUNT))
-    listed = row(f"{ROWS['segments']}, and optionally moves", WHOLE, WHOLE, number, brokers)
+    listed = row_schema(f"{ROWS['segments']}, and optionally moves", WHOLE, WHOLE, number, brokers)
     of_range = {
         "range": RANGE.used(),
         "counter": number,
         "sequence": number,
-        "head": or_null(row(ROWS["head"], WHOLE, WHOLE, WHOLE, brokers)),
-        "roll": or_null(row(ROWS["roll"], WHOLE, WHOLE, WORD, number)),
-        "fence": or_null(row(ROWS["fence"], WHOLE, WHOLE)),
+        "head": json_schemas.or_null(row_schema(ROWS["head"], WHOLE, WHOLE, WHOLE, brokers)),
+        "roll": json_schemas.or_null(row_schema(ROWS["roll"], WHOLE, WHOLE, WORD, number)),
+        "fence": json_schemas.or_null(row_schema(ROWS["fence"], WHOLE, WHOLE)),
         "unrecovered": FLAG,
-        "block": or_null(row(ROWS["block"], *block)),
+        "block": json_schemas.or_null(row_schema(ROWS["block"], *block)),
         "segments": array({**listed, "items": COUNT, "maxItems": 5}),
     }
     topic = line({"name": WORD, "topic": TOPIC.used()}, migrating=FLAG, committed=COMMITTED.used())

@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.calls import recorded_calls
 from malachi_model.checker.model.calls.terms import MalformedError, count, field, whole
-from malachi_model.checker.observe.logs.log_format import Event, Place, segment_of
-from malachi_model.checker.observe.logs.log_report import Report, Violation
+from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent, segment_of
+from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import Mismatch
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import store
@@ -21,13 +21,13 @@ GROWING = frozenset({"append", "copy"})
 """The kinds of store events that add records to a segment copy that is not fenced."""
 
 
-class Copy(NamedTuple):
+class CopyState(NamedTuple):
     """The state of a store's copy of a segment after an event."""
 
     segment_id: SegmentId
     end: int
     is_fenced: bool
-    place: Place
+    place: EventPlace
     size: int | None = None
     """The size in bytes that a fence reported."""
     failed: frozenset[str] = frozenset()
@@ -37,19 +37,19 @@ class Copy(NamedTuple):
     """
 
 
-def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
+def copy_after(event: LogEvent, segment_id: SegmentId) -> CopyState | None:
     """Return the state of a copy after a store's event, or None if the request failed."""
     line, place = event.fields, event.place
     if place.name == "copy":
-        return Copy(segment_id, whole(field(line, "end", ""), "end"), False, place)
+        return CopyState(segment_id, whole(field(line, "end", ""), "end"), False, place)
     match place.name, field(line, "reply", ""):
         case "append", {"ok": int(last)}:
             count(field(line, "count", ""), "count")
-            return Copy(segment_id, last + 1, False, place)
+            return CopyState(segment_id, last + 1, False, place)
         case "append", {"error": ["sealed", int(end)]}:
-            return Copy(segment_id, end, True, place)
+            return CopyState(segment_id, end, True, place)
         case "fence", {"ok": [int(end), int() | None as size]}:
-            return Copy(segment_id, end, True, place, size)
+            return CopyState(segment_id, end, True, place, size)
         case _, {"error": _}:
             return None
         case _:
@@ -57,24 +57,24 @@ def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
             raise MalformedError(f"reply is neither an error nor {due} in integers")
 
 
-class Store:
+class StoreJudge:
     """Judges the events of one store, and tracks its copies of segments."""
 
-    def __init__(self, report: Report, first: Event) -> None:
+    def __init__(self, report: LogReport, first: LogEvent) -> None:
         self._report = report
-        self._copies: OrderedDict[SegmentId, Copy] = OrderedDict()
+        self._copies: OrderedDict[SegmentId, CopyState] = OrderedDict()
         self._unsure: set[SegmentId] = set()
         """The segments whose copy may have been changed by events that are missing from the log."""
         self.last = first
         self.since = first.place.time if first.header.since is None else first.header.since
         """The time from which the log has every event of this store."""
 
-    def lose(self, event: Event) -> None:
+    def lose(self, event: LogEvent) -> None:
         """Note that events are missing before this one, so the store's copies may have changed."""
         self._unsure = set(self._copies)
         self.since = event.until
 
-    def take(self, event: Event) -> Copy | None:
+    def judge_event(self, event: LogEvent) -> CopyState | None:
         """Judge a store's event, and return the copy's new state; None after a drop or failure."""
         if event.is_behind_gap:
             self.lose(event)
@@ -87,7 +87,7 @@ class Store:
                 self._copies[segment_id] = before._replace(failed=before.failed | {event.name})
             return None
         if before is not None:
-            self._judge(event, before, after)
+            self._check_change(event, before, after)
         is_same = before is not None and before[:3] == after[:3] and after.size is None
         is_same = is_same and segment_id not in self._unsure
         self._unsure.discard(segment_id)
@@ -96,27 +96,32 @@ class Store:
             self._copies.popitem(last=False)
         return after
 
-    def _judge(self, event: Event, before: Copy, after: Copy) -> None:
+    def _check_change(self, event: LogEvent, before: CopyState, after: CopyState) -> None:
+        """Report a change of a copy that the reference's store cannot make."""
         if not event.header.kinds & {"append", "fence"}:
             self._report.tally["stores", "a copy may have been removed unseen"] += 1
             return
         is_unsure = after.segment_id in self._unsure
         logged = frozenset() if is_unsure else event.header.kinds - before.failed
-        found = departure(event, logged, before, after)
+        found = store_mismatch(event, logged, before, after)
         if found and is_unsure:
             said = f"{event.place}: {found}. Since {before.place} the store has lost data"
-            self._report.flawed("store", Exit.UNDETERMINED, f"{said}, or a `drop` is not logged")
+            self._report.add_flaw("store", Exit.UNDETERMINED, f"{said}, or a `drop` is not logged")
             self._report.tally["stores", "a copy may have been removed unseen"] += 1
             return
         self._report.tally["stores", ""] += 1
         if found:
             about = frozenset({after.segment_id})
-            self._report.refuse(
-                Violation(event.place, "stores", found.clause, str(found), (before.place,), about)
+            self._report.reject(
+                LogViolation(
+                    event.place, "stores", found.clause, str(found), (before.place,), about
+                )
             )
 
 
-def departure(event: Event, kinds: frozenset[str], before: Copy, after: Copy) -> Mismatch | None:
+def store_mismatch(
+    event: LogEvent, kinds: frozenset[str], before: CopyState, after: CopyState
+) -> Mismatch | None:
     """Return a mismatch if the reference's store cannot give the logged answer, else None.
 
     The copy's state before the event may not be known exactly. The reference then starts from the

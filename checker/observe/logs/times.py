@@ -27,19 +27,16 @@ Read as milliseconds, they would all fall within two weeks of 1970.
 
 
 class Milliseconds(float):
-    """A time that a mapping file has already converted to milliseconds.
-
-    The time unit in the log's header does not apply to it.
-    """
+    """A time that a mapping has converted to milliseconds, so the header's unit does not apply."""
 
 
-def converted(value: Any, unit: str) -> Milliseconds:  # noqa: ANN401 # a number, or its digits
+def to_milliseconds(value: Any, unit: str) -> Milliseconds:  # noqa: ANN401 # a number, or its digits
     """Convert a time from the given unit to milliseconds."""
     factor = UNITS[unit][1] / UNITS["ms"][1]
     return Milliseconds(float(value) * factor if factor >= 1 else float(value) / round(1 / factor))
 
 
-def is_ordinary(time: float) -> bool:
+def is_plausible(time: float) -> bool:
     """Return whether a timestamp without a declared unit is plausible as milliseconds."""
     return abs(time) < LATEST and not SECONDS[0] <= time < SECONDS[1]
 
@@ -61,11 +58,11 @@ def time_of(term: Any, name: str, unit: str | None = None) -> float:  # noqa: AN
         except (TypeError, ValueError):
             raise wrong(name, "milliseconds or a date of RFC 3339", term) from None
         return date.replace(tzinfo=date.tzinfo or UTC).timestamp() * 1000
-    if unit is None and is_ordinary(term):
+    if unit is None and is_plausible(term):
         return term
     fitting = [each for each, (_, size) in UNITS.items() if abs(term) * size < LATEST * 10**6]
     if unit in fitting:
-        return float(converted(term, unit))
+        return float(to_milliseconds(term, unit))
     if not fitting:
         raise MalformedError(f"{name} is too large for a time in any unit")
     said = f"{name} {term} looks like {UNITS[fitting[0]][0]}"

@@ -5,18 +5,12 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.observe.logs.continuity import ALL, unexplained, unseen
-from malachi_model.checker.observe.logs.log_format import Event, Place
-from malachi_model.checker.observe.logs.log_report import Report, Violation
+from malachi_model.checker.observe.logs import stamps
+from malachi_model.checker.observe.logs.continuity import ALL, unexplained_field, unlogged_calls
+from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent
+from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import Mismatch
-from malachi_model.checker.observe.logs.stamps import (
-    HELD,
-    NOTHING,
-    RangeStamp,
-    Stamp,
-    written_range,
-    written_topic,
-)
+from malachi_model.checker.observe.logs.stamps import HELD, NOTHING, RangeStamp, Stamp, encode_topic
 from malachi_model.reference import vnodes
 from malachi_model.spec.vocabulary import RangeId, TopicName, VnodeId
 
@@ -33,11 +27,13 @@ class Views:
     The index is that of one vnode (shard of the control plane).
     """
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: LogReport) -> None:
         self._report = report
-        self._read: OrderedDict[object, tuple[Any, Place]] = OrderedDict()
+        self._read: OrderedDict[object, tuple[Any, EventPlace]] = OrderedDict()
 
-    def installed(self, event: Event, after: Stamp, indexes: Mapping[VnodeId, int]) -> None:
+    def check_installed(
+        self, event: LogEvent, after: Stamp, indexes: Mapping[VnodeId, int]
+    ) -> None:
         """Compare a newly installed view with earlier ones that were read at the same index.
 
         A vnode that was not reached has the index 0, and is skipped.
@@ -54,7 +50,7 @@ class Views:
                 self._read.popitem(last=False)
             for found in differences(name, first, one) if first is not one else ():
                 text = f"in the view at index {indexes[vnode]}, {found}, or the other read is wrong"
-                self._report.refuse(Violation(event.place, "views", "RFR-1", text, (place,)))
+                self._report.reject(LogViolation(event.place, "views", "RFR-1", text, (place,)))
                 return
 
 
@@ -62,10 +58,10 @@ def differences(name: RangeId | TopicName, first: Any, other: Any) -> Iterator[M
     """Yield a mismatch if two logged states of a range or topic cannot come from the same view."""
     if not isinstance(name, RangeId):
         if first != other:
-            yield Mismatch(f"topic {name}", written_topic(name, first), written_topic(name, other))
+            yield Mismatch(f"topic {name}", encode_topic(name, first), encode_topic(name, other))
         return
     first, other = (RangeStamp._make(NOTHING[:HELD] + each[HELD:]) for each in (first, other))
-    part = unexplained(first, other, unseen(ALL), has_view=True)
+    part = unexplained_field(first, other, unlogged_calls(ALL), has_view=True)
     if part := part or ("segments" if first.segments[:1] != other.segments[:1] else None):
-        allowed, observed = (written_range(name, each)[part] for each in (first, other))
+        allowed, observed = (stamps.encode_range(name, each)[part] for each in (first, other))
         yield Mismatch(f"{part} of {key_text(name)}", allowed, observed)

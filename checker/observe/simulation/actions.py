@@ -48,15 +48,12 @@ class Actions:
         return self._listed[1]
 
     @property
-    def active(self) -> list[RangeId]:
+    def active_ranges(self) -> list[RangeId]:
         """The ranges that the control plane lists as active."""
         return sorted(each for each, one in self.listed.ranges.items() if one.state is State.ACTIVE)
 
     def records(self, keys: Iterable[str]) -> str:
-        """Return unique names for new records with these keys, such as `aa0 ab3`.
-
-        Each name ends in its record's key.
-        """
+        """Return unique names for new records, each ending in its key, such as `aa0 ab3`."""
         names = []
         for key in keys:
             number, letters = self._records, ""
@@ -67,26 +64,25 @@ class Actions:
             names.append(letters + key)
         return " ".join(names)
 
-    def _produces(self, name: str, dice: Dice) -> str:
+    def _produce_line(self, name: str, dice: Dice) -> str:
+        """Return the script line that produces a few records with random keys."""
         keys = [dice.pick(KEYS) for _ in range(dice.pick((1, 1, 2, 3)))]
         return f"{name} produces {self.records(keys)} to {dice.pick(self.cluster.setup.topics)}"
 
-    def _reads_at(self, name: str, segment: Segment, dice: Dice) -> str:
+    def _read_line(self, name: str, segment: Segment, dice: Dice) -> str:
+        """Return the script line that reads near the start of a segment."""
         at, most = max(0, segment.start_offset + dice.pick((-1, 0, 0, 1))), dice.pick((1, 2, 8))
         return f"{name_of(segment.range_id)} is read at {at} in a page of {most} through {name}"
 
     # Clients
 
     def write(self, name: str, dice: Dice) -> Lines:
-        """Write records through `produce_plan`.
-
-        Other events may happen before the batches arrive.
-        """
-        yield from (self._produces(name, dice), dice.below(5), f"{name} fences")
+        """Write records through `produce_plan`; other events may precede their arrival."""
+        yield from (self._produce_line(name, dice), dice.below(5), f"{name} fences")
 
     def produce(self, name: str, dice: Dice) -> Lines:
         """Write records through the call `produce`, which waits until its batches are answered."""
-        yield from (f"{self._produces(name, dice)} and waits", f"{name} fences")
+        yield from (f"{self._produce_line(name, dice)} and waits", f"{name} fences")
 
     def consume(self, name: str, dice: Dice) -> Lines:
         """Let a consumer ask for its next pages."""
@@ -97,18 +93,18 @@ class Actions:
         """Read at a few offsets near the starts of segments."""
         listed = sorted(self.listed.segments.items())
         for _, segment in [dice.pick(listed) for _ in listed[:3]]:
-            yield self._reads_at(name, segment, dice)
+            yield self._read_line(name, segment, dice)
 
     def history(self, name: str, dice: Dice) -> Lines:
         """Read all records of one topic, or of all topics, through a frontend."""
         topic = dice.pick(self.cluster.setup.topics)
         what = "the whole history" if dice.one_in(3) else f"the history of {topic}"
-        if self.cluster.is_turn_of("histories"):
+        if self.cluster.is_check_due("histories"):
             yield f"{what} is read through {name}"
 
     def commit(self, name: str, dice: Dice) -> Lines:
         """Let a consumer look up its group's position, read a page, and commit the new position."""
-        one = dice.pick(self.active)
+        one = dice.pick(self.active_ranges)
         yield f"{name} is asked"
         yield f"{CONSUMERS[0]} reads a page of 1 in {one.topic} through {name}"
         cursor = self.cluster.callers.cursors.get((CONSUMERS[0], one))
@@ -144,11 +140,13 @@ class Actions:
         Sometimes a write races with the split, or a merge follows it.
         """
         blocks = self.listed.ranges
-        wide = [each for each in self.active if blocks[each].key_end - blocks[each].key_start > 1]
+        wide = [
+            each for each in self.active_ranges if blocks[each].key_end - blocks[each].key_start > 1
+        ]
         if wide and (one := dice.pick(wide)).seq < RANGES:
             yield f"{name} splits {name_of(one)}"
             if dice.one_in(3):
-                yield from (3 + dice.below(6), self._produces(name, dice))
+                yield from (3 + dice.below(6), self._produce_line(name, dice))
             if dice.one_in(4):
                 yield 40
                 yield from self.merge(name, dice)
@@ -158,7 +156,7 @@ class Actions:
         blocks, is_careless = self.listed.ranges, dice.one_in(8)
         pairs = [
             f"{name_of(one)} and {name_of(other)}"
-            for one, other in combinations(self.active, 2)
+            for one, other in combinations(self.active_ranges, 2)
             if one.topic == other.topic and other.seq < RANGES
             if is_careless or are_buddies(blocks[one], blocks[other])
         ]
@@ -224,8 +222,8 @@ class Actions:
         before = self.listed.segments
         yield f"{name} expires what is {limit}"
         if gone := [before[each] for each in sorted(before) if each not in self.listed.segments]:
-            yield self._reads_at(name, dice.pick(gone), dice)
-        active = self.active
+            yield self._read_line(name, dice.pick(gone), dice)
+        active = self.active_ranges
         retired = sorted(each for each in self.listed.segments if each.range_id not in active)
         if retired and "restart" in self.cluster.run.schedule.shape.faults and dice.one_in(6):
             # A consumer is inside an ancestor that expires, and its frontend forgets the end.
@@ -241,16 +239,13 @@ class Actions:
         is_any_down = bool(self.cluster.surroundings.down)
         yield from (f"{name} fails over", 15) if is_any_down else ()
         yield f"{name} looks for orphaned fences"
-        if is_any_down and self.cluster.is_turn_of("healing"):
+        if is_any_down and self.cluster.is_check_due("healing"):
             yield f"{name} heals"
         if dice.one_in(3):
             yield f"{name} cuts overruns"
 
     def stop(self, name: str, dice: Dice) -> Lines:
-        """Stop a broker, usually a primary, and bring it back later.
-
-        It may first be cut off from its followers.
-        """
+        """Stop a broker, usually a primary, maybe after cutting it off; bring it back later."""
         primaries = dict(coordinating.orphaned_fence_candidates(self.listed, BROKERS))
         broker = dice.pick([*BROKERS, *list(primaries) * len(BROKERS)])
         is_told, is_healed, alone = dice.one_in(3), dice.one_in(2), dice.pick((0, 30, 100))
@@ -260,16 +255,16 @@ class Actions:
         led = [each for each, _ in primaries.get(broker, ())]
         if alone:
             yield f"{broker} is cut off from its followers"
-            yield from (self._produces(name, dice), alone)
+            yield from (self._produce_line(name, dice), alone)
         yield f"{broker} stops"
-        yield from self._news(dice) if is_told else ()
+        yield from self._announce_brokers(dice) if is_told else ()
         if is_healed:
             yield from self.heal(name, dice)
         elif alone:  # the broker stays a replica, with what it took alone
             yield f"{name} fails over"
         yield from (20 + dice.below(400), f"{broker} comes back")
         self._troubled.remove(broker)
-        yield from self._news(dice) if is_told else ()
+        yield from self._announce_brokers(dice) if is_told else ()
         for each in led if alone else ():
             yield from self._reinstate(name, broker, each, dice)
 
@@ -287,9 +282,10 @@ class Actions:
         if (edge := edge_of(segment)) is not None and log.start < edge < log.end:
             others = (each for each in segment.replica_set if each != broker)
             yield f"{name} tries to move {place(segment_id)} to {' '.join((broker, *others))}"
-            yield self._reads_at(name, segment, dice)
+            yield self._read_line(name, segment, dice)
 
-    def _news(self, dice: Dice) -> Lines:
+    def _announce_brokers(self, dice: Dice) -> Lines:
+        """Tell each frontend, after a random delay, which brokers are up."""
         for name in self.cluster.setup.frontends:
             yield dice.below(6)
             yield f"{name} hears that the brokers are {' '.join(self.cluster.live)}"

@@ -13,14 +13,14 @@ from itertools import count, pairwise
 from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.faulty import FaultyBroker
-from malachi_model.checker.conform.ways import remedied
+from malachi_model.checker.conform.ways import remedied_calls
 from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.observe.simulation.client_history import Clients
-from malachi_model.checker.observe.simulation.coverage import Coverage
-from malachi_model.checker.observe.simulation.implementations import Crashed, Local, Member
-from malachi_model.checker.observe.simulation.known_failures import place_in
+from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
+from malachi_model.checker.observe.simulation.implementations import Crashed, LocalMember, Member
+from malachi_model.checker.observe.simulation.known_failures import short_path
 from malachi_model.checker.observe.simulation.monitor import judge_events
-from malachi_model.checker.observe.simulation.run_types import Harm, Run, Served
+from malachi_model.checker.observe.simulation.run_types import ClientHarm, RequestOutcome, SeedRun
 from malachi_model.checker.observe.simulation.schedule import (
     SEED,
     Dice,
@@ -59,11 +59,11 @@ class Damage(IntEnum):
 
 
 @dataclass(slots=True)
-class Failure:
+class SeedFailure:
     """One cause of failure, with the run in which it does the most harm to clients."""
 
-    run: Run
-    harm: Harm | None
+    run: SeedRun
+    harm: ClientHarm | None
     seeds: int = 1
     """The number of runs that showed this failure."""
 
@@ -75,12 +75,12 @@ class Failure:
         return Damage.SERVICE if self.harm.kind == SERVICE else Damage.PROMISE
 
 
-def cause_of(run: Run) -> tuple[str, str] | None:
+def cause_of(run: SeedRun) -> tuple[str, str] | None:
     """Return the call name and the clause of a run's mismatch, or None if it has none."""
     return run.departure and (run.departure.op, run.departure.mismatch.clause)
 
 
-def signature_of(run: Run) -> tuple[object, ...]:
+def signature_of(run: SeedRun) -> tuple[object, ...]:
     """Return a key that identifies a run's failure, so that shrinking keeps the same failure.
 
     The key is the mismatch's call, clause and field, and whether the call crashed. Without a
@@ -89,10 +89,10 @@ def signature_of(run: Run) -> tuple[object, ...]:
     if run.departure is None:
         return (bool(run.known),)
     reply = getattr(run.steps[run.departure.step], "reply", None)
-    return cause_of(run), place_in(run.departure.mismatch.path), isinstance(reply, Crashed)
+    return cause_of(run), short_path(run.departure.mismatch.path), isinstance(reply, Crashed)
 
 
-def alone(run: Run, member: Local, schedule: Schedule | None = None) -> Run:
+def replay_alone(run: SeedRun, member: LocalMember, schedule: Schedule | None = None) -> SeedRun:
     """Replay a run's schedule, or `schedule`, with one implementation for all frontends."""
     member.blank = run.blank
     return play(
@@ -100,23 +100,23 @@ def alone(run: Run, member: Local, schedule: Schedule | None = None) -> Run:
     )
 
 
-def kinds_in(run: Run) -> set[str]:
+def harm_kinds(run: SeedRun) -> set[str]:
     """Return every kind of harm that clients suffer in a run."""
     return {each.kind for each in (*run.harm, *run.isolated)}
 
 
-def harm_of(run: Run, controls: int = 0) -> Harm | None:
+def harm_of(run: SeedRun, controls: int = 0) -> ClientHarm | None:
     """Return the harm that clients suffer in a run, but not when the reference replays it.
 
     Any mismatch shifts later events, and so may hit a hole of the protocol by chance. To rule that
     out, the reference replays the run `controls` more times with slightly different timing, and
     must not show the same harm.
     """
-    reference = Local(repairs=run.schedule.shape.repairs)
-    twin = alone(run, reference)
-    kinds = {each.kind for each in run.harm} - kinds_in(twin)
+    reference = LocalMember(repairs=run.schedule.shape.repairs)
+    twin = replay_alone(run, reference)
+    kinds = {each.kind for each in run.harm} - harm_kinds(twin)
     for number in range(controls if kinds else 0):
-        kinds -= kinds_in(alone(run, reference, jittered(run.schedule, number)))
+        kinds -= harm_kinds(replay_alone(run, reference, jittered(run.schedule, number)))
     # One hole harms records in several ways, so none counts where the reference has one.
     if any(each.kind in OF_RECORDS for each in twin.harm):
         kinds -= OF_RECORDS
@@ -125,7 +125,7 @@ def harm_of(run: Run, controls: int = 0) -> Harm | None:
     return worse_service(run, twin)
 
 
-def worse_service(run: Run, twin: Run) -> Harm | None:
+def worse_service(run: SeedRun, twin: SeedRun) -> ClientHarm | None:
     """Return the first request that ends differently in `twin`, if it ends worse in `run`.
 
     `twin` is the same schedule, played by the reference.
@@ -144,39 +144,40 @@ def worse_service(run: Run, twin: Run) -> Harm | None:
     said = f"{one.outcome}; with the reference it {other.outcome}"
     if one.rank == other.rank:
         said = f"{one.outcome} {one.time - other.time} ms later than with the reference"
-    return Harm(SERVICE, "", f"{one.request} {said}")
+    return ClientHarm(SERVICE, "", f"{one.request} {said}")
 
 
-def is_worse(one: Served, other: Served) -> bool:
+def is_worse(one: RequestOutcome, other: RequestOutcome) -> bool:
     """Return whether request `one` has a worse outcome than `other`, or succeeds much later."""
     is_late = one.rank == other.rank and any(one.rank) and one.time - other.time >= LATE
     return one.rank < other.rank or is_late
 
 
-def remedies_for(run: Run, harm: Harm) -> list[str]:
+def remedies_for(run: SeedRun, harm: ClientHarm) -> list[str]:
     """Return the findings whose remedy, applied to every frontend, removes this harm of a run."""
     calls: dict[tuple[str, ...], dict[str, Any]] = {}
-    for op, several in remedied().items():
+    for op, several in remedied_calls().items():
         for each in several:
             calls.setdefault(each.findings, {})[op] = each.operation.run
 
-    def is_harmed(member: Local) -> bool:
-        twin = alone(run, member)
+    def is_harmed(member: LocalMember) -> bool:
+        """Return whether the harm remains when this implementation runs every frontend."""
+        twin = replay_alone(run, member)
         if harm.kind in all_invariants():
             judge_events(twin, [member] * run.schedule.shape.frontends)
         return harm.kind in twin.reported if harm in run.isolated else bool(twin.harm)
 
-    if run.schedule.shape.repairs or not is_harmed(Local()):
+    if run.schedule.shape.repairs or not is_harmed(LocalMember()):
         return []  # the reference does not take the freedom that leads there
     return [
         names[0]
         for names, changed in calls.items()
-        if not is_harmed(Local(FaultyBroker("remedy", "", changed)))
+        if not is_harmed(LocalMember(FaultyBroker("remedy", "", changed)))
     ]
 
 
 @dataclass(slots=True)
-class Parent:
+class ParentSeed:
     """A seed that found something new, and whose schedule is therefore mutated for further runs."""
 
     seed: str
@@ -189,7 +190,7 @@ class Parent:
     """
 
 
-def share_before_departure(run: Run) -> int:
+def percent_before_mismatch(run: SeedRun) -> int:
     """Return the percentage of a run's actions that began before its mismatch, or 0 if none."""
     if run.departure is None:
         return 0
@@ -223,15 +224,15 @@ class Campaign:
 
     members: Sequence[Member]
     shape: Shape
-    coverage: Coverage = field(default_factory=Coverage)
+    coverage: ReferenceCoverage = field(default_factory=ReferenceCoverage)
     seed: str = ""
     """The seed that is currently being played or shrunk."""
     runs: int = 0
     calls: int = 0
     judged: Counter[str] = field(default_factory=Counter)
     """Totals over all runs: records acknowledged, records delivered, and answers checked."""
-    departures: dict[tuple[str, str], Failure] = field(default_factory=dict)
-    holes: dict[str, Failure] = field(default_factory=dict)
+    departures: dict[tuple[str, str], SeedFailure] = field(default_factory=dict)
+    holes: dict[str, SeedFailure] = field(default_factory=dict)
     """The failures that harm clients although every call was allowed, by the kind of harm."""
     runs_with_holes: int = 0
     """The number of runs that showed at least one of `holes`."""
@@ -247,15 +248,15 @@ class Campaign:
         """The worst effect of any mismatch on clients; None if there was no mismatch."""
         return max((each.damage for each in self.departures.values()), default=None)
 
-    def played(
+    def play_seeds(
         self, first: str, number: int, *, is_steered: bool = True, needs_steps: bool = False
-    ) -> Iterator[Run]:
+    ) -> Iterator[SeedRun]:
         """Play `number` seeds, and yield each run.
 
         With `is_steered`, every second seed is a mutation of an earlier seed that reached new
-        coverage. `needs_steps` says that the caller reads `Run.steps`, as an event log does.
+        coverage. `needs_steps` says that the caller reads `SeedRun.steps`, as an event log does.
         """
-        corpus: list[Parent] = []
+        corpus: list[ParentSeed] = []
         fresh = int(first.partition(".")[0])
         for turn in range(number):
             kept = 0
@@ -270,34 +271,35 @@ class Campaign:
                 fresh += 1
                 self.seed = str(fresh)
             score = self.coverage.score
-            with self.coverage.taken():
+            with self.coverage.measuring():
                 schedule = schedule_of(self.seed, self.shape)
                 run = play(schedule, self.members, self.coverage, needs_steps=needs_steps)
             judge_events(run, self.members)
             # What is new after many runs is rare, and worth more than what the first ones reach.
-            departs = share_before_departure(run)
+            departs = percent_before_mismatch(run)
             worth = (self.coverage.score - score + 200 * (departs > kept)) * turn
             if worth and SEED.fullmatch(f"{self.seed}.0"):
-                corpus.append(Parent(self.seed, worth, departs))
-            self._note(run)
+                corpus.append(ParentSeed(self.seed, worth, departs))
+            self._add_run(run)
             yield run
 
-    def _note(self, run: Run) -> None:
+    def _add_run(self, run: SeedRun) -> None:
+        """Add a run's counts and its failure, if it has one, to these results."""
         self.runs += 1
         self.calls += run.calls
         self.judged.update(run.judged)
         self.unjudged |= run.unjudged
         self.known.update(run.known)
         if cause := cause_of(run):
-            known = self.departures.setdefault(cause, Failure(run, None, 0))
+            known = self.departures.setdefault(cause, SeedFailure(run, None, 0))
             known.seeds += 1
             if known.damage < (Damage.PROMISE if run.harm else Damage.SERVICE):
-                found = Failure(run, harm_of(run, CONTROLS), known.seeds)
+                found = SeedFailure(run, harm_of(run, CONTROLS), known.seeds)
                 self.departures[cause] = max(known, found, key=lambda each: each.damage)
         elif run.reported and not run.known:
             self.runs_with_holes += 1
             for kind, harm in run.reported.items():
-                self.holes.setdefault(kind, Failure(run, harm, 0)).seeds += 1
+                self.holes.setdefault(kind, SeedFailure(run, harm, 0)).seeds += 1
 
     def add(self, later: "Campaign") -> None:
         """Merge the counts, coverage and failures of a later range of seeds into these results."""
@@ -310,13 +312,15 @@ class Campaign:
         self.known.update(later.known)
         self.coverage.add(later.coverage)
         for cause, found in later.departures.items():
-            known = self.departures.get(cause, Failure(found.run, None, 0))
+            known = self.departures.get(cause, SeedFailure(found.run, None, 0))
             worse = max(known, found, key=lambda each: each.damage)
-            self.departures[cause] = Failure(worse.run, worse.harm, known.seeds + found.seeds)
+            self.departures[cause] = SeedFailure(worse.run, worse.harm, known.seeds + found.seeds)
         for kind, found in later.holes.items():
-            self.holes.setdefault(kind, Failure(found.run, found.harm, 0)).seeds += found.seeds
+            self.holes.setdefault(kind, SeedFailure(found.run, found.harm, 0)).seeds += found.seeds
 
-    def shrunk(self, failure: Failure, show: Callable[[str], None] | None = None) -> Failure:
+    def shrink(
+        self, failure: SeedFailure, show: Callable[[str], None] | None = None
+    ) -> SeedFailure:
         """Shrink a failure to as few actions and faults as possible, keeping its cause and harm.
 
         `show` gets a line of progress after each trial.
@@ -324,8 +328,9 @@ class Campaign:
         best, trials = failure, count(1)
 
         def fails(schedule: Schedule) -> bool:
+            """Return whether a schedule still shows the failure; if so, keep it as the best."""
             nonlocal best
-            found = self._shown_again(failure, schedule)
+            found = self._reproduce(failure, schedule)
             best = found or best
             if show is not None:
                 left = counted(len(best.run.schedule.actions), "action")
@@ -334,18 +339,18 @@ class Campaign:
 
         self.seed = failure.run.schedule.seed
         ScheduleShrinker(failure.run.schedule, fails).shrink()
-        return self._shown_again(failure, best.run.schedule, needs_steps=True) or best
+        return self._reproduce(failure, best.run.schedule, needs_steps=True) or best
 
-    def _shown_again(
-        self, failure: Failure, schedule: Schedule, *, needs_steps: bool = False
-    ) -> Failure | None:
+    def _reproduce(
+        self, failure: SeedFailure, schedule: Schedule, *, needs_steps: bool = False
+    ) -> SeedFailure | None:
         """Play a schedule, and return its failure if it has the cause and the harm of `failure`."""
         wanted = failure.harm
         run = play(schedule, self.members, until_departure=wanted is None, needs_steps=needs_steps)
         if signature_of(run) != signature_of(failure.run):
             return None
         if wanted is None:
-            return Failure(run, None, failure.seeds)
+            return SeedFailure(run, None, failure.seeds)
         if run.departure is None:
             if wanted.kind in all_invariants():
                 judge_events(run, self.members)
@@ -354,7 +359,9 @@ class Campaign:
             if harm and (harm.invariant != wanted.invariant or (harm.holes and not wanted.holes)):
                 return None
         elif wanted.kind == SERVICE:
-            harm = worse_service(run, alone(run, Local(repairs=schedule.shape.repairs)))
+            harm = worse_service(
+                run, replay_alone(run, LocalMember(repairs=schedule.shape.repairs))
+            )
         else:
-            harm = harm_of(run) if wanted.kind in kinds_in(run) else None
-        return Failure(run, harm, failure.seeds) if harm and harm.kind == wanted.kind else None
+            harm = harm_of(run) if wanted.kind in harm_kinds(run) else None
+        return SeedFailure(run, harm, failure.seeds) if harm and harm.kind == wanted.kind else None

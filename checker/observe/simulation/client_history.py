@@ -9,13 +9,13 @@ from malachi_model.checker.model.cluster.cluster import values_of
 from malachi_model.checker.model.cluster.state import range_named
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.facts import Fact
-from malachi_model.checker.observe.simulation.run_types import Note, Run, Served
+from malachi_model.checker.observe.simulation.run_types import Note, RequestOutcome, SeedRun
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.vocabulary import Page, Record, TopicName
 
 
 @dataclass(slots=True)
-class Producing:
+class PendingProduce:
     """A produce request that is still waiting for the answers to some of its records."""
 
     number: int
@@ -24,12 +24,12 @@ class Producing:
     is_ok: bool = True
 
 
-def cursor_of(cursor: object) -> object:
+def cursor_json(cursor: object) -> object:
     """Convert a consumer's cursor to its JSON form in a client history."""
     return list(cursor) if isinstance(cursor, tuple) else cursor
 
 
-def shown(records: Iterable[Record]) -> list[dict[str, str | None]]:
+def records_json(records: Iterable[Record]) -> list[dict[str, str | None]]:
     """Convert records to their JSON form in a client history."""
     return [
         {
@@ -43,10 +43,10 @@ def shown(records: Iterable[Record]) -> list[dict[str, str | None]]:
 class Clients:
     """Builds a run's client history, and the outcome of each client request."""
 
-    def __init__(self, run: Run) -> None:
+    def __init__(self, run: SeedRun) -> None:
         self.history: list[dict[str, Any]] = []
         """The events of the client history, in the format malachi-history/1."""
-        self.served: dict[tuple[int, str], Served] = {}
+        self.served: dict[tuple[int, str], RequestOutcome] = {}
         """The outcome of each client request.
 
         The key is the seed of the scheduled action that made the request, and the request's
@@ -57,23 +57,24 @@ class Clients:
 
         The key is the index of the step before which a line is printed.
         """
-        self._producing: dict[bytes, Producing] = {}
+        self._producing: dict[bytes, PendingProduce] = {}
         self._name = ""
         for each in run.seen:
             happened, self._time, self._action, self._steps, self._is_final = each
-            self._take(happened)
+            self._add_facts(happened)
 
-    def _take(self, happened: Iterable[Fact]) -> None:  # noqa: C901
+    def _add_facts(self, happened: Iterable[Fact]) -> None:  # noqa: C901
+        """Add the facts of one step to the history."""
         for fact in happened:
             match fact:
                 case facts.Acting(name):
                     self._name = name
                 case facts.Requested(topic, records):
                     number = self._produce(f"a producer at {self._name}", topic, records)
-                    request = Producing(number, records, len(records))
+                    request = PendingProduce(number, records, len(records))
                     self._producing |= {each.value: request for each in records}
                 case facts.Acknowledged(records) | facts.Refused(records):
-                    self._answer(records, is_ok=isinstance(fact, facts.Acknowledged))
+                    self._answer_produce(records, is_ok=isinstance(fact, facts.Acknowledged))
                 case facts.Stored(segment_id, records, is_duplicate=True):
                     # A store cannot tell a duplicate from a retry, so it is one more attempt.
                     self._produce("the network", segment_id.range_id.topic, records)
@@ -82,37 +83,40 @@ class Clients:
                         self._consume(fact, got)
                 case facts.Fetched(range_id, offset, records):
                     what = f"the read of {key_text(range_id)} at offset {offset}"
-                    self._serve(what, f"has {values_of(records)}", len(records))
+                    self._log_outcome(what, f"has {values_of(records)}", len(records))
                 case facts.Responded(what, error):
                     outcome = f"fails with {error}" if error else "succeeds"
-                    self._serve("the request" if what == "it" else what, outcome, not error)
+                    self._log_outcome("the request" if what == "it" else what, outcome, not error)
                 case facts.Set() | facts.Shown():
-                    self._positions(fact)
+                    self._add_positions(fact)
                 case _:
                     pass
 
     def _invoke(self, client: str, op: str, topic: str, **fields: object) -> int:
+        """Add the start of a request to the history, and return the request's number."""
         number = len(self.history)
         line = {"invoke": number, "client": client, "op": op, "topic": topic, "time": self._time}
         self.history.append(line | fields)
         return number
 
     def _end(self, number: int, outcome: str, **fields: object) -> None:
+        """Add the outcome of a request to the history."""
         self.history.append({outcome: number, "time": self._time, **fields})
 
-    def _serve(self, request: str, outcome: str, *rank: float) -> None:
+    def _log_outcome(self, request: str, outcome: str, *rank: float) -> None:
         """Record a client request's outcome, for comparison with a run of the reference.
 
         Requests that belong to no action of the schedule are skipped.
         """
         if self._action:
             request = f"{request} at {self._name}"
-            self.served[self._action, request] = Served(self._time, request, outcome, rank)
+            self.served[self._action, request] = RequestOutcome(self._time, request, outcome, rank)
 
     def _produce(self, client: str, topic: TopicName, records: tuple[Record, ...]) -> int:
-        return self._invoke(client, "produce", topic, records=shown(records))
+        """Add the start of a produce to the history, and return the request's number."""
+        return self._invoke(client, "produce", topic, records=records_json(records))
 
-    def _answer(self, records: tuple[Record, ...], *, is_ok: bool) -> None:
+    def _answer_produce(self, records: tuple[Record, ...], *, is_ok: bool) -> None:
         """End a produce once all its batches are answered. An error leaves its outcome unknown."""
         for record in records:
             if (request := self._producing.pop(record.value, None)) is None:
@@ -124,15 +128,16 @@ class Clients:
                 outcome = "is acknowledged" if request.is_ok else "fails"
                 note = Note(self._time, f"{what} at {self._name} {outcome}")
                 self.notes.setdefault(self._steps, []).append(note)
-                self._serve(what, outcome, request.is_ok)
+                self._log_outcome(what, outcome, request.is_ok)
 
     def _consume(self, fact: facts.Consuming, got: facts.Pages) -> None:
+        """Add a request for each page that a consumer read to the history."""
         client = fact.consumer or f"new consumer {len(self.history)} at {self._name}"
         stream, cursor = key_text(got.range_id), got.asked
         final = {"frontend": self._name, **({"final": True} if self._is_final else {})}
         answers: list[Page | None] = [*got.pages, *([None] if got.error else [])]
         for page in answers if fact.has_skips else ():
-            asked: dict[str, Any] = {"stream": stream, "from": cursor_of(cursor), **final}
+            asked: dict[str, Any] = {"stream": stream, "from": cursor_json(cursor), **final}
             number = self._invoke(client, "consume", fact.topic, **asked)
             if page is None:
                 self._end(number, "fail")
@@ -140,18 +145,25 @@ class Clients:
             passed, cursor = [each.offsets for each in page.skips], page.cursor
             skipped = "unknown" if None in passed else sum(each or 0 for each in passed)
             self._end(
-                number, "ok", records=shown(page.records), cursor=cursor_of(cursor), skipped=skipped
+                number,
+                "ok",
+                records=records_json(page.records),
+                cursor=cursor_json(cursor),
+                skipped=skipped,
             )
         records = [each for page in got.pages for each in page.records]
         skips = sum(len(page.skips) for page in got.pages)
         request = (
-            f"the read of {stream} from {cursor_of(got.asked)} by {fact.consumer or 'somebody'}"
+            f"the read of {stream} from {cursor_json(got.asked)} by {fact.consumer or 'somebody'}"
         )
         outcome = f"has {values_of(records)} and {counted(skips, 'skip')}"
         # An error hides nothing, so it is better than an empty page only if records are owed.
-        self._serve(request, "fails" if got.error else outcome, len(records), skips, not got.error)
+        self._log_outcome(
+            request, "fails" if got.error else outcome, len(records), skips, not got.error
+        )
 
-    def _positions(self, fact: facts.Set | facts.Shown) -> None:
+    def _add_positions(self, fact: facts.Set | facts.Shown) -> None:
+        """Add a group's commits, or its lookups of a position, to the history."""
         for (topic, key), value in fact.values:
             group, _, name = key.partition(" in ")
             if not name or (value is None and group != "g"):
@@ -159,11 +171,13 @@ class Clients:
             stream = key_text(range_named(f"{name} of {topic}"))
             about = {"group": group, "stream": stream, "frontend": self._name}
             if isinstance(fact, facts.Set):
-                number = self._invoke(group, "commit", topic, cursor=cursor_of(value), **about)
+                number = self._invoke(group, "commit", topic, cursor=cursor_json(value), **about)
                 self._end(number, "ok" if fact.is_confirmed else "lost")
                 continue
             self._end(
-                self._invoke(group, "committed", topic, **about), "ok", cursor=cursor_of(value)
+                self._invoke(group, "committed", topic, **about), "ok", cursor=cursor_json(value)
             )
             rank = value if isinstance(value, tuple) else ()
-            self._serve(f"the position of {group} in {stream}", f"is {cursor_of(value)}", 0, *rank)
+            self._log_outcome(
+                f"the position of {group} in {stream}", f"is {cursor_json(value)}", 0, *rank
+            )

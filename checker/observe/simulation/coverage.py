@@ -22,7 +22,7 @@ CLAUSE = re.compile(r"[A-Z]{3}-\d+")
 PROBE = "_coverage_probe"
 
 
-class Branch(NamedTuple):
+class CoveragePoint(NamedTuple):
     """A point of coverage: the entry of a function, or one branch of an `if` or a `match`."""
 
     file: str
@@ -36,7 +36,7 @@ class Branch(NamedTuple):
         return f"{self.file}:{self.line} {self.function}: {self.way}"
 
 
-def search_in(node: ast.AST) -> ast.If | None:
+def search_condition(node: ast.AST) -> ast.If | None:
     """If a loop only searches for its first match, return its `if` statement; otherwise None."""
     match node:
         case ast.For(body=[ast.If(body=[*_, ast.Return() | ast.Break()], orelse=[]) as found]):
@@ -45,40 +45,41 @@ def search_in(node: ast.AST) -> ast.If | None:
             return None
 
 
-def put_probes(function: ast.FunctionDef, file: str, lines: list[str], found: list[Branch]) -> None:
-    """Insert a coverage marker at the start of each branch of a function.
+def insert_markers(
+    function: ast.FunctionDef, file: str, lines: list[str], found: list[CoveragePoint]
+) -> None:
+    """Insert a coverage marker at the start of each branch of a function, and add it to `found`."""
 
-    Each branch is also added to `found`.
-    """
-
-    def probe(line: int, way: str, cited: str = "") -> ast.expr:
-        found.append(Branch(file, line, function.name, way, tuple(CLAUSE.findall(cited))))
+    def marker(line: int, way: str, cited: str = "") -> ast.expr:
+        """Register a point of coverage, and return the call that marks it as reached."""
+        found.append(CoveragePoint(file, line, function.name, way, tuple(CLAUSE.findall(cited))))
         return ast.Call(ast.Name(PROBE, ast.Load()), [ast.Constant(len(found) - 1)], [])
 
-    def enter(body: list[ast.stmt], line: int, way: str) -> None:
+    def mark_branch(body: list[ast.stmt], line: int, way: str) -> None:
+        """Insert a marker at the start of a branch's statements."""
         comment = " ".join(lines[line : body[0].lineno - 1]) if way != "else" else ""
-        body.insert(0, ast.Expr(probe(line, way, comment)))
+        body.insert(0, ast.Expr(marker(line, way, comment)))
 
     # Whether a search passes over an entry depends on the order of a map, and so on the process.
-    searches = set(map(search_in, ast.walk(function)))
+    searches = set(map(search_condition, ast.walk(function)))
     for node in list(ast.walk(function)):
         if isinstance(node, ast.If):
-            enter(node.body, node.lineno, "if")
+            mark_branch(node.body, node.lineno, "if")
             if node not in searches:
-                enter(node.orelse, node.lineno, "else")
+                mark_branch(node.orelse, node.lineno, "else")
         elif isinstance(node, ast.match_case):
-            enter(node.body, node.pattern.lineno, "case")
+            mark_branch(node.body, node.pattern.lineno, "case")
         elif isinstance(node, ast.IfExp):
-            node.body = ast.BoolOp(ast.Or(), [probe(node.lineno, "if"), node.body])
-            node.orelse = ast.BoolOp(ast.Or(), [probe(node.lineno, "else"), node.orelse])
+            node.body = ast.BoolOp(ast.Or(), [marker(node.lineno, "if"), node.body])
+            node.orelse = ast.BoolOp(ast.Or(), [marker(node.lineno, "else"), node.orelse])
     cited = (ast.get_docstring(function) or "").partition("]")[0]
-    function.body.insert(0, ast.Expr(probe(function.lineno, "called", cited)))
+    function.body.insert(0, ast.Expr(marker(function.lineno, "called", cited)))
 
 
 @cache
-def instrumented() -> tuple[list[Branch], dict[FunctionType, CodeType]]:
+def instrumented() -> tuple[list[CoveragePoint], dict[FunctionType, CodeType]]:
     """Return all branches of the reference, and each function's code with coverage markers."""
-    branches: list[Branch] = []
+    branches: list[CoveragePoint] = []
     codes: dict[FunctionType, CodeType] = {}
     for chapter in CHAPTERS:
         module = import_module(f"malachi_model.reference.{chapter}")
@@ -86,7 +87,7 @@ def instrumented() -> tuple[list[Branch], dict[FunctionType, CodeType]]:
         tree = ast.parse(source)
         plain = [n for n in tree.body if isinstance(n, ast.FunctionDef) and not n.decorator_list]
         for function in plain:
-            put_probes(function, f"reference/{chapter}.py", source.splitlines(), branches)
+            insert_markers(function, f"reference/{chapter}.py", source.splitlines(), branches)
         compiled = compile(ast.fix_missing_locations(tree), inspect.getfile(module), "exec")
         by_name = {each.co_name: each for each in compiled.co_consts if isinstance(each, CodeType)}
         codes |= {getattr(module, each.name): by_name[each.name] for each in plain}
@@ -101,7 +102,7 @@ def bits_in(number: int) -> Iterator[int]:
         number -= lowest
 
 
-class Coverage:
+class ReferenceCoverage:
     """The branches, clauses and pairs of clauses of the reference that all runs have reached."""
 
     def __init__(self) -> None:
@@ -128,7 +129,7 @@ class Coverage:
         self._after_clause = dict.fromkeys(self._bits.values(), 0)
 
     @contextmanager
-    def taken(self) -> Iterator[None]:
+    def measuring(self) -> Iterator[None]:
         """Measure the reference's coverage while the `with` block runs."""
         codes = instrumented()[1]
         plain = {function: function.__code__ for function in codes}
@@ -141,18 +142,15 @@ class Coverage:
             for function, code in plain.items():
                 function.__code__ = code
                 function.__globals__.pop(PROBE, None)
-            self.calling()
+            self.begin_call()
 
-    def calling(self) -> None:
-        """Mark the start of a frontend's call.
-
-        Branches that ran before this point were run by stores and coordinators.
-        """
+    def begin_call(self) -> None:
+        """Mark the start of a frontend's call; earlier branches were run by other parties."""
         if self._hit:
             self.reached |= self._hit
             self._hit.clear()
 
-    def called(self, node: str, *, is_query: bool) -> None:
+    def end_call(self, node: str, *, is_query: bool) -> None:
         """Mark the end of a frontend's call, and record its branches and clause pairs."""
         path = frozenset(self._hit)
         self._hit.clear()
@@ -169,7 +167,7 @@ class Coverage:
         if not is_query:
             self._last[node] = clauses
 
-    def add(self, other: "Coverage") -> None:
+    def add(self, other: "ReferenceCoverage") -> None:
         """Merge the branches and clause pairs that other runs reached into this coverage."""
         self.reached |= other.reached
         for bit, after in other._after_clause.items():  # noqa: SLF001 - of the same class
@@ -182,7 +180,7 @@ class Coverage:
         return {one for at in self.reached for one in self.branches[at].clauses}
 
     @property
-    def missed(self) -> list[Branch]:
+    def missed(self) -> list[CoveragePoint]:
         """The branches that were never reached."""
         return sorted(one for at, one in enumerate(self.branches) if at not in self.reached)
 

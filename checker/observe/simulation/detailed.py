@@ -4,16 +4,17 @@ from collections.abc import Sequence
 from itertools import count
 
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
-from malachi_model.checker.model.calls.environment import commanded
-from malachi_model.checker.model.calls.events import Functions
-from malachi_model.checker.model.calls.rules import Function, exchanged
+from malachi_model.checker.model.calls.environment import with_plane
+from malachi_model.checker.model.calls.events import Callbacks
+from malachi_model.checker.model.calls.rules import Function, with_changes
 from malachi_model.checker.model.cluster import producing
 from malachi_model.checker.model.cluster.state import Task
 from malachi_model.checker.model.promises.happenings import Applied, Copied, Happening, Replied
-from malachi_model.checker.observe.simulation.coverage import Coverage
-from malachi_model.checker.observe.simulation.frontend_calls import AbortedError, Node
+from malachi_model.checker.observe.simulation import run_types
+from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
+from malachi_model.checker.observe.simulation.frontend_calls import AbortedError, SimulatedFrontend
 from malachi_model.checker.observe.simulation.implementations import Member
-from malachi_model.checker.observe.simulation.run_types import Called, Entry, Note, Snapshot, Stored
+from malachi_model.checker.observe.simulation.run_types import CallRecord, PlaneSnapshot, StoreStep
 from malachi_model.checker.observe.simulation.schedule import Schedule
 from malachi_model.checker.observe.simulation.simulator import Simulation
 from malachi_model.reference import vnodes
@@ -32,22 +33,26 @@ class DetailedSimulation(Simulation):
     """
 
     def __init__(
-        self, schedule: Schedule, members: Sequence[Member], coverage: Coverage | None = None
+        self,
+        schedule: Schedule,
+        members: Sequence[Member],
+        coverage: ReferenceCoverage | None = None,
     ) -> None:
         super().__init__(schedule, members, coverage)
         self.happenings: list[Happening] = []
         self.world = self.run.begun
         """The state of the control plane, with the commands that led to it."""
         self.nodes = {
-            name: Node(name, one) for name, one in zip(self.setup.frontends, members, strict=True)
+            name: SimulatedFrontend(name, one)
+            for name, one in zip(self.setup.frontends, members, strict=True)
         }
         self.indexes = dict.fromkeys(sorted(self.control.vnodes), 0)
         """The number of log entries of each vnode (shard of the control plane)."""
-        self._reads: dict[int, tuple[View, Snapshot]] = {}
+        self._reads: dict[int, tuple[View, PlaneSnapshot]] = {}
         self._read_numbers, self._is_in_call = count(), False
-        self._installed: Snapshot | None = None
+        self._installed: PlaneSnapshot | None = None
         """The read of the control plane that the latest refresh began to install."""
-        self.rules = exchanged(self.rules, {"install": self._note_read})
+        self.rules = with_changes(self.rules, {"install": self._note_read})
         for member in members:
             member.begin()
 
@@ -68,10 +73,10 @@ class DetailedSimulation(Simulation):
 
     def end_step(self) -> None:
         """Add the step's last changes of control plane and stores to the run."""
-        self.write_down(is_in_call=False)
+        self.flush_changes(is_in_call=False)
 
     def answer(
-        self, call: Call, front: Frontend, args: Arguments, functions: Functions
+        self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
     ) -> Answered:
         """Make a call on the implementation that runs the current frontend, and judge the call."""
         node = self.nodes[self.name]
@@ -83,7 +88,7 @@ class DetailedSimulation(Simulation):
         finally:
             if call.name == "put_cache" and read is None:
                 steps[at:] = [
-                    each._replace(read=self._installed) if isinstance(each, Called) else each
+                    each._replace(read=self._installed) if isinstance(each, CallRecord) else each
                     for each in steps[at:]
                 ]
             self._is_in_call = False
@@ -99,18 +104,18 @@ class DetailedSimulation(Simulation):
 
     def note(self, text: str) -> None:
         """Add a line of text to the run's description, after the changes so far."""
-        self.write_down(is_in_call=self._is_in_call)
-        self.run.steps.append(Note(self.time, text))
+        self.flush_changes(is_in_call=self._is_in_call)
+        self.run.steps.append(run_types.Note(self.time, text))
 
     def was_read(self, view: View) -> View:
         """Record a read of the control plane, and return a new copy of the view that was read.
 
         The copy's Python `id` later links a call's argument to this read.
         """
-        self.write_down(is_in_call=False)
+        self.flush_changes(is_in_call=False)
         own, read = (
             replace(view),
-            Snapshot(self.time, next(self._read_numbers), self.world, {**self.indexes}),
+            PlaneSnapshot(self.time, next(self._read_numbers), self.world, {**self.indexes}),
         )
         self._reads[id(own)] = own, read
         self.run.steps.append(read)
@@ -122,36 +127,37 @@ class DetailedSimulation(Simulation):
         if isinstance(happening, Applied | Replied | Copied):
             self.happenings.append(happening)
 
-    def write_down(self, *, is_in_call: bool) -> list[Happening]:
+    def flush_changes(self, *, is_in_call: bool) -> list[Happening]:
         """Add the buffered changes of control plane and stores to the run, and return them."""
         if not self.happenings:
             return []
         happened, self.happenings = self.happenings, []
         for each in happened:
             if isinstance(each, Applied):
-                self._enter(each)
+                self._log_command(each)
             elif isinstance(each, Copied):
-                self.run.steps += self._stored(each, is_in_call=is_in_call)
+                self.run.steps += self._store_steps(each, is_in_call=is_in_call)
         return happened
 
-    def _enter(self, applied: Applied) -> None:
+    def _log_command(self, applied: Applied) -> None:
+        """Apply a command to the environment, and add it to its vnode's log."""
         command = applied.command
-        self.world = commanded(self.world, applied.after, command, Millis(self.time))
+        self.world = with_plane(self.world, applied.after, command, Millis(self.time))
         topic = getattr(command, "topic", None) or vnodes.topic_of(command)
         vnode = None if topic is None else vnodes.route(applied.after, topic)
         if vnode is not None:
             self.indexes[vnode] += 1
             entry = (self.indexes[vnode], command, applied.reply, applied.caller)
-            self.run.steps.append(Entry(self.time, vnode, *entry))
+            self.run.steps.append(run_types.PlaneEntry(self.time, vnode, *entry))
 
-    def _stored(self, change: Copied, *, is_in_call: bool) -> list[Stored]:
+    def _store_steps(self, change: Copied, *, is_in_call: bool) -> list[StoreStep]:
         """Return the steps that a store logs when its copy of a segment changes.
 
         Creating or truncating a fenced copy also logs a fence. A new copy replaces what the broker
         had of the segment, so a drop comes first.
         """
         action, log, sent = change.action, change.log, change.dispatch
-        step = Stored(self.time, change.broker, action, change.segment_id, log, change.reply)
+        step = StoreStep(self.time, change.broker, action, change.segment_id, log, change.reply)
         if sent is not None:
             planned = sent if action == "append" and not is_in_call else None
             return [step._replace(records=sent.records, dispatch=planned, reached=change.reached)]

@@ -6,15 +6,10 @@ from typing import Any
 from zlib import crc32
 
 from malachi_model.checker.conform.oracles import BLANK
-from malachi_model.checker.model.calls import environment
+from malachi_model.checker.model.calls import environment, recorded_calls
 from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.calls.environment import CommandAnswer
-from malachi_model.checker.model.calls.recorded_calls import (
-    ARGUMENTS,
-    answer,
-    write_args,
-    written_effect,
-)
+from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, answer
 from malachi_model.checker.model.calls.recording_codecs import SEGMENT, form_of
 from malachi_model.checker.model.cluster.state import BITS, POLICIES
 from malachi_model.checker.observe.logs import stamps
@@ -22,15 +17,9 @@ from malachi_model.checker.observe.logs.continuity import COUNTED, SETS
 from malachi_model.checker.observe.logs.effects import POLICY
 from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS, Line
 from malachi_model.checker.observe.logs.stamped import PRODUCES, policies_named
-from malachi_model.checker.observe.simulation.frontend_calls import written_reply
-from malachi_model.checker.observe.simulation.run_types import (
-    Called,
-    Entry,
-    Exchanged,
-    Run,
-    Step,
-    Stored,
-)
+from malachi_model.checker.observe.simulation import run_types
+from malachi_model.checker.observe.simulation.frontend_calls import encode_reply
+from malachi_model.checker.observe.simulation.run_types import CallRecord, PlaneEntry, SeedRun, Step
 from malachi_model.reference.frontend import PositionFun
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.commands import Command
@@ -59,8 +48,8 @@ class Unlogged:
         return {"unlogged": counts} if counts else {}
 
 
-def log_of(
-    run: Run, kinds: Collection[str] = KINDS, skew: int = 0, *, has_stamps: bool = True
+def event_log_lines(
+    run: SeedRun, kinds: Collection[str] = KINDS, skew: int = 0, *, has_stamps: bool = True
 ) -> Iterator[Line]:
     """Yield the lines of a run's event log: header, events of the given kinds, and footer.
 
@@ -81,14 +70,14 @@ def log_of(
     timed = [
         (step.time + crc32(f"{run.schedule.seed} {node}".encode()) % (2 * skew + 1) - skew, step)
         for step in run.steps
-        for name, node in (name_of(step),)
+        for name, node in (event_name(step),)
         if name in names or name in COUNTED
     ]
     options = dict(placing_options(run))
     numbers: Counter[tuple[str, int]] = Counter()
     unlogged = Unlogged(kinds)
     for time, step in sorted(timed, key=lambda pair: pair[0]):
-        name, node = name_of(step)
+        name, node = event_name(step)
         life = node, getattr(step, "incarnation", 0)
         if name not in names:
             unlogged.count(life, name)
@@ -96,20 +85,20 @@ def log_of(
         numbers[life] += 1
         event: Line = {"event": name, "node": node, "time": time, "n": numbers[life]}
         event |= fields_of(step)
-        if isinstance(step, Called) and has_stamps:
+        if isinstance(step, CallRecord) and has_stamps:
             event |= stamps_of(step, event) | options.get(id(step), {}) | unlogged.field(life)
         is_own = hashing.position_fun is not BLANK.options.position_fun
         yield with_hashes(event, hashing.position_fun) if is_own else event
     yield {"footer": {"events": numbers.total()}}
 
 
-def placing_options(run: Run) -> Iterator[tuple[int, Line]]:
+def placing_options(run: SeedRun) -> Iterator[tuple[int, Line]]:
     """Yield the frontend's options for each produce that chooses a new segment's replicas.
 
     Each comes with the Python `id` of that produce's step.
     """
     given: dict[str, dict[str, Any]] = {}
-    for step in (each for each in run.steps if isinstance(each, Called)):
+    for step in (each for each in run.steps if isinstance(each, CallRecord)):
         held = given.get(step.node)
         if step.op == "open":
             given[step.node] = dict(step.args)
@@ -125,26 +114,26 @@ def placing_options(run: Run) -> Iterator[tuple[int, Line]]:
                 or any(isinstance(each.answer, CommandAnswer) for each in step.effects)
             )
         ):
-            yield id(step), {"options": write_args(ARGUMENTS["open"], held)}
+            yield id(step), {"options": recorded_calls.write_args(ARGUMENTS["open"], held)}
 
 
-def name_of(step: Step) -> tuple[str, str]:
+def event_name(step: Step) -> tuple[str, str]:
     """Return the event name and the node of a step; both empty if the step has no event."""
-    if isinstance(step, Called):
+    if isinstance(step, CallRecord):
         return step.op, step.node
-    if isinstance(step, Stored):
+    if isinstance(step, run_types.StoreStep):
         return step.name, step.broker
-    return ("command", step.vnode) if isinstance(step, Entry) else ("", "")
+    return ("command", step.vnode) if isinstance(step, PlaneEntry) else ("", "")
 
 
 def fields_of(step: Step) -> Line:
     """Return the fields of a step's event, apart from its name, node, time and number."""
-    if isinstance(step, Called):
+    if isinstance(step, CallRecord):
         return fields_of_call(step)
-    if isinstance(step, Entry):
+    if isinstance(step, PlaneEntry):
         entry = {"command": form_of(Command).encode(step.command), "reply": answer(step.reply)}
         return {"vnode": step.vnode, "index": step.number, **entry}
-    assert isinstance(step, Stored), "no other step is an event"
+    assert isinstance(step, run_types.StoreStep), "no other step is an event"
     found: Line = {"segment": SEGMENT.encode(step.segment_id)}
     if step.name == "append":
         records = form_of(tuple[Record, ...]).encode(step.records)
@@ -156,10 +145,10 @@ def fields_of(step: Step) -> Line:
     return found
 
 
-def fields_of_call(step: Called) -> Line:
+def fields_of_call(step: CallRecord) -> Line:
     """Return the fields of a call's event, apart from the states before and after."""
-    args = write_args(ARGUMENTS[step.op], step.args)
-    found: Line = {"incarnation": step.incarnation, "args": args, "reply": written_reply(step)}
+    args = recorded_calls.write_args(ARGUMENTS[step.op], step.args)
+    found: Line = {"incarnation": step.incarnation, "args": args, "reply": encode_reply(step)}
     if step.read is not None:
         found["index"] = step.read.indexes
     if step.effects or CALLS[step.op].effects:
@@ -173,14 +162,14 @@ def fields_of_call(step: Called) -> Line:
     return found
 
 
-def effect_of(one: Exchanged) -> Line:
+def effect_of(one: run_types.Exchanged) -> Line:
     """Encode an effect and its answer for an event log."""
     reply = one.answer.reply if isinstance(one.answer, CommandAnswer) else one.answer
-    term: Line = written_effect(environment.KINDS[type(one.effect)], one.effect, reply)
+    term: Line = recorded_calls.write_effect(environment.KINDS[type(one.effect)], one.effect, reply)
     return term if one.entry is None else term | {"index": one.entry}
 
 
-def stamps_of(step: Called, event: Line) -> Line:
+def stamps_of(step: CallRecord, event: Line) -> Line:
     """Return the frontend's states `before` and `after` a call, for the call's event.
 
     They are given only if the implementation reports its state.
@@ -194,11 +183,11 @@ def stamps_of(step: Called, event: Line) -> Line:
     ]
     selection = stamps.selection_of(event, step.before, step.after, *(one for _, one in brought))
     for term, front in brought:
-        term["view"] = stamps.written(stamps.stamp_of(front, selection))
+        term["view"] = stamps.encode_stamp(stamps.stamp_of(front, selection))
     before = stamps.stamp_of(step.before, selection)
     after = before if step.after is step.before else stamps.stamp_of(step.after, selection)
-    changed = {} if after == before else {"after": stamps.written(after, before)}
-    return {"before": stamps.written(before), **changed}
+    changed = {} if after == before else {"after": stamps.encode_stamp(after, before)}
+    return {"before": stamps.encode_stamp(before), **changed}
 
 
 def with_hashes(term: Any, position: PositionFun) -> Any:  # noqa: ANN401 # any value of JSON

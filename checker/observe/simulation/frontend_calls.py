@@ -6,47 +6,25 @@ from typing import Any, Protocol
 from malachi_model.checker.conform.mismatches import brief, clause_of_call, clause_of_state
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.conform.reported_state import state_of
-from malachi_model.checker.conform.serving import showing
+from malachi_model.checker.conform.serving import frontend_in_state
 from malachi_model.checker.conform.steps import EPOCH
-from malachi_model.checker.conform.variants import Repairs, blamed
-from malachi_model.checker.conform.ways import Ahead, planned_after
+from malachi_model.checker.conform.variants import Repairs, missing_repair
+from malachi_model.checker.conform.ways import PredictionEffects, planned_ranges
+from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments, Kind
-from malachi_model.checker.model.calls.environment import (
-    Coming,
-    CommandAnswer,
-    CommandEffect,
-    Effect,
-    Exchange,
-    Installed,
-    ReadEffect,
-    ReplicateEffect,
-    Settled,
-    World,
-    world_of,
-)
-from malachi_model.checker.model.calls.events import Functions
+from malachi_model.checker.model.calls.environment import Effect
+from malachi_model.checker.model.calls.events import Callbacks
 from malachi_model.checker.model.calls.rules import Rules, bring_own
-from malachi_model.checker.model.calls.wire_values import LoggedView, blanked
+from malachi_model.checker.model.calls.wire_values import LoggedView, blank_unread
 from malachi_model.checker.model.cluster.cluster import TIMEOUT
 from malachi_model.checker.model.cluster.state import POLICIES
 from malachi_model.checker.model.promises.happenings import Applied, Copied, Happening, Replied
-from malachi_model.checker.observe.logs.logged_calls import (
-    Mismatch,
-    Observed,
-    judge_call,
-    reply_term,
-    with_guesses,
-)
-from malachi_model.checker.observe.simulation.implementations import Crashed, Made, Member
+from malachi_model.checker.observe.logs import logged_calls
+from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, reply_term
+from malachi_model.checker.observe.simulation import run_types
+from malachi_model.checker.observe.simulation.implementations import CallOutput, Crashed, Member
 from malachi_model.checker.observe.simulation.known_failures import CRASH, key_of
-from malachi_model.checker.observe.simulation.run_types import (
-    Called,
-    Departure,
-    Exchanged,
-    Harm,
-    Run,
-    Snapshot,
-)
+from malachi_model.checker.observe.simulation.run_types import CallRecord, Exchanged, PlaneSnapshot
 from malachi_model.checker.support.differences import differences
 from malachi_model.reference import commanding, vnodes
 from malachi_model.reference.frontend import Frontend
@@ -70,22 +48,22 @@ class AbortedError(Exception):
 class Host(Protocol):
     """The interface that a simulated frontend needs from the simulation."""
 
-    run: Run
+    run: run_types.SeedRun
     rules: Rules
     time: int
-    world: World
+    world: environment.Backend
     indexes: dict[Any, int]
     happenings: list[Happening]
 
     def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
         """Send a command to the control plane."""
 
-    def write_down(self, *, is_in_call: bool) -> list[Happening]:
+    def flush_changes(self, *, is_in_call: bool) -> list[Happening]:
         """Add the buffered changes of control plane and stores to the run, and return them."""
 
 
 @dataclass(slots=True)
-class Node:
+class SimulatedFrontend:
     """One frontend of the simulated cluster: its implementation, and what is known of its state."""
 
     name: str
@@ -105,8 +83,8 @@ class Node:
         op: str,
         front: Frontend,
         args: Arguments,
-        functions: Functions,
-        read: Snapshot | None = None,
+        functions: Callbacks,
+        read: PlaneSnapshot | None = None,
     ) -> Answered:
         """Make a call on this frontend, and judge it.
 
@@ -123,17 +101,17 @@ class Node:
         if front is not self.given and self.shown is self.given is not None:
             self.shown, self.allowed = front, [front] * bool(self.allowed)  # a caller changed it
         if host.happenings:
-            host.write_down(is_in_call=False)
+            host.flush_changes(is_in_call=False)
         is_followed = front is self.shown and (not self.allowed or self.allowed[0] is front)
         if is_followed and op not in member.own and op != "open":
             return self._call_reference(host, op, args, functions, read)
         at = len(run.steps)
-        effects = Surroundings(host, front.view, functions, is_remote=not member.is_local)
+        effects = ClusterEffects(host, front.view, functions, is_remote=not member.is_local)
         before = run.blank if op == "open" else self.shown
         made = member.call(self.name, op, run.blank if op == "open" else front, args, effects, log)
         is_crashed = isinstance(made.reply, Crashed)
         self.shown = before if is_crashed else made.front
-        called = Called(
+        called = CallRecord(
             *(host.time, self.name, self.incarnation, op, args, effects.made),
             *(made.reply, before, self.shown, read),
         )
@@ -144,28 +122,28 @@ class Node:
             key = (op, CRASH) if is_crashed else key_of(op, found, run.schedule.shape.known)
             if key in run.schedule.shape.known:
                 run.known.add(key)
-                self._go_on(run, op, allowed, made)
+                self._resume_judging(run, op, allowed, made)
             else:
-                run.departure = Departure(at, self.name, op, found)
+                run.departure = run_types.RunMismatch(at, self.name, op, found)
         elif member.own and allowed and self.allowed:
-            self.planned = planned_after(op, args, allowed[0], self.allowed[0], self.planned)
+            self.planned = planned_ranges(op, args, allowed[0], self.allowed[0], self.planned)
         if is_crashed:
             raise self._crash(run, op, made.reply)
-        self.given = self._standing_in(host, op, front, args, made)
+        self.given = self._frontend_after(host, op, front, args, made)
         return self.given, made.reply
 
     def _call_reference(
-        self, host: Host, op: str, args: Arguments, functions: Functions, read: Snapshot | None
+        self, host: Host, op: str, args: Arguments, functions: Callbacks, read: PlaneSnapshot | None
     ) -> Answered:
         """Make a call that runs the reference's own code, and so needs no judging."""
         run, before = host.run, self.shown
         assert before is not None, "the reference shows its state"
-        effects = Surroundings(host, before.view, functions) if CALLS[op].effects else NO_EFFECTS
+        effects = ClusterEffects(host, before.view, functions) if CALLS[op].effects else NO_EFFECTS
         at = len(run.steps)
         reply, after, _ = self.member.call(self.name, op, before, args, effects, None)
         assert after is not None, "the reference shows its state"
         name, made = self.name, effects.made
-        called = Called(
+        called = CallRecord(
             host.time, name, self.incarnation, op, args, made, reply, before, after, read
         )
         run.steps.insert(at, called)
@@ -174,34 +152,36 @@ class Node:
             raise self._crash(run, op, reply)
         if after is not before:
             if self.member.own:
-                self.planned = planned_after(op, args, before, after, self.planned)
+                self.planned = planned_ranges(op, args, before, after, self.planned)
             self.shown = self.given = after
             self.allowed = [after] if self.allowed else []
         return after, reply
 
-    def _go_on(self, run: Run, op: str, before: list[Frontend], made: Made) -> None:
+    def _resume_judging(
+        self, run: run_types.SeedRun, op: str, before: list[Frontend], made: CallOutput
+    ) -> None:
         """Resume judging a frontend after a known failure, from the state that it reports."""
         if CALLS[op].is_query or isinstance(made.reply, Crashed):
             self.allowed = before
         elif made.front is not None and self.member.is_local:
             self.allowed = [made.front]
         elif made.front is not None and before:
-            shown = showing(before[0], state_of(made.front))
-            self.allowed = with_guesses(shown, {*shown.offsets} - {*before[0].offsets})
+            shown = frontend_in_state(before[0], state_of(made.front))
+            self.allowed = logged_calls.with_guesses(shown, {*shown.offsets} - {*before[0].offsets})
             self.allowed = [replace(e, guessed=e.guessed | shown.guessed) for e in self.allowed]
         else:
             run.unjudged.add(
                 f"{self.name} does not show its state, so a known failure ends its run"
             )
 
-    def _crash(self, run: Run, op: str, crashed: Crashed) -> AbortedError:
+    def _crash(self, run: run_types.SeedRun, op: str, crashed: Crashed) -> AbortedError:
         """Record a frontend's crash as harm, and return the exception that abandons the action."""
         said = f"{op} crashes {self.name}: {crashed.text}"
-        run.harm.append(Harm("crash", clause_of_call(op), said))
+        run.harm.append(run_types.ClientHarm("crash", clause_of_call(op), said))
         return AbortedError()
 
-    def _standing_in(
-        self, host: Host, op: str, front: Frontend, args: Arguments, made: Made
+    def _frontend_after(
+        self, host: Host, op: str, front: Frontend, args: Arguments, made: CallOutput
     ) -> Frontend:
         """Build the `Frontend` value that the simulation uses for this frontend after a call.
 
@@ -213,20 +193,21 @@ class Node:
             return made.front
         options = front.options
         if op in OF_OPTIONS:
-            options = CALLS[op].run(front, args, Functions({}))[0].options
+            options = CALLS[op].run(front, args, Callbacks({}))[0].options
         if made.front is not None:
             return replace(made.front, options=options)
         if len({each.view for each in self.allowed}) == 1:
             return self.allowed[0]
-        asked = Surroundings(host, front.view, Functions({}))
+        asked = ClusterEffects(host, front.view, Callbacks({}))
         listed = self.member.call(self.name, "metadata", front, {}, asked, None).reply
         if isinstance(listed, Crashed):
             return front
         return Frontend(options, replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: listed})))
 
     def _judge(
-        self, run: Run, called: Called, made: Made, authorities: list[View]
+        self, run: run_types.SeedRun, called: CallRecord, made: CallOutput, authorities: list[View]
     ) -> Mismatch | None:
+        """Return the mismatch of a call, or None if the specification allows the call."""
         op, comparison, mode = called.op, self.member.comparison, run.begun.mode
         fronts, self.allowed = [run.blank] if op == "open" else self.allowed, []
         if not fronts or run.departure:
@@ -234,26 +215,34 @@ class Node:
         if op not in self.member.own and made.front and fronts[0] is called.before:
             self.allowed = [made.front]  # the reference itself has made the call
             return None
-        state = made.state or (made.front and comparison.shown(made.front))
+        state = made.state or (made.front and comparison.visible_state(made.front))
 
-        def check(front: Frontend) -> Mismatch | None:
-            for path, allowed, shown in differences(comparison.shown(front), state, "state"):
+        def check_state(front: Frontend) -> Mismatch | None:
+            """Return the first difference between an allowed state and the reported one."""
+            for path, allowed, shown in differences(
+                comparison.visible_state(front), state, "state"
+            ):
                 clause = clause_of_state(op, path, mode)
                 return Mismatch(path, brief(allowed), brief(shown), clause)
             return None
 
         effects = [(each.effect, each.answer) for each in called.effects]
-        reply = written_reply(called)
-        seen = Observed(op, called.args, effects, reply, mode, POLICIES, self.planned)
+        reply = encode_reply(called)
+        seen = LoggedCall(op, called.args, effects, reply, mode, POLICIES, self.planned)
         seen.authorities = authorities
 
-        def judged(repairs: Repairs) -> list[Frontend] | Mismatch:
+        def judge_with(repairs: Repairs) -> list[Frontend] | Mismatch:
+            """Judge the call as that of a frontend with these repairs."""
             seen.repairs = repairs
-            return judge_call(fronts, seen, check if state else None, is_whole=bool(made.front))
+            return logged_calls.judge_call(
+                fronts, seen, check_state if state else None, is_whole=bool(made.front)
+            )
 
-        outcome = judged(self.member.repairs)
+        outcome = judge_with(self.member.repairs)
         if isinstance(outcome, Mismatch):
-            repair = blamed(self.member.repairs, op, lambda fewer: isinstance(judged(fewer), list))
+            repair = missing_repair(
+                self.member.repairs, op, lambda fewer: isinstance(judge_with(fewer), list)
+            )
             return outcome if repair is None else outcome._replace(clause=repair.clause)
         if len(outcome) > STATES:
             run.unjudged.add(f"{self.name} may be in too many states: let it show its own (L3)")
@@ -263,7 +252,9 @@ class Node:
         return None
 
 
-def with_log(args: Arguments, read: Snapshot | None, now: World) -> tuple[Arguments, LoggedView]:
+def with_log(
+    args: Arguments, read: PlaneSnapshot | None, now: environment.Backend
+) -> tuple[Arguments, LoggedView]:
     """Return a call's arguments, and the list of commands that builds its view argument.
 
     This is for adapters that accept a view only as such a log of commands. No log builds a view
@@ -271,30 +262,30 @@ def with_log(args: Arguments, read: Snapshot | None, now: World) -> tuple[Argume
     view.
     """
     world = now if read is None else read.world
-    view, log = blanked(world.authority, world.logged, args.get("unreachable", ()))
+    view, log = blank_unread(world.authority, world.as_log, args.get("unreachable", ()))
     return {**args, "view": view} if read is None else args, log
 
 
-def written_reply(called: Called) -> Any:  # noqa: ANN401 # a term
+def encode_reply(called: CallRecord) -> Any:  # noqa: ANN401 # a term
     """Encode a call's reply, or its crash, as JSON for an event log."""
     reply = called.reply
     return {"raise": reply.text} if isinstance(reply, Crashed) else reply_term(called.op, reply)
 
 
-class NoEffects(Ahead):
+class NoEffects(PredictionEffects):
     """The environment for a call of the reference that sends no command, append or read."""
 
     made: tuple[Exchanged, ...] = ()
 
 
-NO_EFFECTS = NoEffects(world_of("raft"))
+NO_EFFECTS = NoEffects(environment.new_backend("raft"))
 
 
-class Surroundings(Ahead):
+class ClusterEffects(PredictionEffects):
     """Executes one call's commands, appends and reads on the simulated cluster, without delay."""
 
     def __init__(
-        self, host: Host, view: View, functions: Functions, *, is_remote: bool = False
+        self, host: Host, view: View, functions: Callbacks, *, is_remote: bool = False
     ) -> None:
         super().__init__(host.world, (), EPOCH)
         self._host, self._view, self._functions = host, view, functions
@@ -303,41 +294,43 @@ class Surroundings(Ahead):
         self.authorities = [host.world.authority]
         """The control plane before the call, and after each of its commands."""
 
-    def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
+    def carry_out(self, kind: Kind, effect: Effect, view: View) -> environment.Performed:
         """Execute a command, an append or a read on the cluster, and return its answer.
 
         An append or a read times out if the current action supplies no function for it.
         """
         host, made = self._host, Exchanged(effect, TIMEOUT, False)
-        if isinstance(effect, CommandEffect):
+        if isinstance(effect, environment.CommandEffect):
             # An adapter does not send its view along.
             view, reply = host.tell(self._view if view is BLANK.view else view, effect.command)
-            self._view, happened = view, host.write_down(is_in_call=True)
+            self._view, happened = view, host.flush_changes(is_in_call=True)
             (replied,) = (each for each in happened if isinstance(each, Replied))
             is_done = any(isinstance(each, Applied) for each in happened)
             topic = vnodes.topic_of(effect.command) if replied.is_answered else None
             vnode = None if topic is None else vnodes.route(host.world.authority, topic)
-            answer = CommandAnswer(reply, self._coming(replied))
+            answer = environment.CommandAnswer(reply, self._view_change(replied))
             self.authorities.append(host.world.authority)
             is_brought = replied.is_answered and host.rules.bring is not bring_own
             came = replied.came if is_brought else None
             made = Exchanged(effect, answer, is_done, host.indexes.get(vnode), view=came)
-        elif isinstance(effect, ReplicateEffect) and self._functions.has(kind):
+        elif isinstance(effect, environment.ReplicateEffect) and self._functions.has(kind):
             got = self._functions.replicate(dispatch_of(effect))
-            stored = [each for each in host.write_down(is_in_call=True) if isinstance(each, Copied)]
+            stored = [
+                each for each in host.flush_changes(is_in_call=True) if isinstance(each, Copied)
+            ]
             is_done = bool(stored) and not isinstance(stored[0].reply, Sealed)
             made = Exchanged(
                 effect, got, is_done, None, stored[0].reached if stored else frozenset()
             )
-        elif isinstance(effect, ReadEffect) and self._functions.has(kind):
+        elif isinstance(effect, environment.ReadEffect) and self._functions.has(kind):
             got = self._functions.read(effect.primary, effect.segment, effect.offset, effect.max)
             made = Exchanged(effect, got)
         self.made.append(made)
         self.world = host.world
-        self.exchanges.append(Exchange(effect, made.answer, self.world))
-        return Settled(self.world, made.answer, view)
+        self.exchanges.append(environment.RoundTrip(effect, made.answer, self.world))
+        return environment.Performed(self.world, made.answer, view)
 
-    def _coming(self, replied: Replied) -> Coming:
+    def _view_change(self, replied: Replied) -> environment.Coming:
         """Return what a command's reply does to the caller's view: keep, apply or replace.
 
         These are the choices of the conformance protocol; `apply` means that the caller applies its
@@ -351,10 +344,10 @@ class Surroundings(Ahead):
             self.world.mode == "raft"
             and replied.came == commanding.raft_view(replied.held, replied.command, EPOCH)
         )
-        return "apply" if is_own else Installed(replied.came)
+        return "apply" if is_own else environment.Installed(replied.came)
 
 
-def dispatch_of(batch: ReplicateEffect) -> Dispatch:
+def dispatch_of(batch: environment.ReplicateEffect) -> Dispatch:
     """Wrap a batch in a `Dispatch`. Its planned offsets are dummies, as stores ignore them."""
     count, base = len(batch.records), batch.base_offset
     return Dispatch(

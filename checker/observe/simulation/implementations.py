@@ -15,18 +15,13 @@ from malachi_model.checker.conform.session import BROKERS as BROKER_LIST
 from malachi_model.checker.conform.session import KEY, POSITION, SEGMENT, SIZE
 from malachi_model.checker.conform.state_comparison import StateComparison
 from malachi_model.checker.conform.suite_run import Bench
-from malachi_model.checker.conform.turns import same_id
+from malachi_model.checker.conform.turns import check_id
 from malachi_model.checker.conform.variants import OF_FRONTENDS, Repairs, with_repairs
+from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import Arguments
-from malachi_model.checker.model.calls.environment import (
-    ANSWERS,
-    CommandAnswer,
-    Environment,
-    Installed,
-    PolicyEffect,
-)
+from malachi_model.checker.model.calls.environment import CommandAnswer, Environment, Installed
 from malachi_model.checker.model.calls.operations import OPERATIONS, operations_of
-from malachi_model.checker.model.calls.repairs import OF_PLANE, repaired
+from malachi_model.checker.model.calls.repairs import OF_PLANE, add_repairs
 from malachi_model.checker.model.calls.rules import RAFT
 from malachi_model.checker.model.calls.terms import MalformedError, Term, field
 from malachi_model.checker.model.calls.wire_values import LoggedView
@@ -45,7 +40,7 @@ class Crashed(NamedTuple):
     text: str
 
 
-class Made(NamedTuple):
+class CallOutput(NamedTuple):
     """The result of a call on an implementation: the reply, and the state that it reports."""
 
     reply: Any
@@ -83,7 +78,7 @@ class Member(Protocol):
         args: Arguments,
         effects: Environment,
         log: LoggedView | None,
-    ) -> Made:
+    ) -> CallOutput:
         """Make a call on one frontend of this implementation.
 
         If an argument is a view, `log` may hold the commands that build that view.
@@ -93,11 +88,11 @@ class Member(Protocol):
         """Return a `Bench`, which plays conformance scenarios against this implementation."""
 
 
-class Local:
+class LocalMember:
     """An implementation in this process: the reference, or a copy of it with one defect."""
 
     def __init__(self, faulty: FaultyBroker | None = None, repairs: Collection[str] = ()) -> None:
-        plain = operations_of(repaired(RAFT, repairs))
+        plain = operations_of(add_repairs(RAFT, repairs))
         self._faulty, self._names = faulty, repairs
         self._operations = plain if faulty is None else with_repairs(faulty.operations(), repairs)
         self.repairs = Repairs(OF_PLANE.intersection(repairs), OF_FRONTENDS.intersection(repairs))
@@ -119,7 +114,7 @@ class Local:
         args: Arguments,
         effects: Environment,
         log: LoggedView | None,
-    ) -> Made:
+    ) -> CallOutput:
         """Run the call's function. If a defective broker raises, the reply is `Crashed`."""
         del node, log
         try:
@@ -128,7 +123,7 @@ class Local:
             if not self.own:
                 raise
             reply = Crashed(f"{type(error).__name__}: {error}")
-        return Made(reply, front)
+        return CallOutput(reply, front)
 
     def bench(self) -> Bench:
         """Return a `Bench`, which plays conformance scenarios against these functions."""
@@ -137,7 +132,7 @@ class Local:
         return Bench(lambda: InProcess(adapter), Limits())
 
 
-class Remote:
+class AdapterMember:
     """An implementation that is reached through an adapter, as in the conformance tests.
 
     Its methods raise ChannelError if the adapter breaks the protocol or goes away.
@@ -178,7 +173,7 @@ class Remote:
         args: Arguments,
         effects: Environment,
         log: LoggedView | None,
-    ) -> Made:
+    ) -> CallOutput:
         """Send a call to the adapter, serve its requests, and read its reply and its state."""
         del front
         operation, show = OPERATIONS[op], self._is_shown and self._can.show
@@ -187,30 +182,31 @@ class Remote:
         got = self._exchange(call, {"reply", "crash"}, effects)
         if got["type"] == "crash":
             said = f"{got.get('kind')}: {got.get('message')}"
-            return Made(Crashed(" ".join(said.split())[:200]), None)
+            return CallOutput(Crashed(" ".join(said.split())[:200]), None)
         try:
             reply = operation.settle(operation.reply.decode(field(got, "value", op), "reply"))
             if not self._is_shown:
-                return Made(reply, None)
+                return CallOutput(reply, None)
             if not show:
                 got = self._exchange(messages.snapshot(0, node), {"state"})
             state = self.comparison.read(field(got, "state" if show else "value", op))
         except MalformedError as error:
             raise ChannelError("error/protocol", f"sent a wrong message: {error}") from None
         if self._can.opaque - {"opened_at"}:
-            return Made(reply, None, state)
+            return CallOutput(reply, None, state)
         view = replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: state.view}))
         parts = {name: getattr(state, name) for name in PARTS} | {"view": view}
-        return Made(reply, replace(self.blank, **parts), state)
+        return CallOutput(reply, replace(self.blank, **parts), state)
 
     def _exchange(
         self, message: Message, due: Collection[str], effects: Environment | None = None
     ) -> Message:
+        """Send a message to the adapter, serve its requests, and return its reply."""
         self._number += 1
         answer = None if effects is None else lambda asked: self._answer(effects, asked)
         try:
             got = self._bench.channel().exchange(message | {"id": self._number}, answer)
-            same_id({"id": got.get("id")}, self._number)
+            check_id({"id": got.get("id")}, self._number)
             kind = messages.type_of(got)
         except MalformedError as error:
             raise ChannelError("error/protocol", f"sent a wrong message: {error}") from None
@@ -219,27 +215,31 @@ class Remote:
         return got
 
     def _answer(self, effects: Environment, message: Message) -> Message:
+        """Execute a request of the adapter, and return the message that answers it."""
         if messages.is_fetch(message):
-            return messages.fetched(message, effects.world, is_logged=self.takes_logs)
+            return messages.answer_fetch(message, effects.world, is_logged=self.takes_logs)
         kind, effect = messages.read_effect(message)
-        if isinstance(effect, PolicyEffect):
+        if isinstance(effect, environment.PolicyEffect):
             got: object = effects.policy(effect.name)
         else:
-            got = effects.settled(kind, effect, BLANK.view).answer
+            got = effects.carry_out(kind, effect, BLANK.view).answer
         if self.takes_logs and isinstance(got, CommandAnswer) and isinstance(got.view, Installed):
-            got = CommandAnswer(got.reply, Installed(effects.world.logged))
-        return messages.answer(message["id"], ANSWERS[kind].encode(got))
+            got = CommandAnswer(got.reply, Installed(effects.world.as_log))
+        return messages.answer(message["id"], environment.ANSWERS[kind].encode(got))
 
-    def _oracle(self, name: str, args: Mapping[str, Term]) -> Term:
+    def _call_oracle(self, name: str, args: Mapping[str, Term]) -> Term:
+        """Make one of the calls that reveal the adapter's hashing, and return its reply."""
         return self._exchange(messages.call(0, "", name, dict(args), 0), {"reply"}).get("value")
 
     def _position(self, key: bytes | None, size: int) -> Position:
+        """Ask the adapter for the position of a key in a keyspace of this size."""
         args = {"key": KEY.encode(key), "size": SIZE.encode(size)}
-        return POSITION.decode(self._oracle("position", args), "position")
+        return POSITION.decode(self._call_oracle("position", args), "position")
 
     def _ranking(self, segment_id: SegmentId) -> tuple[Broker, ...]:
+        """Ask the adapter for its order of the storage brokers for a segment."""
         args = {"segment": SEGMENT.encode(segment_id), "brokers": BROKER_LIST.encode(BROKERS)}
-        ranking = BROKER_LIST.decode(self._oracle("rank", args), "rank")
+        ranking = BROKER_LIST.decode(self._call_oracle("rank", args), "rank")
         if sorted(ranking) != sorted(BROKERS):
             raise ChannelError("error/protocol", "ranks other brokers than it was given")
         return ranking

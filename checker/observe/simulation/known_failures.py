@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from datetime import date
 
-from malachi_model.checker.conform.known_failures import Known
+from malachi_model.checker.conform.known_failures import KnownFailure
 from malachi_model.checker.conform.mismatches import REPLY_PARTS
 from malachi_model.checker.observe.logs.logged_calls import UNSAID, Mismatch
 from malachi_model.spec.freedoms import READS
@@ -14,7 +14,7 @@ PLACE = re.compile(r"state\.\w+|reply(\.\w+)?|effect")
 PARTS = frozenset(f"reply.{name}" for parts in REPLY_PARTS.values() for name in parts)
 
 
-def place_in(path: str) -> str:
+def short_path(path: str) -> str:
     """Shorten the path of a differing field, so that it is the same in `conform run` and `cluster`.
 
     Examples of results are `state.heads` and `reply.skips`.
@@ -31,17 +31,17 @@ def key_of(op: str, found: Mismatch, known: frozenset[tuple[str, str]]) -> tuple
     If a frontend does not ask a store for records that it must return, `conform run` reports the
     reply that lacks them, and `cluster` reports the missing request. Both get the same key.
     """
-    key = op, place_in(found.path)
+    key = op, short_path(found.path)
     if op in READS.calls and key[1] == "effect" and found.observed == UNSAID:
         return next((each for each in ((op, "reply.records"), (op, "reply")) if each in known), key)
     return key
 
 
-def departures_of(entries: Iterable[Known], today: date) -> frozenset[tuple[str, str]]:
+def known_mismatches(entries: Iterable[KnownFailure], today: date) -> frozenset[tuple[str, str]]:
     """Return the call and the differing field of each known failure that has not expired."""
     found = set()
     for each in entries:
         outcome, op, path, *_ = (*each.signature.split(), "", "")
         if outcome.startswith("fail/") and today <= each.until:
-            found.add((op, CRASH if outcome == "fail/crash" else place_in(path or outcome)))
+            found.add((op, CRASH if outcome == "fail/crash" else short_path(path or outcome)))
     return frozenset(found)

@@ -7,11 +7,11 @@ from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.cluster.events import ABORTED
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.bindings import all_invariants, bindings_of
-from malachi_model.checker.model.invariants.run_history import Moment
+from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge, why_not_judged
 from malachi_model.checker.model.promises import harm
 from malachi_model.checker.observe.simulation.implementations import Member
-from malachi_model.checker.observe.simulation.run_types import Harm, Run
+from malachi_model.checker.observe.simulation.run_types import ClientHarm, SeedRun
 from malachi_model.spec.premises import clause_cited, in_words, is_tempting
 
 NO_EVENT = frozenset({"wait", "store_probe", "failover_candidates"})
@@ -30,7 +30,7 @@ def why_not_in_cluster(name: str) -> str | None:
     return why_not_judged(name)
 
 
-def judge_events(run: Run, members: Sequence[Member]) -> None:
+def judge_events(run: SeedRun, members: Sequence[Member]) -> None:
     """Check all invariants on a run that has no mismatch and no harm; record the first violation.
 
     Isolated harm does not count here, because it causes no other violation.
@@ -43,14 +43,14 @@ def judge_events(run: Run, members: Sequence[Member]) -> None:
         run.harm += islice(violations_in(run, references), 1)
 
 
-def violations_in(run: Run, references: Collection[str]) -> Iterator[Harm]:
+def violations_in(run: SeedRun, references: Collection[str]) -> Iterator[ClientHarm]:
     """Yield each invariant that a run breaks, in the order of its events.
 
     Only the calls of the frontends in `references` are judged. Another implementation may keep
     another state, and use the freedoms of the specification: `frontend_calls.py` judges its calls.
     """
     judge = RunJudge(run.begun.mode, run.begun.policies, judges_harm=False)
-    before = Moment(run.begun.authority)
+    before = Instant(run.begun.authority)
     for number, (event, after, also) in enumerate(run.events, 1):
         is_opaque = isinstance(event, Event) and event.frontend not in references
         if event.reply is not ABORTED:
@@ -59,5 +59,5 @@ def violations_in(run: Run, references: Collection[str]) -> Iterator[Harm]:
                 known = f" This is {' and '.join(findings)}." if findings else ""
                 text = f"event {number}, {event.call} of {who}, breaks this: {in_words(invariant)}"
                 holes = tuple(each.name for each in CAUSES if each.variants.keys() & findings)
-                yield Harm(name, clause_cited(invariant), text + known, name, holes)
+                yield ClientHarm(name, clause_cited(invariant), text + known, name, holes)
             before = after

@@ -7,17 +7,10 @@ from malachi_model.checker.model.calls.recorded_calls import answer
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.model.cluster.cluster import values_of
 from malachi_model.checker.observe.logs.log_format import KIND_OF
-from malachi_model.checker.observe.logs.stamps import FIELDS, held_of
+from malachi_model.checker.observe.logs.stamps import FIELDS, local_fields
+from malachi_model.checker.observe.simulation import run_types
 from malachi_model.checker.observe.simulation.client_history import Clients
-from malachi_model.checker.observe.simulation.frontend_calls import written_reply
-from malachi_model.checker.observe.simulation.run_types import (
-    Called,
-    Entry,
-    Note,
-    Run,
-    Step,
-    Stored,
-)
+from malachi_model.checker.observe.simulation.frontend_calls import encode_reply
 from malachi_model.checker.observe.simulation.seeded_run import CALM
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.spec.commands import RegisterSegment
@@ -27,7 +20,7 @@ UNTOLD = frozenset({"now", "window", "retry_after", "byte_size", "sealed_at", "v
 """The call arguments that are not shown when a run is printed."""
 
 
-def story_of(run: Run, *, is_whole: bool = True) -> Iterator[str]:
+def run_lines(run: run_types.SeedRun, *, is_whole: bool = True) -> Iterator[str]:
     """Yield the lines that describe a run, or only its steps up to the mismatch.
 
     After the faults end, only new segments, appends and each distinct read result are listed.
@@ -37,10 +30,10 @@ def story_of(run: Run, *, is_whole: bool = True) -> Iterator[str]:
     for at, step in enumerate(run.steps if is_whole else run.steps[: wrong + 1]):
         if not is_calm or at <= wrong:
             yield from (f"{each.time:>5} ms  {each.text}" for each in notes.get(at, ()))
-        if at == wrong and isinstance(step, Called):
+        if at == wrong and isinstance(step, run_types.CallRecord):
             yield f"{step.time:>5} ms  {call_in_words(step)}  <- not allowed"
             continue
-        said = in_words(step) if step.time else ""
+        said = step_in_words(step) if step.time else ""
         if is_calm and at > wrong:
             if not run.reported:
                 return
@@ -52,22 +45,22 @@ def story_of(run: Run, *, is_whole: bool = True) -> Iterator[str]:
             yield f"{step.time:>5} ms  {said}"
 
 
-def is_write(step: Step) -> bool:
+def is_write(step: run_types.Step) -> bool:
     """Return whether a step registers a new segment or appends records to a store."""
-    if isinstance(step, Entry):
+    if isinstance(step, run_types.PlaneEntry):
         return isinstance(step.command, RegisterSegment)
-    return isinstance(step, Stored) and step.name == "append"
+    return isinstance(step, run_types.StoreStep) and step.name == "append"
 
 
-def in_words(step: Step) -> str:
+def step_in_words(step: run_types.Step) -> str:
     """Describe a step in one line, or return an empty string if it is not worth printing."""
-    if isinstance(step, Note):
+    if isinstance(step, run_types.Note):
         return step.text
-    if isinstance(step, Entry):
-        return f"the control plane answers {value(step.command)}: {in_brief(answer(step.reply))}"
-    if isinstance(step, Stored):
+    if isinstance(step, run_types.PlaneEntry):
+        return f"the control plane answers {brief(step.command)}: {in_brief(answer(step.reply))}"
+    if isinstance(step, run_types.StoreStep):
         return stored_in_words(step)
-    if not isinstance(step, Called):
+    if not isinstance(step, run_types.CallRecord):
         return ""
     if step.op == "put_cache" and step.read:
         unread = "".join(f", without {each}" for each in step.args["unreachable"])
@@ -79,7 +72,7 @@ def in_words(step: Step) -> str:
     return call_in_words(step) if is_told else ""
 
 
-def stored_in_words(step: Stored) -> str:
+def stored_in_words(step: run_types.StoreStep) -> str:
     """Describe a store's append, fence, drop or copy in one line."""
     name, broker, end = key_text(step.segment_id), step.broker, step.log and step.log.end
     if step.name == "append":
@@ -94,35 +87,37 @@ def stored_in_words(step: Stored) -> str:
     return "" if step.records else f"{broker} gets a copy of {name}"
 
 
-def call_in_words(step: Called) -> str:
+def call_in_words(step: run_types.CallRecord) -> str:
     """Describe a call, its reply and its changes to the frontend in one line."""
     left_out = UNTOLD | {"range"} if "segment" in step.args else UNTOLD
     args = ", ".join(
-        f"{name} {each}" if isinstance(each, int) else value(each)
+        f"{name} {each}" if isinstance(each, int) else brief(each)
         for name, each in step.args.items()
         if name not in left_out
     )
     said = phrases.reply_in_words(step.reply, values_of)
     if said is None:
-        said = in_brief(written_reply(step), 120)
+        said = in_brief(encode_reply(step), 120)
     return "; ".join([f"{step.node} {step.op}({args})" + (said and f": {said}"), *changes(step)])
 
 
-def changes(step: Called) -> Iterator[str]:
+def changes(step: run_types.CallRecord) -> Iterator[str]:
     """Yield a phrase for each range in which a call changed the frontend's state."""
     if step.before is None or step.after is None or step.op == "open":
         return
     for one in sorted({*step.after.offsets, *step.after.sequences}):
-        parts = zip(FIELDS, held_of(step.before, one), held_of(step.after, one), strict=True)
+        parts = zip(
+            FIELDS, local_fields(step.before, one), local_fields(step.after, one), strict=True
+        )
         said = [
-            f"{name} {value(new)}"
+            f"{name} {brief(new)}"
             for name, old, new in parts
-            if name != "sequence" and value(old) != value(new)
+            if name != "sequence" and brief(old) != brief(new)
         ]
         if said:
             yield f"{key_text(one)} now has {', '.join(said)}"
 
 
-def value(one: object) -> str:
+def brief(one: object) -> str:
     """Format a value briefly for the printed run."""
-    return phrases.value(one, values_of)
+    return phrases.format_for_report(one, values_of)

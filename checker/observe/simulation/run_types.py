@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls.calls import Arguments
-from malachi_model.checker.model.calls.environment import Effect, World
+from malachi_model.checker.model.calls.environment import Backend, Effect
 from malachi_model.checker.model.cluster.events import Happened
 from malachi_model.checker.model.promises.facts import Fact
 from malachi_model.checker.observe.logs.logged_calls import Mismatch
@@ -19,12 +19,12 @@ from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.vocabulary import Broker, Dispatch, Record, SegmentId, VnodeId
 
 
-class Snapshot(NamedTuple):
+class PlaneSnapshot(NamedTuple):
     """The state of the control plane at the moment when it was read."""
 
     time: int
     number: int
-    world: World
+    world: Backend
     indexes: dict[VnodeId, int]
 
 
@@ -43,7 +43,7 @@ class Exchanged(NamedTuple):
     """If this is a command, the view that came with its answer."""
 
 
-class Called(NamedTuple):
+class CallRecord(NamedTuple):
     """One call of a frontend, as a step of a run.
 
     The control plane entries and the appends that it caused are the next steps.
@@ -58,10 +58,10 @@ class Called(NamedTuple):
     reply: Any
     before: Frontend | None
     after: Frontend | None
-    read: Snapshot | None
+    read: PlaneSnapshot | None
 
 
-class Entry(NamedTuple):
+class PlaneEntry(NamedTuple):
     """A command that the control plane applied, as an entry of its replicated log."""
 
     time: int
@@ -73,7 +73,7 @@ class Entry(NamedTuple):
     """The frontend whose call applied the command; empty if no call did."""
 
 
-class Stored(NamedTuple):
+class StoreStep(NamedTuple):
     """Something that a store did: `append`, `fence`, `copy` or `drop`."""
 
     time: int
@@ -97,10 +97,10 @@ class Note(NamedTuple):
     text: str
 
 
-Step = Snapshot | Called | Entry | Stored | Note
+Step = PlaneSnapshot | CallRecord | PlaneEntry | StoreStep | Note
 
 
-class Departure(NamedTuple):
+class RunMismatch(NamedTuple):
     """A mismatch: a call in which a frontend does what the specification does not allow."""
 
     step: int
@@ -109,7 +109,7 @@ class Departure(NamedTuple):
     mismatch: Mismatch
 
 
-class Harm(NamedTuple):
+class ClientHarm(NamedTuple):
     """A violation of a guarantee to clients."""
 
     kind: str
@@ -124,7 +124,7 @@ class Harm(NamedTuple):
     """The known holes of the protocol that the run had triggered, and that explain this harm."""
 
 
-class Seen(NamedTuple):
+class ClientFacts(NamedTuple):
     """The facts that clients observed during one action or message, such as acknowledgements."""
 
     facts: Sequence[Fact]
@@ -137,7 +137,7 @@ class Seen(NamedTuple):
     """Whether these facts come from the end of the run, after all faults and writes."""
 
 
-class Served(NamedTuple):
+class RequestOutcome(NamedTuple):
     """The outcome of a client request, and the time at which it ended."""
 
     time: int
@@ -148,11 +148,11 @@ class Served(NamedTuple):
 
 
 @dataclass(slots=True)
-class Run:
+class SeedRun:
     """The record of one played schedule: its steps, its first mismatch, and its harm."""
 
     schedule: Schedule
-    begun: World
+    begun: Backend
     blank: Frontend
     steps: list[Step] = field(default_factory=list)
     """The calls, commands and store changes in order. Only `DetailedSimulation` records them."""
@@ -160,17 +160,17 @@ class Run:
     """The run's events, in the form in which the invariants are checked on them."""
     events_until_departure: int = 0
     """The number of events up to and including the one with the mismatch."""
-    seen: list[Seen] = field(default_factory=list)
+    seen: list[ClientFacts] = field(default_factory=list)
     """What clients saw at each step; `Clients` builds a client history from it."""
     acknowledged: list[tuple[SegmentId, int, tuple[Record, ...]]] = field(default_factory=list)
     """The batches of `produce_plan` that were acknowledged to a frontend.
 
     Each comes with its last offset.
     """
-    departure: Departure | None = None
-    harm: list[Harm] = field(default_factory=list)
+    departure: RunMismatch | None = None
+    harm: list[ClientHarm] = field(default_factory=list)
     """The violations other than `isolated`, in order. The first may be the cause of the others."""
-    isolated: list[Harm] = field(default_factory=list)
+    isolated: list[ClientHarm] = field(default_factory=list)
     """The violations that are explained by known holes which break no other invariant."""
     known: set[tuple[str, str]] = field(default_factory=set)
     """The known failures that this run showed, each as its call and the field that differs."""
@@ -181,6 +181,6 @@ class Run:
     """How many records were `acknowledged` and `delivered`, and how many `answers` were judged."""
 
     @property
-    def reported(self) -> dict[str, Harm]:
+    def reported(self) -> dict[str, ClientHarm]:
         """The violations to report, by kind: the isolated ones, and the first of the others."""
         return {each.kind: each for each in (*self.isolated, *self.harm[:1])}

@@ -4,17 +4,17 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from malachi_model.checker.conform.scenarios import scenario_of
-from malachi_model.checker.conform.shrinking import Shrinker
+from malachi_model.checker.conform.shrinking import StepShrinker
 from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.call_cases import run_calls
-from malachi_model.checker.model.cases.case_types import AnyStep, Broken, CallCase, Heading, Plane
-from malachi_model.checker.model.cases.transcripts import APPLIED, Played, Transcript
-from malachi_model.checker.model.invariants.subjects import effects_of, heard_in, is_unanswered
+from malachi_model.checker.model.cases.case_types import AnyStep, CallCase, Heading, Plane, Violated
+from malachi_model.checker.model.cases.transcripts import APPLIED, RunStep, Transcript
+from malachi_model.checker.model.invariants.subjects import commands_in, effects_of, is_unanswered
 from malachi_model.checker.observe.simulation.implementations import Member
-from malachi_model.checker.observe.simulation.run_types import Harm, Run
+from malachi_model.checker.observe.simulation.run_types import ClientHarm, SeedRun
 from malachi_model.spec.freedoms import READS
 from malachi_model.spec.replies import Appended
 from malachi_model.spec.values import replace
@@ -29,36 +29,38 @@ They change nothing, and neither clients nor stores see their replies.
 """
 
 
-def _case(run: Run, heading: Heading, played: Iterable[Played], *, has_replicas: bool) -> CallCase:
+def _case(
+    run: SeedRun, heading: Heading, played: Iterable[RunStep], *, has_replicas: bool
+) -> CallCase:
+    """Convert events of a run to a case file that lists their calls."""
     world, ring = run.begun, run.begun.authority.ring
     tokens = tuple((vnode, token) for token, vnode in ring) if len(ring) > 1 else None
     is_bound = any(each.event.call == "bind_topic_policy" for each in run.events)
     plane = Plane(world.mode, tokens, dict(sorted(world.policies.items())) if is_bound else {})
     transcript = Transcript(heading.name, plane, has_replicas=has_replicas, is_exact=True)
     with suppress(MalformedError):  # an implementation went its own way where it is free to
-        transcript.write(Played((), world.authority), [*played])
+        transcript.write(RunStep((), world.authority), [*played])
     return transcript.case(heading)
 
 
-def _heading(run: Run, about: str, clause: str) -> Heading:
+def _heading(run: SeedRun, about: str, clause: str) -> Heading:
+    """Return the heading of the case file for a run."""
     return Heading(f"cluster seed {run.schedule.seed}", about, (clause,))
 
 
-def case_of_departure(run: Run, member: Member) -> CallCase | None:
-    """Convert a run to a shrunk case file on which `conform run` reproduces its mismatch.
-
-    Return None if `conform run` does not reproduce it.
-    """
+def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
+    """Return a shrunk case on which `conform run` reproduces a run's mismatch, or None."""
     assert run.departure is not None, "a run of holes has a case of its own"
     found, bench = run.departure, member.bench()
     *earlier, last = run.events[: run.events_until_departure]
-    played = [Played([*_seen_by(found.node, each.event)], each.after.plane) for each in earlier]
+    played = [RunStep([*_seen_by(found.node, each.event)], each.after.plane) for each in earlier]
     heading = _heading(run, f"{found.op}: {found.mismatch}", found.mismatch.clause)
     case = _case(
-        run, heading, [*played, Played([last.event], last.after.plane)], has_replicas=False
+        run, heading, [*played, RunStep([last.event], last.after.plane)], has_replicas=False
     )
 
     def fails(steps: tuple[AnyStep, ...]) -> bool:
+        """Return whether these steps still give a mismatch in the same call."""
         try:
             scenario = scenario_of("cluster", replace(case, steps=steps))
             scenario = replace(scenario, demanded=member.repairs.demanded)
@@ -68,7 +70,9 @@ def case_of_departure(run: Run, member: Member) -> CallCase | None:
         return finding is not None and finding.op == found.op
 
     return (
-        replace(case, steps=Shrinker(fails, 500).shrink(case.steps)) if fails(case.steps) else None
+        replace(case, steps=StepShrinker(fails, 500).shrink(case.steps))
+        if fails(case.steps)
+        else None
     )
 
 
@@ -82,7 +86,7 @@ def _seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
     elif event.frontend == node:
         yield from () if event.call in CALLS and CALLS[event.call].is_query else (event,)
     else:
-        for command, reply in heard_in(event):
+        for command, reply in commands_in(event):
             if reply == APPLIED or not is_unanswered(reply):
                 yield OuterEvent("authority_command", {"command": command})
         for _, (sent,), reply in effects_of(event, "replicate"):
@@ -91,13 +95,13 @@ def _seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
                 yield OuterEvent("store_append", {**where, "records": sent.records})
 
 
-def case_of_hole(run: Run, harm: Harm) -> tuple[CallCase, Broken | None]:
+def case_of_hole(run: SeedRun, harm: ClientHarm) -> tuple[CallCase, Violated | None]:
     """Convert a run that harmed clients without a mismatch to a case file.
 
     Return the case, and the invariant that it breaks, if any. The case models each replica's copy
     separately.
     """
-    played = (Played([it.event], it.after.plane) for it in run.events if it.event.call not in IDLE)
+    played = (RunStep([it.event], it.after.plane) for it in run.events if it.event.call not in IDLE)
     case = _case(run, _heading(run, harm.text, harm.clause), played, has_replicas=True)
     try:
         broken = run_calls(case).broken

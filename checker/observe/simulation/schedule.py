@@ -65,7 +65,7 @@ class Shape:
     """The mismatches that are known failures, each as its call and the field that differs."""
 
 
-class Settings(NamedTuple):
+class SeedSettings(NamedTuple):
     """The settings of a simulated cluster that are chosen at random from the seed."""
 
     topics: int
@@ -92,7 +92,7 @@ class Schedule:
 
     seed: str
     shape: Shape
-    settings: Settings
+    settings: SeedSettings
     actions: tuple[Action, ...]
 
 
@@ -141,26 +141,26 @@ def schedule_of(seed: str, shape: Shape) -> Schedule:
     """Return the schedule that a seed generates, with the seed's mutations applied."""
     first, *mutations = map(int, seed.split("."))
     dice = Dice(first)
-    settings = Settings(
+    settings = SeedSettings(
         topics=dice.pick((1, 1, 2)),
         replicas=dice.pick((1, 3, 3)),
         segment_bytes=dice.pick((40, 120, 120, 300, 2000)),
         has_racks=dice.one_in(4),
         fault_rate=dice.pick((0.04, 0.1, 0.2)),
     )
-    actions = list(drawn(dice, shape, shape.actions, 0))
+    actions = list(draw_actions(dice, shape, shape.actions, 0))
     for number in mutations:
         # The last two digits say what percentage of the actions stays. Others follow them.
         dice = Dice(number << 64 | first)
         kept = actions[: len(actions) * (number % 100) // 100]
         actions = [
             *kept,
-            *drawn(dice, shape, shape.actions - len(kept), kept[-1].at if kept else 0),
+            *draw_actions(dice, shape, shape.actions - len(kept), kept[-1].at if kept else 0),
         ]
     return Schedule(seed, shape, settings, tuple(actions))
 
 
-def drawn(dice: Dice, shape: Shape, number: int, at: int) -> Iterator[Action]:
+def draw_actions(dice: Dice, shape: Shape, number: int, at: int) -> Iterator[Action]:
     """Yield `number` random actions that start after the time `at`.
 
     The frequency of each kind of action is chosen once for the whole list. So some faults are off,

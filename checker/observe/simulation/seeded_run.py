@@ -12,11 +12,11 @@ from malachi_model.checker.model.cluster.state import BITS, record_named
 from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.simulation.actions import ACTIONS, CONSUMERS, Actions, Lines
 from malachi_model.checker.observe.simulation.client_history import Clients
-from malachi_model.checker.observe.simulation.coverage import Coverage
+from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
 from malachi_model.checker.observe.simulation.frontend_calls import AbortedError
 from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
-from malachi_model.checker.observe.simulation.run_types import Run
+from malachi_model.checker.observe.simulation.run_types import SeedRun
 from malachi_model.checker.observe.simulation.schedule import Action, Dice, Schedule
 from malachi_model.checker.observe.simulation.simulator import RACKS, Simulation
 from malachi_model.reference import vnodes
@@ -30,23 +30,24 @@ CALM = "the faults end"
 def play(
     schedule: Schedule,
     members: Sequence[Member],
-    coverage: Coverage | None = None,
+    coverage: ReferenceCoverage | None = None,
     *,
     until_departure: bool = False,
     needs_steps: bool = True,
-) -> Run:
+) -> SeedRun:
     """Play a schedule with these implementations as its frontends.
 
-    Without `needs_steps`, a run of the reference alone leaves `Run.steps` empty, which is faster.
+    Without `needs_steps`, a run of the reference alone records no steps, which is faster.
     """
     is_detailed = needs_steps or any(each.own for each in members)
     cluster = (DetailedSimulation if is_detailed else Simulation)(schedule, members, coverage)
-    _play(Actions(cluster), until_departure=until_departure)
+    _play_actions(Actions(cluster), until_departure=until_departure)
     cluster.close_down()
     return cluster.run
 
 
-def _play(actions: Actions, *, until_departure: bool) -> None:
+def _play_actions(actions: Actions, *, until_departure: bool) -> None:
+    """Set up the cluster, run the scheduled actions, and end with the final check."""
     cluster, run = actions.cluster, actions.cluster.run
     create_topics(cluster)
     open_frontends(cluster)
@@ -54,7 +55,7 @@ def _play(actions: Actions, *, until_departure: bool) -> None:
         cluster.advance(action.at)
         if until_departure and run.departure:
             return
-        begin(actions, action)
+        start_action(actions, action)
     cluster.advance()
     if not (until_departure and run.departure):
         come_to_rest(actions)
@@ -85,26 +86,24 @@ def open_frontends(cluster: Simulation) -> None:
     cluster.judge("")
 
 
-def begin(actions: Actions, action: Action) -> None:
-    """Start one action of the schedule.
-
-    Each of its steps draws faults from its own random generator.
-    """
+def start_action(actions: Actions, action: Action) -> None:
+    """Start one action of the schedule; each of its steps draws faults from its own generator."""
     cluster = actions.cluster
     dice = Dice(action.seed, action.faults, cluster.run.schedule.settings.fault_rate)
     lines = ACTIONS[action.name](actions, cluster.setup.frontends[action.frontend], dice)
-    _go_on(cluster, lines, dice.fork(), action.seed)
+    _continue_action(cluster, lines, dice.fork(), action.seed)
 
 
-def _go_on(cluster: Simulation, lines: Lines, dice: Dice, action: int) -> None:
+def _continue_action(cluster: Simulation, lines: Lines, dice: Dice, action: int) -> None:
+    """Run an action's script lines up to its next pause, and schedule the rest."""
     for line in lines:
         if isinstance(line, int):
-            cluster.schedule(line, partial(_go_on, cluster, lines, dice, action), dice)
+            cluster.schedule(line, partial(_continue_action, cluster, lines, dice, action), dice)
             return
         cluster.step(task_of(line, is_whole=False), dice.fork(), action)
 
 
-def history_of(run: Run) -> Iterator[dict[str, Any]]:
+def history_of(run: SeedRun) -> Iterator[dict[str, Any]]:
     """Yield the lines of a run's client history."""
     events = Clients(run).history
     yield {"format": native.FORMAT}
@@ -119,12 +118,12 @@ def come_to_rest(actions: Actions) -> None:
     setup, first = cluster.setup, cluster.setup.frontends[0]
     cluster.time += sum(600 for each in cluster.run.schedule.actions if each.name == "clock")
     for name in setup.frontends if setup.options.spread_by else ():
-        cluster.do(f"{name} hears that the racks are {RACKS}")
+        cluster.run_lines(f"{name} hears that the racks are {RACKS}")
     for topic in setup.topics if setup.options.spread_by else ():
         if actions.listed.topics[topic].policy is not None:
-            cluster.do(f"{first} binds {topic} to nothing")
-    cluster.do(f"{first} refreshes", *actions.restore(first))
-    cluster.do("things settle", f"{first} fails over", f"{first} looks for orphaned fences")
+            cluster.run_lines(f"{first} binds {topic} to nothing")
+    cluster.run_lines(f"{first} refreshes", *actions.restore(first))
+    cluster.run_lines("things settle", f"{first} fails over", f"{first} looks for orphaned fences")
     catch_up(actions)
 
 
@@ -137,7 +136,7 @@ def catch_up(actions: Actions) -> None:
     cluster = actions.cluster
     fronts = cluster.parts[: len(cluster.setup.frontends)]
     if any(vnodes.merged(each.view) != actions.listed for each in fronts):
-        cluster.do("things settle")
+        cluster.run_lines("things settle")
 
 
 def audit(actions: Actions) -> None:
@@ -150,26 +149,26 @@ def audit(actions: Actions) -> None:
     }
     keys = {
         each: key
-        for each in actions.active
+        for each in actions.active_ranges
         for key, position in positions.items()
         if blocks[each].key_start <= position < blocks[each].key_end
     }
     for name in setup.frontends:
         if name != first:
-            cluster.do(f"{name} refreshes")
+            cluster.run_lines(f"{name} refreshes")
         for topic in setup.topics:
             records = actions.records(key for each, key in keys.items() if each.topic == topic)
-            cluster.do(f"{name} produces {records} to {topic} and waits")
-    cluster.do("things settle")
+            cluster.run_lines(f"{name} produces {records} to {topic} and waits")
+    cluster.run_lines("things settle")
     catch_up(actions)
     cluster.is_final = True
     cluster.count_copies()
     promised = cluster.history.promised
     for topic, name in product(setup.topics, setup.frontends):
-        cluster.do(f"a new consumer reads {topic} in pages of 16 through {name}")
+        cluster.run_lines(f"a new consumer reads {topic} in pages of 16 through {name}")
     if cluster.history.promised != promised:  # what one consumer has got, all are owed
-        cluster.do(f"{first} refreshes")
+        cluster.run_lines(f"{first} refreshes")
     for topic, consumer in product(setup.topics, CONSUMERS):
-        cluster.do(f"{consumer} reads in pages of 16 in {topic} through {first}")
-    cluster.do(*(f"{first} sweeps in {topic}" for topic in setup.topics), "things settle")
-    cluster.do("time passes", f"{first} finds what is older than 0")
+        cluster.run_lines(f"{consumer} reads in pages of 16 in {topic} through {first}")
+    cluster.run_lines(*(f"{first} sweeps in {topic}" for topic in setup.topics), "things settle")
+    cluster.run_lines("time passes", f"{first} finds what is older than 0")

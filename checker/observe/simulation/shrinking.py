@@ -26,7 +26,7 @@ class ScheduleShrinker:
         size = len(self.smallest.actions)
         while True:
             before = self.smallest
-            while any(map(self._takes, simpler(self.smallest))):
+            while any(map(self._keep_if_failing, simpler_settings(self.smallest))):
                 pass
             size = max(1, min(size // 2, len(self.smallest.actions) // 2))
             self._remove_blocks(size)
@@ -35,7 +35,7 @@ class ScheduleShrinker:
                 if self.smallest is before:
                     return
 
-    def _takes(self, schedule: Schedule) -> bool:
+    def _keep_if_failing(self, schedule: Schedule) -> bool:
         """Play a schedule that was not tried before; if it fails, keep it and return True."""
         if schedule in self._tried or len(self._tried) > TRIALS:
             return False
@@ -49,15 +49,16 @@ class ScheduleShrinker:
         for end in range(len(self.smallest.actions), 0, -size):
             actions = self.smallest.actions
             if rest := actions[: max(0, end - size)] + actions[end:]:
-                self._takes(replace(self.smallest, actions=rest))
+                self._keep_if_failing(replace(self.smallest, actions=rest))
 
     def _remove_faults(self) -> None:
+        """Remove faults from each action, as long as the schedule still fails."""
         for at in range(len(self.smallest.actions)):
-            while any(map(self._takes, calmer(self.smallest, at))):
+            while any(map(self._keep_if_failing, with_fewer_faults(self.smallest, at))):
                 pass
 
 
-def simpler(schedule: Schedule) -> Iterator[Schedule]:
+def simpler_settings(schedule: Schedule) -> Iterator[Schedule]:
     """Yield the schedule without faults of messages, with one topic, one replica, and no racks."""
     yield replace(schedule, actions=tuple(map(_without_faults, schedule.actions)))
     yield replace(schedule, settings=schedule.settings._replace(topics=1))
@@ -65,7 +66,7 @@ def simpler(schedule: Schedule) -> Iterator[Schedule]:
     yield replace(schedule, settings=schedule.settings._replace(has_racks=False))
 
 
-def calmer(schedule: Schedule, at: int) -> Iterator[Schedule]:
+def with_fewer_faults(schedule: Schedule, at: int) -> Iterator[Schedule]:
     """Yield variants of a schedule in which the action with the index `at` has fewer faults."""
     actions, one = schedule.actions, schedule.actions[at]
     fewer = (one._replace(faults=one.faults - {each}) for each in sorted(one.faults))
@@ -74,4 +75,5 @@ def calmer(schedule: Schedule, at: int) -> Iterator[Schedule]:
 
 
 def _without_faults(action: Action) -> Action:
+    """Return the action with no fault enabled."""
     return action._replace(faults=frozenset())

@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
-from malachi_model.checker.model.calls.environment import world_of
-from malachi_model.checker.model.calls.events import Functions, run
-from malachi_model.checker.model.calls.repairs import repaired
+from malachi_model.checker.model.calls.environment import new_backend
+from malachi_model.checker.model.calls.events import Callbacks, run
+from malachi_model.checker.model.calls.repairs import add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, REFERENCE
 from malachi_model.checker.model.cluster import producing
 from malachi_model.checker.model.cluster.events import Traced
@@ -33,9 +33,9 @@ from malachi_model.checker.model.promises.happenings import Copied
 from malachi_model.checker.model.promises.harm import INVARIANTS, broken_by
 from malachi_model.checker.model.promises.notes import History  # noqa: TC001 - a plain import
 from malachi_model.checker.model.promises.observer import Observer, editable
-from malachi_model.checker.observe.simulation.coverage import Coverage
+from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
-from malachi_model.checker.observe.simulation.run_types import Harm, Run, Seen
+from malachi_model.checker.observe.simulation.run_types import ClientFacts, ClientHarm, SeedRun
 from malachi_model.checker.observe.simulation.schedule import Dice, Schedule
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
@@ -54,7 +54,7 @@ After that, the produce is retried only when the cluster settles.
 FEW = 200
 """The number of records above which the checks that scan all records run less often.
 
-See `is_turn_of`.
+See `is_check_due`.
 """
 RACKS = "a b c a"
 CHANCES: Mapping[str, tuple[str, float]] = {
@@ -91,7 +91,7 @@ SHOWN = frozenset({"stop", "isolate", "come_back", "restart", "jump", "hold_topi
 """The actions that get their own line in the printed run. Others appear only as their calls."""
 
 
-class Due(NamedTuple):
+class QueueEntry(NamedTuple):
     """An entry of the simulation's queue: a task or a function that is due at a certain time."""
 
     time: int
@@ -137,24 +137,27 @@ class Simulation(Traced):
     """
 
     def __init__(
-        self, schedule: Schedule, members: Sequence[Member], coverage: Coverage | None = None
+        self,
+        schedule: Schedule,
+        members: Sequence[Member],
+        coverage: ReferenceCoverage | None = None,
     ) -> None:
         blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
         setup, mode = setup_of(schedule, blank), schedule.shape.mode
         *parts, history = first_parts(setup)
-        rules = repaired(RAFT if mode == "raft" else REFERENCE, schedule.shape.repairs)
+        rules = add_repairs(RAFT if mode == "raft" else REFERENCE, schedule.shape.repairs)
         super().__init__(setup, rules, parts)
         own, self._exposures = editable(history)
         self.history: History = own
         """What clients were told so far. The observer changes it in place."""
         self._configuration = configuration_of(setup)
-        self.run = Run(schedule, world_of(mode, setup.ring, POLICIES), blank)
+        self.run = SeedRun(schedule, new_backend(mode, setup.ring, POLICIES), blank)
         self.control = self.run.begun.authority
         self.time = 0
         self.is_final = False
         """Whether the run is in its final phase, after all faults and writes."""
         self._dice, self._coverage = Dice(0), coverage
-        self._queue: list[Due] = []
+        self._queue: list[QueueEntry] = []
         self._numbers, self._timers = count(), set[str]()
         self._held: Map[bytes, int] = Map()
         """For each record value, the number of stored copies that hold it."""
@@ -172,7 +175,9 @@ class Simulation(Traced):
         self, delay: int, what: Task | Callable[[], object], dice: Dice, action: int = 0
     ) -> None:
         """Schedule a task or a function to run after `delay` milliseconds."""
-        heapq.heappush(self._queue, Due(self.time + delay, next(self._numbers), what, dice, action))
+        heapq.heappush(
+            self._queue, QueueEntry(self.time + delay, next(self._numbers), what, dice, action)
+        )
 
     def advance(self, until: int | None = None) -> None:
         """Run the queued tasks that are due up to the time `until`; all of them if it is None."""
@@ -184,11 +189,8 @@ class Simulation(Traced):
                 what()
         self.time = max(self.time, until or 0)
 
-    def do(self, *lines: str) -> None:
-        """Run script lines one after the other, without faults.
-
-        All messages of a line are delivered before the next line starts.
-        """
+    def run_lines(self, *lines: str) -> None:
+        """Run script lines without faults, delivering each one's messages before the next."""
         for line in lines:
             self.step(task_of(line, is_whole=True), Dice(0))
 
@@ -217,10 +219,7 @@ class Simulation(Traced):
         self.judge(task.words, action, is_wrong=task.is_wrong)
 
     def _delay(self, dice: Dice) -> int:
-        """Choose a random delay for a message.
-
-        Different delays make messages arrive out of order.
-        """
+        """Choose a random delay for a message, so that messages can arrive out of order."""
         short, long = dice.below(6), dice.below(250)
         if not dice.hits("delay", 2):
             return 1 + short
@@ -231,9 +230,10 @@ class Simulation(Traced):
         """[ROL-42] Set timers that retry produces waiting for a fence, up to `RINGS` times."""
         for name in sorted({each[0] for each in self.callers.held} - self._timers):
             self._timers.add(name)
-            self.schedule(WINDOW, partial(self._ring, name, rung + 1), Dice(0))
+            self.schedule(WINDOW, partial(self._fire_timer, name, rung + 1), Dice(0))
 
-    def _ring(self, name: str, rung: int) -> None:
+    def _fire_timer(self, name: str, rung: int) -> None:
+        """Retry a frontend's waiting produces, and set the next timer if one is left."""
         self.step(Task(producing.release.__name__, name, ()), Dice(0))
         self._timers.remove(name)
         if rung < RINGS:
@@ -241,7 +241,7 @@ class Simulation(Traced):
 
     # Long runs
 
-    def is_turn_of(self, work: str) -> bool:
+    def is_check_due(self, work: str) -> bool:
         """Return whether a check that scans all records should run now.
 
         With n times `FEW` records, it runs every n-th time. The final check of a run always
@@ -256,7 +256,7 @@ class Simulation(Traced):
     def count_copies(self) -> None:
         """Tell the checker of client guarantees how many copies each record has, if that is due."""
         self._has_lost = False
-        if self.is_turn_of("copies"):
+        if self.is_check_due("copies"):
             self.report(OnDisks(self._held))
 
     def keep(self, change: Copied) -> None:
@@ -278,9 +278,9 @@ class Simulation(Traced):
         if type(fact) is Consuming:
             pages = (page for each in fact.ranges for page in each.pages)
             self.run.judged["delivered"] += sum(len(page.records) for page in pages)
-            if fact.consumer and not self.is_turn_of("reads"):
+            if fact.consumer and not self.is_check_due("reads"):
                 fact = replace(fact, is_judged=False)
-        elif type(fact) is Retaining and not self.is_turn_of("retention"):
+        elif type(fact) is Retaining and not self.is_check_due("retention"):
             return
         self.facts.append(fact)
 
@@ -299,18 +299,20 @@ class Simulation(Traced):
 
     # Calls and steps
 
-    def make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
+    def make_call(
+        self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
+    ) -> Answered:
         """Make a call on the current frontend, and measure what it reaches of the reference."""
         if self._coverage is None:
             return self.answer(call, front, args, functions)
-        self._coverage.calling()
+        self._coverage.begin_call()
         try:
             return self.answer(call, front, args, functions)
         finally:
-            self._coverage.called(self.name, is_query=call.is_query)
+            self._coverage.end_call(self.name, is_query=call.is_query)
 
     def answer(
-        self, call: Call, front: Frontend, args: Arguments, functions: Functions
+        self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
     ) -> Answered:
         """Return the current frontend after a call, and its reply."""
         self.run.calls += 1
@@ -327,7 +329,9 @@ class Simulation(Traced):
         facts, self.facts = self.facts, []
         if len(facts) <= 1:  # only who acts
             return
-        self.run.seen.append(Seen(facts, self.time, action, len(self.run.steps), self.is_final))
+        self.run.seen.append(
+            ClientFacts(facts, self.time, action, len(self.run.steps), self.is_final)
+        )
         observer = Observer(self._configuration, self.history, self._exposures, is_wrong=is_wrong)
         triggered = self.history.holes
         observer.take(facts)
@@ -347,5 +351,7 @@ class Simulation(Traced):
         found = self.run.isolated if KNOWN.is_isolated(invariant, opened) else self.run.harm
         if all(each.invariant != invariant for each in found):
             kind, clause = KINDS.get(invariant, "wrong answer"), clause_cited(INVARIANTS[invariant])
-            found.append(Harm(kind, clause, text, invariant, KNOWN.holes_of(invariant, opened)))
+            found.append(
+                ClientHarm(kind, clause, text, invariant, KNOWN.holes_of(invariant, opened))
+            )
             self.note(f"this breaks {invariant}")

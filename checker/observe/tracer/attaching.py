@@ -36,7 +36,7 @@ SHARED = files("malachi_model.checker.observe.logs") / "events.ex"
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class TracerSettings:
     """The options for tracing a node."""
 
     seconds: float | None
@@ -45,14 +45,14 @@ class Settings:
     has_values: bool
 
 
-class Ending(NamedTuple):
+class TracingEnd(NamedTuple):
     """Why the tracing ended or never began: a status word from `relay.erl` or `session.ex`."""
 
     word: str
     text: str = ""
 
 
-def program(settings: Settings) -> bytes:
+def program(settings: TracerSettings) -> bytes:
     """Return the Elixir program that the traced node evaluates."""
     # The node may have the recorder, so the modules that both use get other names.
     shared = SHARED.read_bytes().replace(b"Malachi.Recorder", b"MalachiModel.Tracer")
@@ -91,10 +91,7 @@ class Relay:
                 left = left[self._outgoing.write(left) :]
 
     def receive(self) -> tuple[str, bytes] | None:
-        """Return the type and payload of the local Erlang node's next message.
-
-        Return None if no message comes within `POLL_SECONDS`.
-        """
+        """Return the type and payload of the next message, or None after `POLL_SECONDS`."""
         if not select.select([self._incoming], [], [], POLL_SECONDS)[0]:
             return None
         try:
@@ -105,6 +102,7 @@ class Relay:
         return word.decode(), text
 
     def _read(self, size: int) -> bytes:
+        """Read exactly `size` bytes. Raises EOFError if the node ends before that."""
         found = bytearray()
         while len(found) < size:
             if not (more := self._incoming.read(size - len(found))):
@@ -152,8 +150,8 @@ def started_relay() -> Iterator[Relay]:
 
 
 def trace_node(
-    node: str, cookie: bytes, settings: Settings, write: Callable[[bytes], None]
-) -> Ending:
+    node: str, cookie: bytes, settings: TracerSettings, write: Callable[[bytes], None]
+) -> TracingEnd:
     """Trace a node until the time is over or a signal comes. `write` gets whole lines."""
     with started_relay() as relay, REQUEST:
         for frame in (node.encode(), cookie, program(settings)):
@@ -168,14 +166,14 @@ def trace_node(
                     if not is_attached:
                         is_attached, deadline = True, monotonic() + (settings.seconds or inf)
                 case (word, text):
-                    return Ending(word, text.decode(errors="replace"))
+                    return TracingEnd(word, text.decode(errors="replace"))
                 case None:
                     pass
             if REQUEST.is_made and not is_attached:
                 raise KeyboardInterrupt
             is_due = monotonic() >= deadline
             if is_due and (is_stopping or not is_attached):
-                return Ending("silent")
+                return TracingEnd("silent")
             if (is_due or REQUEST.is_made) and not is_stopping:
                 relay.send(b"stop")
                 is_stopping, deadline = True, monotonic() + DETACHING_SECONDS

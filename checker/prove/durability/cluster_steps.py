@@ -13,7 +13,7 @@ from typing import Any, cast
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.durability import invariant
 from malachi_model.checker.prove.durability.formulas import any_of, equal, implies, negation
-from malachi_model.checker.prove.durability.invariant import NO_COPY, History
+from malachi_model.checker.prove.durability.invariant import NO_COPY, Lifetime
 from malachi_model.checker.prove.durability.scenes import (
     FIRST_VIEW,
     FLAGS,
@@ -22,8 +22,8 @@ from malachi_model.checker.prove.durability.scenes import (
     Step,
     any_integer,
     history_of,
-    listing,
-    premise_of,
+    precondition_of,
+    view_with,
 )
 from malachi_model.checker.prove.durability.symbols import entry_of, number_of, numbers_of
 from malachi_model.checker.prove.paths import ExcludedError
@@ -52,10 +52,10 @@ SegmentCommand = RegisterSegment | SealSegment | SetSegmentReplicas | DeleteSegm
 
 def initially(scene: Scene) -> None:
     """Prove that the invariant holds at the start, when no segment, copy or message exists."""
-    scene.require(not scene.judge_shape(FIRST_VIEW))
+    scene.require(not scene.claim_view_shape(FIRST_VIEW))
     never: dict[str, Any] = dict.fromkeys(FLAGS, False)
     it = replace(history_of(scene.segment_id("any").seq), copy_at=lambda _: NO_COPY, **never)
-    scene.claims += invariant.of_segment(it, (any_integer("any.broker"),))
+    scene.claims += invariant.segment_facts(it, (any_integer("any.broker"),))
     scene.conclude(invariant.segments_share_no_offset, it, it)
     scene.conclude(invariant.the_newest_segment_stays_listed, it, it)
 
@@ -66,7 +66,7 @@ def initially(scene: Scene) -> None:
 def replies_to(command: Command) -> tuple[CommandReply, ...]:
     """Return every reply that the control plane may give to a command.
 
-    The function `land` proves that the control plane gives no other reply.
+    The function `submit` proves that the control plane gives no other reply.
     """
     if isinstance(command, RegisterSegment):
         kinds = replies.SegmentExists, replies.ActiveSegmentExists, replies.SegmentOverlap
@@ -77,7 +77,7 @@ def replies_to(command: Command) -> tuple[CommandReply, ...]:
     return Ok(), NoSuchSegment(), replies.SegmentActive(), *([SET_CHANGED] if is_named else [])
 
 
-def promise_of(command: Command, reply: CommandReply) -> tuple[Any, ...]:
+def reply_guarantee(command: Command, reply: CommandReply) -> tuple[Any, ...]:
     """Return what a control plane's reply guarantees, as an invariant and its arguments.
 
     The result is empty if the reply guarantees nothing.
@@ -90,7 +90,7 @@ def promise_of(command: Command, reply: CommandReply) -> tuple[Any, ...]:
     return ()
 
 
-class TheLog:
+class RaftLog:
     """The control plane's symbolic segment list, and the one segment that a command concerns.
 
     That segment, the target, may or may not be in the list.
@@ -106,7 +106,7 @@ class TheLog:
         elif self.listed[place][1].length is not None and scene.may("it has never moved"):
             plain = {each.name: getattr(self.segment, each.name) for each in fields(Segment)}
             self.listed[place] = self.target, Segment(**plain)
-        self.view = listing(self.listed)
+        self.view = view_with(self.listed)
         self.ids = [each for each, _ in self.listed] + ([self.target] if place is None else [])
         self.unlisted = history_of(scene.segment_id("unlisted").seq)
         """An arbitrary segment that the control plane does not list, other than the target.
@@ -114,13 +114,13 @@ class TheLog:
         It represents all such segments in the proof.
         """
         self.newest = history_of(scene.segment_id("newest").seq)
-        self._assume()
+        self._assume_invariant()
 
-    def _assume(self) -> None:
+    def _assume_invariant(self) -> None:
         scene, newest = self.scene, self.newest
         for segment_id, segment in self.listed:
             scene.assume(invariant.the_log_lists_a_segment_as_it_is, segment_id, entry_of(segment))
-        known = [*map(scene.know, self.ids), self.unlisted]
+        known = [*map(scene.assume_valid, self.ids), self.unlisted]
         scene.assumed += (
             negation(self.unlisted.is_listed),
             negation(equal(self.unlisted.seq, self.target.seq)),
@@ -131,14 +131,14 @@ class TheLog:
             *(invariant.segments_share_no_offset(*pair) for pair in permutations(known, 2)),
         )
 
-    def judge(self, after: View, *, has_expired: bool) -> History:
+    def claim_after(self, after: View, *, has_expired: bool) -> Lifetime:
         """Record as proof goals the invariants of the segment list after a command.
 
         Only the segment that the command concerns may have changed. Return that segment's new
-        `History`.
+        `Lifetime`.
         """
         scene, old = self.scene, history_of(self.target.seq)
-        now = Map(scene.judge_shape(after))
+        now = Map(scene.claim_view_shape(after))
         others = [pair for pair in self.listed if pair[0] is not self.target]
         segment = now.get(self.target)
         scene.require(len(now) == len(others) + (segment is not None))
@@ -160,7 +160,7 @@ class TheLog:
             scene.conclude(invariant.segments_share_no_offset, new, each)
         return new
 
-    def _history_after(self, old: History, segment: Segment | None) -> History:
+    def _history_after(self, old: Lifetime, segment: Segment | None) -> Lifetime:
         if segment is None:
             return replace(old, is_listed=False)
         start, edge, replicas, moves = entry_of(segment)
@@ -174,18 +174,18 @@ class TheLog:
         return new
 
 
-def land(scene: Scene, log: TheLog, command: SegmentCommand) -> tuple[History, CommandReply]:
+def submit(scene: Scene, log: RaftLog, command: SegmentCommand) -> tuple[Lifetime, CommandReply]:
     """Apply a command at the symbolic control plane, and record the invariants to prove.
 
-    Return the new `History` of the segment that the command concerns, and the reply.
+    Return the new `Lifetime` of the segment that the command concerns, and the reply.
     """
     if not isinstance(command, RegisterSegment):
-        part, *given = premise_of(command)
+        part, *given = precondition_of(command)
         scene.assume(part, log.target, *given)
     after, reply = scene.rules.command(log.view, command)
     scene.require(type(reply) in map(type, replies_to(command)))
-    new = log.judge(after, has_expired=isinstance(command, DeleteSegment) and reply == Ok())
-    if promise := promise_of(command, reply):
+    new = log.claim_after(after, has_expired=isinstance(command, DeleteSegment) and reply == Ok())
+    if promise := reply_guarantee(command, reply):
         scene.conclude(promise[0], new, *promise[1:])
     return new, reply
 
@@ -195,9 +195,9 @@ def registration_lands(scene: Scene) -> None:
 
     The command has any id, any start offset and any three brokers.
     """
-    log, replicas = TheLog(scene), scene.brokers("command.replica")
+    log, replicas = RaftLog(scene), scene.brokers("command.replica")
     command = RegisterSegment(RANGE, log.target, replicas, any_integer("command.start"))
-    scene.judge_change(history_of(log.target.seq), land(scene, log, command)[0])
+    scene.claim_change(history_of(log.target.seq), submit(scene, log, command)[0])
 
 
 def any_seal(segment_id: SegmentId) -> SealSegment:
@@ -207,14 +207,14 @@ def any_seal(segment_id: SegmentId) -> SealSegment:
 
 def seal_lands(scene: Scene) -> None:
     """Prove the step in which the control plane receives a `seal_segment`."""
-    log = TheLog(scene)
-    scene.judge_change(history_of(log.target.seq), land(scene, log, any_seal(log.target))[0])
+    log = RaftLog(scene)
+    scene.claim_change(history_of(log.target.seq), submit(scene, log, any_seal(log.target))[0])
 
 
 def deletion_lands(scene: Scene) -> None:
     """Prove the step in which the control plane receives a `delete_segment` of any segment."""
-    log = TheLog(scene)
-    scene.judge_change(history_of(log.target.seq), land(scene, log, DeleteSegment(log.target))[0])
+    log = RaftLog(scene)
+    scene.claim_change(history_of(log.target.seq), submit(scene, log, DeleteSegment(log.target))[0])
 
 
 def move_lands(scene: Scene, *, is_active: bool) -> None:
@@ -222,21 +222,21 @@ def move_lands(scene: Scene, *, is_active: bool) -> None:
 
     Afterwards a broker outside that set may delete its copy.
     """
-    log, replicas = TheLog(scene), scene.brokers("command.replica")
+    log, replicas = RaftLog(scene), scene.brokers("command.replica")
     if is_active != (log.segment is not None and log.segment.length is None):
         raise ExcludedError("the step for the other kind of segment (active or sealed) covers this")
     command = SetSegmentReplicas(log.target, replicas)
     if scene.counts_moves:
         named = scene.brokers("command.expected"), any_integer("command.moves")
         command = ReplaceSegmentReplicas(log.target, replicas, *named)
-    old = scene.know(log.target, replicas)
-    new, reply = land(scene, log, command)
+    old = scene.assume_valid(log.target, replicas)
+    new, reply = submit(scene, log, command)
     if not is_active and scene.rules.may_clear_old_copy(reply) and scene.may("a copy is deleted"):
         (broker,) = scene.brokers("replaced", 1)
         scene.assumed.append(invariant.are_different(numbers_of((broker, *replicas))))
         left = scene.rules.remove(scene.copy(old, broker, "replaced copy"))
         new = scene.with_copies(new, {broker: left})
-    scene.judge_change(old, new)
+    scene.claim_change(old, new)
 
 
 def log_is_read(scene: Scene) -> None:
@@ -245,10 +245,10 @@ def log_is_read(scene: Scene) -> None:
     A frontend gets the list as its view, by a refresh or with a reply. A broker reads it to find
     its copies of segments that are no longer listed.
     """
-    log = TheLog(scene)
-    scene.judge_view(log.view)
+    log = RaftLog(scene)
+    scene.claim_view(log.view)
     (broker,) = scene.brokers("broker", 1)
-    it = scene.know(log.target, (broker,))
+    it = scene.assume_valid(log.target, (broker,))
     for each in scene.rules.orphans(metadata_of(log.view, TOPIC), (log.target,)):
         part = invariant.only_expired_records_are_removed
         is_stored = it.copy_at(number_of(broker)).is_stored
@@ -258,7 +258,7 @@ def log_is_read(scene: Scene) -> None:
 # The stores
 
 
-class Some:
+class AnySubset:
     """An arbitrary subset of the given brokers.
 
     Whether a broker is a member is decided only when that is first tested.
@@ -284,11 +284,11 @@ def batch_arrives(scene: Scene) -> None:
     """Prove the step in which a primary takes a batch, and copies it to any of its followers."""
     written = any_integer("written before")
     sent = scene.dispatch(scene.batch(written))
-    it = scene.know(sent.segment_id)
+    it = scene.assume_valid(sent.segment_id)
     scene.assumed.append(equal(written, it.written))
     drawn = {each: scene.copy(it, each, f"copy {n}") for n, each in enumerate(sent.replica_set)}
     before = Map(pair for pair in drawn.items() if pair[1] is not None)
-    reached = Some(scene, "it reaches replica", sent.replica_set)
+    reached = AnySubset(scene, "it reaches replica", sent.replica_set)
     given: Any = before, sent.replica_set, sent.base_offset, sent.records, reached
     after, reply = scene.rules.append_with_quorum(*given)
     changed = {b: after.get(b) for b in (*drawn, *after) if after.get(b) is not before.get(b)}
@@ -300,23 +300,23 @@ def batch_arrives(scene: Scene) -> None:
         part = invariant.a_batch_is_acknowledged_where_it_was_written
         scene.conclude(part, written, sent.count, reply.last)
         new = replace(new, acknowledged=written + sent.count)
-    scene.judge_change(it, new)
+    scene.claim_change(it, new)
 
 
 def fence_arrives(scene: Scene) -> None:
     """Prove the step in which any broker's copy is fenced, for a roll or by a coordinator."""
     segment_id, (broker,) = scene.segment_id("fence"), scene.brokers("broker", 1)
-    it, start = scene.know(segment_id), any_integer("fence.start")
+    it, start = scene.assume_valid(segment_id), any_integer("fence.start")
     scene.assumed += (it.is_opened, equal(start, it.start))
     held = scene.copy(it, broker, "copy")
     log, end, _ = scene.rules.fence(Log(start) if held is None else held)
     new = scene.with_copies(it, {broker: log})
     scene.conclude(invariant.a_fence_answers_the_end_of_a_closed_copy, new, number_of(broker), end)
-    scene.judge_change(it, new)
+    scene.claim_change(it, new)
 
 
-def _any_copy(scene: Scene, segment_id: SegmentId) -> tuple[History, Broker, Log | None]:
-    it, (broker,) = scene.know(segment_id), scene.brokers("broker", 1)
+def _any_copy(scene: Scene, segment_id: SegmentId) -> tuple[Lifetime, Broker, Log | None]:
+    it, (broker,) = scene.assume_valid(segment_id), scene.brokers("broker", 1)
     return it, broker, scene.copy(it, broker, "copy")
 
 
@@ -324,7 +324,7 @@ def broker_restarts(scene: Scene) -> None:
     """Prove the step in which a broker restarts with its disk intact."""
     it, broker, log = _any_copy(scene, scene.segment_id("segment"))
     if log is not None:
-        scene.judge_change(it, scene.with_copies(it, {broker: scene.rules.come_back(log)}))
+        scene.claim_change(it, scene.with_copies(it, {broker: scene.rules.come_back(log)}))
 
 
 def copy_is_removed(scene: Scene) -> None:
@@ -332,17 +332,17 @@ def copy_is_removed(scene: Scene) -> None:
     segment_id = scene.segment_id("segment")
     scene.assume(invariant.only_expired_records_are_removed, segment_id)
     it, broker, log = _any_copy(scene, segment_id)
-    scene.judge_change(it, scene.with_copies(it, {broker: scene.rules.remove(log)}))
+    scene.claim_change(it, scene.with_copies(it, {broker: scene.rules.remove(log)}))
 
 
 # The coordinators. Each acts on a view of any age, and fails over or heals segment by segment.
 
 
-def _viewed(scene: Scene) -> Metadata:
+def _any_metadata(scene: Scene) -> Metadata:
     return metadata_of(scene.view("view"), TOPIC)
 
 
-def _one_of(scene: Scene, metadata: Metadata) -> Listed:
+def _pick_segment(scene: Scene, metadata: Metadata) -> Listed:
     if not metadata.segments:
         raise ExcludedError("the view lists no segment")
     return scene.pick("it is about", *metadata.segments.items())
@@ -353,16 +353,16 @@ def overrun_is_cut(scene: Scene) -> None:
 
     The end that the copy's broker had reported is arbitrary.
     """
-    metadata = _viewed(scene)
-    segment_id, _ = _one_of(scene, metadata)
+    metadata = _any_metadata(scene)
+    segment_id, _ = _pick_segment(scene, metadata)
     (reporter,) = scene.brokers("reporter", 1)
     for each in scene.rules.sealed_overrun(metadata, [(segment_id, reporter, any_integer("end"))]):
         it, broker, log = _any_copy(scene, each.segment_id)
         if log is not None:
-            scene.judge_change(it, scene.with_copies(it, {broker: scene.rules.cut(log, each.edge)}))
+            scene.claim_change(it, scene.with_copies(it, {broker: scene.rules.cut(log, each.edge)}))
 
 
-def judge_plan(scene: Scene, metadata: Metadata, plan: tuple[Command, ...], it: History) -> None:
+def check_plan(scene: Scene, metadata: Metadata, plan: tuple[Command, ...], it: Lifetime) -> None:
     """Require that a coordinator's commands have the form that the step `plan_is_sent` assumes.
 
     They must be a seal, a new replica set, or both, for a segment that the coordinator's view
@@ -373,7 +373,7 @@ def judge_plan(scene: Scene, metadata: Metadata, plan: tuple[Command, ...], it: 
     for command in cast("tuple[SealSegment | SetSegmentReplicas, ...]", plan):
         scene.require(command.segment_id.range_id == RANGE, equal(command.segment_id.seq, it.seq))
         segment = metadata.segments[command.segment_id]
-        part, *given = premise_in(scene, segment, command)
+        part, *given = plan_precondition(scene, segment, command)
         scene.conclude(part, it, *given)
         if isinstance(command, SealSegment):
             scene.require(segment.length is None)
@@ -383,7 +383,7 @@ def judge_plan(scene: Scene, metadata: Metadata, plan: tuple[Command, ...], it: 
 PLANS = ((SealSegment,), (SetSegmentReplicas,), (SealSegment, SetSegmentReplicas))
 
 
-def premise_in(
+def plan_precondition(
     scene: Scene, segment: Segment, command: SealSegment | SetSegmentReplicas
 ) -> tuple[Any, ...]:
     """Return the invariant that a coordinator's command must satisfy, and its arguments.
@@ -393,16 +393,16 @@ def premise_in(
     if isinstance(command, SetSegmentReplicas) and scene.counts_moves:
         replicas = numbers_of(command.replica_set)
         return invariant.a_move_keeps_a_majority, replicas, entry_of(segment).moves
-    return premise_of(command)
+    return precondition_of(command)
 
 
-def _failing(scene: Scene, segment_id: SegmentId, brokers: tuple[Broker, ...]) -> tuple[Any, Any]:
+def _failures(scene: Scene, segment_id: SegmentId, brokers: tuple[Broker, ...]) -> tuple[Any, Any]:
     """Return a coordinator's arbitrary beliefs: the brokers alive, and the copies that failed.
 
     These beliefs may be wrong.
     """
-    failed = tuple((segment_id, each) for each in Some(scene, "failed is replica", brokers))
-    return Some(scene, "alive is replica", brokers), failed
+    failed = tuple((segment_id, each) for each in AnySubset(scene, "failed is replica", brokers))
+    return AnySubset(scene, "alive is replica", brokers), failed
 
 
 def failover_begins(scene: Scene) -> None:
@@ -411,7 +411,7 @@ def failover_begins(scene: Scene) -> None:
     It takes their start offsets from its view.
     """
     metadata, segment_id, segment = scene.lone_segment()
-    live, failed = _failing(scene, segment_id, segment.replica_set)
+    live, failed = _failures(scene, segment_id, segment.replica_set)
     for each, _ in scene.rules.failover_candidates(metadata, live, failed):
         found = metadata.segments[each]
         replicas = numbers_of(found.replica_set)
@@ -427,23 +427,23 @@ def failover_is_decided(scene: Scene) -> None:
     metadata, segment_id, segment = scene.lone_segment()
     (stray,), replicas = scene.brokers("stray", 1), segment.replica_set
     scene.assumed.append(invariant.are_different(numbers_of((stray, *replicas))))
-    live, failed = _failing(scene, segment_id, replicas)
+    live, failed = _failures(scene, segment_id, replicas)
 
     def answers() -> Iterator[FenceAnswer]:
-        for broker in (*Some(scene, "heard is replica", replicas), stray):
+        for broker in (*AnySubset(scene, "heard is replica", replicas), stray):
             name = f"answer {(*replicas, stray).index(broker)}"
             answer = FenceAnswer(broker, any_integer(f"{name}.end"), any_integer(f"{name}.bytes"))
             part = invariant.a_fence_answers_the_end_of_a_closed_copy
             scene.assume(part, segment_id, number_of(broker), answer.end_offset)
             yield from (answer, answer)
 
-    it = scene.know(segment_id)
-    heard = cast("Mapping[SegmentId, Any]", Map({segment_id: _Again(answers)}))
+    it = scene.assume_valid(segment_id)
+    heard = cast("Mapping[SegmentId, Any]", Map({segment_id: _Reiterable(answers)}))
     plan = scene.rules.failover_plan(metadata, live, heard, any_integer("now"), failed)
-    judge_plan(scene, metadata, plan, it)
+    check_plan(scene, metadata, plan, it)
 
 
-class _Again:
+class _Reiterable:
     """An iterable that calls a generator function again each time a loop over it starts."""
 
     def __init__(self, values: Any) -> None:  # noqa: ANN401 - a generator function
@@ -458,17 +458,17 @@ def orphaned_fence_is_sealed(scene: Scene) -> None:
 
     The coordinator first asks the primary whether it is fenced, and then plans the seal.
     """
-    metadata = _viewed(scene)
+    metadata = _any_metadata(scene)
     live = tuple(each for one in metadata.segments.values() for each in one.replica_set)
     for primary, asked in coordinating.orphaned_fence_candidates(metadata, live[::-1]):
         for segment_id, _ in asked:
-            it = scene.know(segment_id)
+            it = scene.assume_valid(segment_id)
             if probed := scene.rules.probe(scene.copy(it, primary, "copy")):
                 new = scene.with_copies(it, {primary: probed[0]})
                 answers = [(segment_id, *probed[1:])]
                 plan = scene.rules.orphaned_fence_plan(metadata, answers, any_integer("now"))
-                judge_plan(scene, metadata, plan, new)
-                scene.judge_change(it, new)
+                check_plan(scene, metadata, plan, new)
+                scene.claim_change(it, new)
 
 
 def segment_is_healed(scene: Scene) -> None:
@@ -477,15 +477,15 @@ def segment_is_healed(scene: Scene) -> None:
     It then plans the command that lists that broker as a replica.
     """
     rules, segment_id = scene.rules, scene.segment_id("segment")
-    _, segment = scene.seen(segment_id, scene.segment("segment", is_active=False))
+    _, segment = scene.assume_listed(segment_id, scene.segment("segment", is_active=False))
     *_, spare = brokers = scene.brokers("segment.replica", invariant.REPLICAS + 1)
     replicas, start = brokers[:-1], segment.start_offset
     edge: Any = entry_of(segment).edge
-    it = new = scene.know(segment_id, brokers)
+    it = new = scene.assume_valid(segment_id, brokers)
     dead = scene.pick("replaced is replica", *replicas)
     work = calling.Healing(segment_id, replicas, dead, spare, start, edge)
     whole: dict[Broker, Log] = {}
-    for broker in Some(scene, "whole is replica", replicas):
+    for broker in AnySubset(scene, "whole is replica", replicas):
         log = scene.copy(it, broker, f"copy {replicas.index(broker)}") or Log(start)
         scene.draw.assume(lambda: log.start <= start and log.end >= edge)  # noqa: B023 - called at once
         whole[broker] = log
@@ -495,9 +495,9 @@ def segment_is_healed(scene: Scene) -> None:
     if rules.may_name(work):
         command = SetSegmentReplicas(segment_id, rules.healed_set(work))
         scene.require(dead not in command.replica_set)
-        view = listing([(segment_id, replace(segment, replica_set=replicas))])
-        judge_plan(scene, metadata_of(view, TOPIC), (command,), new)
-    scene.judge_change(it, new)
+        view = view_with([(segment_id, replace(segment, replica_set=replicas))])
+        check_plan(scene, metadata_of(view, TOPIC), (command,), new)
+    scene.claim_change(it, new)
 
 
 STEPS: Mapping[str, Step] = {

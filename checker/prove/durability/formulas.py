@@ -3,27 +3,27 @@
 from functools import lru_cache
 from typing import cast
 
-from malachi_model.checker.prove.integers import Atom, Number, Parts, atom_of, is_unknown, unknown
+from malachi_model.checker.prove.integers import Atom, Number, Parts, atom_of, is_symbolic, unknown
 
 Formula = bool | str
 TERM = "@"
 """A prefix for the name of a symbolic integer: the rest of the name is an SMT-LIB term."""
 
 
-def term(text: str) -> int:
+def smt_integer(text: str) -> int:
     """Return a symbolic integer whose value is the given SMT-LIB term."""
     return unknown(TERM + text)
 
 
-def text_of(number: int) -> str:
+def smt_term(number: int) -> str:
     """Return an integer as an SMT-LIB term."""
-    if not is_unknown(number):
-        return _constant(number)
+    if not is_symbolic(number):
+        return _literal(number)
     found = cast("Number", number)
-    return f"(+ {_sum(found.parts)} {_constant(found.rest)})" if found.rest else _sum(found.parts)
+    return f"(+ {_sum(found.parts)} {_literal(found.rest)})" if found.rest else _sum(found.parts)
 
 
-def written(formula: Formula) -> str:
+def smtlib(formula: Formula) -> str:
     """Return a formula, or a Python bool, as SMT-LIB text."""
     return formula if isinstance(formula, str) else str(formula).lower()
 
@@ -33,7 +33,7 @@ def formula_of(atom: Atom | bool) -> Formula:
     """Convert a linear constraint, or a bool, to an SMT-LIB formula."""
     if isinstance(atom, bool):
         return atom
-    text = f"({atom.kind.replace('==', '=')} {_sum(atom.parts)} {_constant(atom.bound)})"
+    text = f"({atom.kind.replace('==', '=')} {_sum(atom.parts)} {_literal(atom.bound)})"
     return text if atom.holds else f"(not {text})"
 
 
@@ -60,12 +60,12 @@ def negation(formula: Formula) -> Formula:
 
 def all_of(*formulas: Formula) -> Formula:
     """Return the conjunction of the given formulas."""
-    return False if False in formulas else _joined("and", formulas, empty=True)
+    return False if False in formulas else _connect("and", formulas, empty=True)
 
 
 def any_of(*formulas: Formula) -> Formula:
     """Return the disjunction of the given formulas."""
-    return True if True in formulas else _joined("or", formulas, empty=False)
+    return True if True in formulas else _connect("or", formulas, empty=False)
 
 
 def implies(premise: Formula, *conclusions: Formula) -> Formula:
@@ -74,40 +74,40 @@ def implies(premise: Formula, *conclusions: Formula) -> Formula:
     return premise == conclusion or any_of(negation(premise), conclusion)
 
 
-def same(one: Formula, other: Formula) -> Formula:
+def iff(one: Formula, other: Formula) -> Formula:
     """Return a formula that is true if two formulas both hold, or neither does."""
     return all_of(implies(one, other), implies(other, one))
 
 
-def choice(condition: Formula, then: int, otherwise: int) -> int:
+def integer_if(condition: Formula, then: int, otherwise: int) -> int:
     """Return a symbolic integer that is `then` if `condition` holds, and else `otherwise`."""
     if isinstance(condition, bool):
         return then if condition else otherwise
-    return term(f"(ite {condition} {text_of(then)} {text_of(otherwise)})")
+    return smt_integer(f"(ite {condition} {smt_term(then)} {smt_term(otherwise)})")
 
 
-def either(condition: Formula, then: Formula, otherwise: Formula) -> Formula:
+def formula_if(condition: Formula, then: Formula, otherwise: Formula) -> Formula:
     """Return a formula that equals `then` if `condition` holds, and else `otherwise`."""
     if isinstance(condition, bool):
         return then if condition else otherwise
-    return then if then == otherwise else f"(ite {condition} {written(then)} {written(otherwise)})"
+    return then if then == otherwise else f"(ite {condition} {smtlib(then)} {smtlib(otherwise)})"
 
 
-def _joined(word: str, formulas: tuple[Formula, ...], *, empty: bool) -> Formula:
+def _connect(word: str, formulas: tuple[Formula, ...], *, empty: bool) -> Formula:
     left = [each for each in formulas if isinstance(each, str)]
     if len(left) > 1:
         return f"({word} {' '.join(left)})"
     return left[0] if left else empty
 
 
-def _constant(value: int) -> str:
+def _literal(value: int) -> str:
     return str(int(value)) if value >= 0 else f"(- {-value})"
 
 
 @lru_cache(maxsize=1 << 16)
 def _sum(parts: Parts) -> str:
     terms = [
-        text if times == 1 else f"(* {_constant(times)} {text})"
+        text if times == 1 else f"(* {_literal(times)} {text})"
         for name, times in parts
         for text in [name[1:] if name.startswith(TERM) else f"|{name}|"]
     ]

@@ -3,7 +3,7 @@
 These calls only send messages; none changes the control plane or a copy directly.
 
 The invariant of a command is checked when the command is sent. It then gets no reply, or any reply
-that the control plane can give, with any view that the invariant allows. `cluster_steps.land`
+that the control plane can give, with any view that the invariant allows. `cluster_steps.submit`
 proves that this covers the real replies, and `reply_brings_a_view` proves that it covers the real
 views.
 """
@@ -19,9 +19,9 @@ from malachi_model.checker.prove.durability.cluster_steps import (
     PLANS,
     SegmentCommand,
     any_seal,
-    premise_in,
-    promise_of,
+    plan_precondition,
     replies_to,
+    reply_guarantee,
 )
 from malachi_model.checker.prove.durability.formulas import equal
 from malachi_model.checker.prove.durability.lemma import (
@@ -36,11 +36,11 @@ from malachi_model.checker.prove.durability.scenes import (
     Scene,
     Step,
     any_integer,
-    listing,
+    view_with,
 )
 from malachi_model.checker.prove.durability.symbols import number_of, numbers_of
 from malachi_model.checker.prove.paths import ExcludedError
-from malachi_model.checker.prove.stand_ins import LazyMap, late, measured, owed
+from malachi_model.checker.prove.stand_ins import LazyMap, lazy, lazy_roll, symbolic_len
 from malachi_model.reference import calling, coordinating, vnodes
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import Metadata
@@ -72,7 +72,7 @@ from malachi_model.spec.vocabulary import Dispatch, Head, Roll, SegmentId, Vnode
 TIMEOUT = Failed("timeout")
 
 
-class _Brought(LazyMap[VnodeId, Metadata]):
+class _LazyReplyView(LazyMap[VnodeId, Metadata]):
     """The content of the view that comes with a command's reply, chosen when first read.
 
     It is any content that the invariant allows, but never equal to the frontend's previous view.
@@ -90,7 +90,7 @@ class _Brought(LazyMap[VnodeId, Metadata]):
     __hash__ = LazyMap.__hash__
 
 
-class Caller:
+class AnyFrontend:
     """An arbitrary frontend that satisfies the invariant. Its fields are chosen on first use."""
 
     def __init__(self, scene: Scene, view: View | None = None) -> None:
@@ -103,18 +103,18 @@ class Caller:
             any_integer("segment_max_bytes"),
             rank_fun=lambda _segment_id, broker: -brokers.index(broker),
         )
-        held = late("view", DEFAULT_VNODE, lambda _: metadata_of(scene.view("view"), TOPIC))
+        held = lazy("view", DEFAULT_VNODE, lambda _: metadata_of(scene.view("view"), TOPIC))
         self.front = Frontend(
             options,
             replace(FIRST_VIEW, vnodes=held) if view is None else view,
-            heads=self._maybe("a head", self.head),
-            rolling=self._maybe("an owed roll", self._owed),
+            heads=self._optional_field("a head", self.head),
+            rolling=self._optional_field("an owed roll", self._any_pending_roll),
             journal=(),
             **{name: any_value(name, name) for name in FREE},
         )
 
-    def _maybe(self, name: str, make: Callable[[], Any]) -> Any:  # noqa: ANN401 - any field
-        return late(name, RANGE, lambda _: make() if self.scene.may(f"it has {name}") else None)
+    def _optional_field(self, name: str, make: Callable[[], Any]) -> Any:  # noqa: ANN401 - any field
+        return lazy(name, RANGE, lambda _: make() if self.scene.may(f"it has {name}") else None)
 
     def head(self, name: str = "head") -> Head:
         """Return an arbitrary cached active segment (`Head`) that satisfies the invariant."""
@@ -123,33 +123,33 @@ class Caller:
         scene.assume(invariant.a_head_is_as_it_was_opened, segment_id, start, numbers_of(replicas))
         return Head(segment_id, start, any_integer(f"{name}.bytes"), replicas)
 
-    def _owed(self) -> Roll:
+    def _any_pending_roll(self) -> Roll:
         def sent_at(_draw: object) -> Any:  # noqa: ANN401 - a time or None
             return any_integer("owed.sent_at") if self.scene.may("its fence is sent") else None
 
-        return owed(self.scene.roll("owed"), "owed.sent_at", sent_at)
+        return lazy_roll(self.scene.roll("owed"), "owed.sent_at", sent_at)
 
-    def tell(self, held: View, command: Any) -> tuple[View, CommandReply]:  # noqa: ANN401 - of a segment
+    def answer_command(self, held: View, command: Any) -> tuple[View, CommandReply]:  # noqa: ANN401 - of a segment
         """Simulate the control plane: return any view and reply that a command may get.
 
         It also records the proof goal that the command satisfies the invariant.
         """
         scene, name = self.scene, f"reply {len(self.heard) + 1}"
-        scene.judge_command(command)
+        scene.claim_command(command)
         unheard = (TIMEOUT, Unexpected("garbled"))
         reply = scene.pick(name, *unheard, *replies_to(command))
         self.heard.append((command, reply))
         if any(reply is each for each in unheard):
             return held, reply
-        if promise := promise_of(command, reply):
+        if promise := reply_guarantee(command, reply):
             scene.assume(promise[0], command.segment_id, *promise[1:])
         if not isinstance(cast("object", held.vnodes), LazyMap):
-            scene.require(len(scene.judge_shape(held)) <= scene.segments)
+            scene.require(len(scene.claim_view_shape(held)) <= scene.segments)
         if scene.may(f"{name} leaves the view as it is"):
             return held, reply
-        return replace(FIRST_VIEW, vnodes=cast("Any", _Brought(scene, name, held))), reply
+        return replace(FIRST_VIEW, vnodes=cast("Any", _LazyReplyView(scene, name, held))), reply
 
-    def judge(self, after: Frontend) -> None:
+    def claim_invariant(self, after: Frontend) -> None:
         """Record the proof goal that the frontend still satisfies the invariant after a call."""
         scene, before = self.scene, self.front
         changed = {}
@@ -164,12 +164,12 @@ class Caller:
         for name in (*FREE, "heads", "rolling"):
             scene.require(is_of_the_range(changed.get(name, ())))
         if "view" in changed:
-            scene.judge_view(after.view)
+            scene.claim_view(after.view)
         for head in changed.get("heads", {}).values():
             given = head.start_offset, numbers_of(head.replica_set)
             scene.claim(invariant.a_head_is_as_it_was_opened, head.id, *given)
         for roll in changed.get("rolling", {}).values():
-            scene.judge_roll(roll)
+            scene.claim_roll(roll)
 
 
 def _any_commands(scene: Scene, name: str) -> tuple[SegmentCommand, ...]:
@@ -188,16 +188,16 @@ def reply_brings_a_view(scene: Scene) -> None:
     A view is valid if the invariant allows it. The view before the reply may be invalid: in the
     middle of a produce, the caller may hold a view that the control plane never had.
     """
-    held = listing(scene.entries("view")) if scene.may("it is made up") else scene.view("view")
+    held = view_with(scene.entries("view")) if scene.may("it is made up") else scene.view("view")
     command = scene.pick("the command", *_any_commands(scene, "command"))
     reply = scene.pick("the reply", *replies_to(command))
-    if promise := promise_of(command, reply):
+    if promise := reply_guarantee(command, reply):
         scene.assume(promise[0], command.segment_id, *promise[1:])
-    log = late("log", DEFAULT_VNODE, lambda _: metadata_of(scene.view("log"), TOPIC))
+    log = lazy("log", DEFAULT_VNODE, lambda _: metadata_of(scene.view("log"), TOPIC))
     came = scene.rules.bring(replace(FIRST_VIEW, vnodes=log), held, command, reply)
     if came is not held:
         scene.require(came != held)
-        scene.judge_view(came)
+        scene.claim_view(came)
 
 
 # Producing
@@ -205,12 +205,12 @@ def reply_brings_a_view(scene: Scene) -> None:
 
 def produce_is_planned(scene: Scene) -> None:
     """Prove the step in which a frontend plans a batch, opening or adopting a segment for it."""
-    caller, batch = Caller(scene), scene.batch()
-    after, reply = scene.rules.produce_plan(caller.front, TOPIC, batch, caller.tell)
-    caller.judge(after)
+    caller, batch = AnyFrontend(scene), scene.batch()
+    after, reply = scene.rules.produce_plan(caller.front, TOPIC, batch, caller.answer_command)
+    caller.claim_invariant(after)
     if isinstance(reply, Planned):
         scene.require(len(reply.dispatches) == 1)
-        scene.judge_dispatch(reply.dispatches[0], batch)
+        scene.claim_dispatch(reply.dispatches[0], batch)
 
 
 def produce_waits(scene: Scene) -> None:
@@ -218,19 +218,19 @@ def produce_waits(scene: Scene) -> None:
 
     The call must acknowledge the batch at the offsets that the primary assigned.
     """
-    caller, batch, answers = Caller(scene), scene.batch(), list[ReplicateReply]()
+    caller, batch, answers = AnyFrontend(scene), scene.batch(), list[ReplicateReply]()
 
     def replicate(sent: Dispatch) -> ReplicateReply:
-        scene.judge_dispatch(sent, batch)
+        scene.claim_dispatch(sent, batch)
         end = any_integer("answer.offset")
         ways: tuple[ReplicateReply, ...] = (Appended(end), Sealed(end), TIMEOUT)
         answers.append(scene.pick("the primary answers", *ways))
         return answers[-1]
 
-    after, reply = scene.rules.produce(caller.front, TOPIC, batch, replicate, caller.tell)
-    caller.judge(after)
+    after, reply = scene.rules.produce(caller.front, TOPIC, batch, replicate, caller.answer_command)
+    caller.claim_invariant(after)
     if isinstance(reply, Produced):
-        part, count = invariant.a_batch_is_acknowledged_where_it_was_written, measured(batch)
+        part, count = invariant.a_batch_is_acknowledged_where_it_was_written, symbolic_len(batch)
         (answer,), (placed,) = answers, reply.placements
         scene.claims.append(
             (part, isinstance(answer, Appended) and equal(placed.last, answer.last))
@@ -240,14 +240,14 @@ def produce_waits(scene: Scene) -> None:
 
 def batch_is_answered(scene: Scene) -> None:
     """Prove the step in which a frontend receives any answer to a batch, or gives the batch up."""
-    rules, caller, sent = scene.rules, Caller(scene), scene.dispatch(scene.batch())
+    rules, caller, sent = scene.rules, AnyFrontend(scene), scene.dispatch(scene.batch())
     end, kind = any_integer("answer.offset"), scene.pick("it hears", Appended, Sealed, Failed)
     if kind is Appended:
-        caller.judge(rules.adopt_answer(caller.front, sent, end)[0])
+        caller.claim_invariant(rules.adopt_answer(caller.front, sent, end)[0])
     elif kind is Sealed:
-        caller.judge(rules.forget_sealed(caller.front, RANGE, sent.segment_id, end))
+        caller.claim_invariant(rules.forget_sealed(caller.front, RANGE, sent.segment_id, end))
     else:
-        caller.judge(rules.give_up(caller.front, RANGE, sent.count))
+        caller.claim_invariant(rules.give_up(caller.front, RANGE, sent.count))
 
 
 # Rolling
@@ -258,18 +258,18 @@ def rolls_are_requested(scene: Scene) -> None:
 
     Their age is judged by an arbitrary view and an arbitrary clock.
     """
-    caller, listed = Caller(scene), vnodes.merged(scene.view("swept"))
+    caller, listed = AnyFrontend(scene), vnodes.merged(scene.view("swept"))
     old = coordinating.age_rolls(listed, {TOPIC: any_integer("max_age")}, any_integer("now"))
-    caller.judge(scene.rules.request_rolls(caller.front, old))
+    caller.claim_invariant(scene.rules.request_rolls(caller.front, old))
 
 
 def fences_are_sent(scene: Scene) -> None:
     """Prove the step in which a frontend sends the fences that are due, at an arbitrary time."""
-    caller, now, window = Caller(scene), any_integer("now"), any_integer("window")
+    caller, now, window = AnyFrontend(scene), any_integer("now"), any_integer("window")
     after, rolls = scene.rules.fences_to_send(caller.front, now, window)
-    caller.judge(after)
+    caller.claim_invariant(after)
     for roll in rolls:
-        scene.judge_roll(roll)
+        scene.claim_roll(roll)
         if guess := scene.rules.end_without_fence(caller.front, roll):
             part = invariant.a_fence_answers_the_end_of_a_closed_copy
             scene.claim(part, roll.segment_id, number_of(roll.primary), guess[0])
@@ -280,14 +280,14 @@ def head_is_closed_by_hand(scene: Scene) -> None:
 
     An operator does that before a split, for example.
     """
-    if (roll := scene.rules.active_roll(Caller(scene).front, RANGE)) is not None:
-        scene.judge_roll(roll)
+    if (roll := scene.rules.active_roll(AnyFrontend(scene).front, RANGE)) is not None:
+        scene.claim_roll(roll)
 
 
 def fence_fails(scene: Scene) -> None:
     """Prove the step in which a frontend learns that its fence has failed."""
-    caller = Caller(scene)
-    caller.judge(scene.rules.forget_fence(caller.front, scene.roll("fence")))
+    caller = AnyFrontend(scene)
+    caller.claim_invariant(scene.rules.forget_fence(caller.front, scene.roll("fence")))
 
 
 def answer_is_recorded(scene: Scene, *, is_owed: bool) -> None:
@@ -295,13 +295,13 @@ def answer_is_recorded(scene: Scene, *, is_owed: bool) -> None:
 
     The fence is the frontend's own if `is_owed` is set, and else an operator's.
     """
-    caller, roll = Caller(scene), scene.roll("fence")
+    caller, roll = AnyFrontend(scene), scene.roll("fence")
     end, size, now = (any_integer(name) for name in ("answer.end", "answer.bytes", "now"))
-    scene.know(roll.segment_id)
+    scene.assume_valid(roll.segment_id)
     part = invariant.a_fence_answers_the_end_of_a_closed_copy
     scene.assume(part, roll.segment_id, number_of(roll.primary), end)
     record = scene.rules.record_fence if is_owed else scene.rules.record_seal
-    caller.judge(record(caller.front, roll, end, size, now, caller.tell)[0])
+    caller.claim_invariant(record(caller.front, roll, end, size, now, caller.answer_command)[0])
 
 
 # Coordinating
@@ -313,7 +313,7 @@ def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
     The coordinator has just planned them on that frontend's view.
     """
     view = scene.view("view")
-    caller, listed = Caller(scene, view), [*metadata_of(view, TOPIC).segments.items()]
+    caller, listed = AnyFrontend(scene, view), [*metadata_of(view, TOPIC).segments.items()]
     if not listed:
         raise ExcludedError("the view lists no segment for the coordinator to plan for")
     segment_id, segment = scene.pick("it is about", *listed)
@@ -322,10 +322,10 @@ def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
     move = SetSegmentReplicas(segment_id, scene.brokers("move.replica"))
     plan = tuple(each for each in (any_seal(segment_id), move) if type(each) in kinds)
     for command in plan:
-        part, *given = premise_in(scene, segment, command)
+        part, *given = plan_precondition(scene, segment, command)
         scene.assume(part, segment_id, *given)
-    after, answer = scene.rules.apply_heal_reply(caller.front, plan, caller.tell)
-    caller.judge(after)
+    after, answer = scene.rules.apply_heal_reply(caller.front, plan, caller.answer_command)
+    caller.claim_invariant(after)
     if kinds == (SetSegmentReplicas,) and scene.rules.may_clear_old_copy(answer):
         ((sent, reply),) = caller.heard  # only then does `move_lands` delete a copy
         assert isinstance(sent, SetSegmentReplicas), "it is the move of the plan"
@@ -336,8 +336,8 @@ def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
 
 def nothing_is_planned(scene: Scene) -> None:
     """Prove the step in which a coordinator gives a frontend no commands to send."""
-    caller = Caller(scene)
-    caller.judge(scene.rules.apply_heal_reply(caller.front, (), caller.tell)[0])
+    caller = AnyFrontend(scene)
+    caller.claim_invariant(scene.rules.apply_heal_reply(caller.front, (), caller.answer_command)[0])
 
 
 def segment_expires(scene: Scene) -> None:
@@ -345,10 +345,10 @@ def segment_expires(scene: Scene) -> None:
 
     Retention may then also delete the segment's copies.
     """
-    rules, caller, segment_id = scene.rules, Caller(scene), scene.segment_id("expiring")
+    rules, caller, segment_id = scene.rules, AnyFrontend(scene), scene.segment_id("expiring")
     scene.assume(invariant.only_an_opened_segment_is_deleted, segment_id)
-    after, reply = rules.delete_segment(caller.front, segment_id, caller.tell)
-    caller.judge(after)
+    after, reply = rules.delete_segment(caller.front, segment_id, caller.answer_command)
+    caller.claim_invariant(after)
     if rules.may_remove_copies(not calling.is_unlisted(reply)):
         scene.claim(invariant.only_expired_records_are_removed, segment_id)
 
@@ -361,7 +361,7 @@ def read_is_installed(scene: Scene) -> None:
 
     The read may be of any age, and the control plane's shard (vnode) may have failed to answer it.
     """
-    caller, commands = Caller(scene), _any_commands(scene, "journaled")
+    caller, commands = AnyFrontend(scene), _any_commands(scene, "journaled")
     journal = scene.pick("its journal has", (), *((each,) for each in commands))
     since = journal if journal and scene.may("that is newer than the read") else ()
     read = PendingRead(
@@ -371,20 +371,20 @@ def read_is_installed(scene: Scene) -> None:
     )
     if scene.may("the vnode answers"):
         read = PendingRead(scene.view("read"), since=since)
-    caller.judge(scene.rules.install(replace(caller.front, journal=journal), read))
+    caller.claim_invariant(scene.rules.install(replace(caller.front, journal=journal), read))
 
 
 def ends_are_recovered(scene: Scene) -> None:
     """Prove the step in which a frontend recovers its range's end: any offset, or none."""
-    caller, last = Caller(scene), SegmentId(RANGE, any_integer("last.seq"))
+    caller, last = AnyFrontend(scene), SegmentId(RANGE, any_integer("last.seq"))
     end = scene.pick("the end is", None, any_integer("end"))
-    caller.judge(scene.rules.recover(caller.front, ((last, end),)))
+    caller.claim_invariant(scene.rules.recover(caller.front, ((last, end),)))
 
 
 def frontend_restarts(scene: Scene) -> None:
     """Prove the step in which a frontend starts or restarts, with a view of any age."""
-    caller = Caller(scene)
-    caller.judge(scene.rules.restart(caller.front, scene.view("read")))
+    caller = AnyFrontend(scene)
+    caller.claim_invariant(scene.rules.restart(caller.front, scene.view("read")))
 
 
 def helper_is_called(scene: Scene) -> None:
@@ -392,7 +392,7 @@ def helper_is_called(scene: Scene) -> None:
 
     The module `lemma` lists these helpers, and what each may change.
     """
-    caller = Caller(scene)
+    caller = AnyFrontend(scene)
     prove_lemma(scene, caller.front, partial(caller.head, "given"))
 
 

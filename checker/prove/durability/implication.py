@@ -6,11 +6,11 @@ from collections.abc import Callable, Collection, Iterable
 
 import z3
 
-from malachi_model.checker.prove.durability.formulas import Formula, all_of, negation, written
+from malachi_model.checker.prove.durability.formulas import Formula, all_of, negation, smtlib
 from malachi_model.checker.prove.durability.scenes import FUNCTIONS
 from malachi_model.checker.prove.solving import NO_LIMIT, Hearer, UndecidedError
 
-_CACHE_IGNORES = ("Judge",)  # the key has this text and the version of Z3
+_CACHE_IGNORES = ("ClaimSolver",)  # the key has this text and the version of Z3
 
 Valuation = Callable[[str], int]
 """A function that returns the value of an SMT-LIB term in a counterexample.
@@ -24,12 +24,12 @@ def unknowns_in(texts: Iterable[str]) -> list[str]:
     return sorted({name for text in texts for name in re.findall(r"\|[^|]*\|", text)})
 
 
-def _script(formulas: Collection[str]) -> str:
+def _smt_script(formulas: Collection[str]) -> str:
     constants = (f"(declare-fun {name} () Int)" for name in unknowns_in(formulas))
     return "\n".join((*FUNCTIONS, *constants, *(f"(assert {each})" for each in formulas)))
 
 
-class Judge:
+class ClaimSolver:
     """Asks Z3 whether formulas (claims) follow from assumed facts.
 
     It remembers which facts each claim needed. Most execution paths share those facts, so the
@@ -53,14 +53,14 @@ class Judge:
         ]
         if not left:
             return None
-        doubt = written(negation(all_of(*left)))
-        given = {self._formula(each).get_id(): each for each in facts}
+        doubt = smtlib(negation(all_of(*left)))
+        given = {self._parse(each).get_id(): each for each in facts}
         self._solver.push()
         try:
-            self._solver.add(self._formula(doubt))
-            answer = self._solver.check(*map(self._formula, facts))
+            self._solver.add(self._parse(doubt))
+            answer = self._solver.check(*map(self._parse, facts))
             if self._hear is not None:
-                self._hear(_script((*facts, doubt)) + "\n(check-sat)", str(answer))
+                self._hear(_smt_script((*facts, doubt)) + "\n(check-sat)", str(answer))
             if answer == z3.unknown:
                 raise UndecidedError(f"the solver gave up: {self._solver.reason_unknown()}")
             if answer == z3.sat:
@@ -72,14 +72,14 @@ class Judge:
             self._cores[claim].append(core)
         return None
 
-    def _formula(self, text: str) -> z3.BoolRef:
+    def _parse(self, text: str) -> z3.BoolRef:
         if text not in self._parsed:
-            self._parsed[text] = z3.parse_smt2_string(_script((text,)))[0]
+            self._parsed[text] = z3.parse_smt2_string(_smt_script((text,)))[0]
         return self._parsed[text]
 
     def _valuation(self, model: z3.ModelRef) -> Valuation:
         def value_of(text: str) -> int:
-            value = model.eval(self._formula(f"(= {text} {text})").arg(0), model_completion=True)
+            value = model.eval(self._parse(f"(= {text} {text})").arg(0), model_completion=True)
             return int(z3.is_true(value)) if z3.is_bool(value) else int(value.as_long())
 
         return value_of

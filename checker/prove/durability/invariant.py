@@ -17,18 +17,18 @@ from malachi_model.checker.prove.durability.formulas import (
     all_of,
     any_of,
     ascending,
-    choice,
     equal,
+    iff,
     implies,
+    integer_if,
     negation,
-    same,
 )
 
 REPLICAS = 3
 Brokers = tuple[int, ...]
 
 
-class Copy(NamedTuple):
+class BrokerCopy(NamedTuple):
     """What one broker keeps of a segment: the records from `start` up to `end`, if any."""
 
     is_stored: Formula
@@ -37,11 +37,11 @@ class Copy(NamedTuple):
     is_fenced: Formula
 
 
-NO_COPY = Copy(is_stored=False, start=0, end=0, is_fenced=False)
+NO_COPY = BrokerCopy(is_stored=False, start=0, end=0, is_fenced=False)
 
 
 @dataclass(frozen=True, slots=True)
-class History:
+class Lifetime:
     """All that has happened to one segment id, including what the cluster has since forgotten."""
 
     seq: int
@@ -61,10 +61,10 @@ class History:
     is_listed: Formula
     replicas: Brokers
     moves: int
-    copy_at: Callable[[int], Copy]
+    copy_at: Callable[[int], BrokerCopy]
 
 
-class Entry(NamedTuple):
+class ListEntry(NamedTuple):
     """A segment as the control plane or a frontend's view lists it."""
 
     start: int
@@ -81,23 +81,23 @@ Claim = tuple[Part, Formula]
 # The theorem
 
 
-def acknowledged_records_stay_on_a_majority(it: History) -> Formula:
+def acknowledged_records_stay_on_a_majority(it: Lifetime) -> Formula:
     """[ROL-32] Until a segment expires, two of its three replicas hold all acknowledged records."""
-    return implies(_is_kept(it), _majority_holds(it, it.replicas))
+    return implies(_is_retained(it), _majority_holds(it, it.replicas))
 
 
-def acknowledged_records_are_listed_below_the_edge(it: History) -> Formula:
+def acknowledged_records_are_listed_below_the_edge(it: Lifetime) -> Formula:
     """[ROL-35] The control plane lists a segment from its opening until it expires.
 
     If the segment is sealed, all its acknowledged records lie below its sealed end.
     """
     return all_of(
-        implies(_is_kept(it), it.is_listed),
+        implies(_is_retained(it), it.is_listed),
         implies(it.is_sealed, ascending(it.acknowledged, it.edge)),
     )
 
 
-def segments_share_no_offset(one: History, other: History) -> Formula:
+def segments_share_no_offset(one: Lifetime, other: Lifetime) -> Formula:
     """[RNG-16] A segment starts at or above the sealed end of each earlier one, expired or not."""
     is_earlier = all_of(one.is_opened, other.is_opened, ascending(one.seq + 1, other.seq))
     return implies(is_earlier, one.is_sealed, ascending(one.edge, other.start))
@@ -119,7 +119,7 @@ THEOREM = (
 # Segments and their copies
 
 
-def a_sealed_segment_acknowledges_no_batch(it: History) -> Formula:
+def a_sealed_segment_acknowledges_no_batch(it: Lifetime) -> Formula:
     """[ROL-35] A sealed segment's primary is fenced, or both its followers are.
 
     So no batch can reach a majority. That also holds after the segment has expired.
@@ -127,7 +127,7 @@ def a_sealed_segment_acknowledges_no_batch(it: History) -> Formula:
     return implies(it.is_sealed, _is_closed(it))
 
 
-def a_segment_keeps_its_replicas_until_it_is_sealed(it: History) -> Formula:
+def a_segment_keeps_its_replicas_until_it_is_sealed(it: Lifetime) -> Formula:
     """[REP-13] A segment's replica set does not change while the segment is active.
 
     So a failover asks the same brokers that acknowledged its records.
@@ -140,7 +140,7 @@ def a_segment_keeps_its_replicas_until_it_is_sealed(it: History) -> Formula:
     )
 
 
-def a_history_is_in_order(it: History) -> Formula:
+def a_history_is_in_order(it: Lifetime) -> Formula:
     """[RNG-19] A segment is opened, sealed and expired in that order.
 
     Its sealed end lies within what its primary has written.
@@ -159,14 +159,14 @@ def a_history_is_in_order(it: History) -> Formula:
     )
 
 
-def the_primary_has_all_that_was_written(it: History) -> Formula:
+def the_primary_has_all_that_was_written(it: Lifetime) -> Formula:
     """[ROL-31] A primary holds all that it wrote, unless it is fenced and the segment is sealed."""
     primary = it.copy_at(it.first_replicas[0])
-    is_whole = equal(choice(primary.is_stored, primary.end, it.start), it.written)
+    is_whole = equal(integer_if(primary.is_stored, primary.end, it.start), it.written)
     return implies(it.is_opened, any_of(all_of(it.is_sealed, primary.is_fenced), is_whole))
 
 
-def a_copy_lies_within_its_segment(it: History, broker: int) -> Formula:
+def a_copy_lies_within_its_segment(it: Lifetime, broker: int) -> Formula:
     """[ROL-34] A broker's copy lies within its segment, and begins at the segment's start.
 
     Only a fenced copy of a sealed segment may begin elsewhere.
@@ -183,7 +183,7 @@ def a_copy_lies_within_its_segment(it: History, broker: int) -> Formula:
     )
 
 
-def the_newest_segment_stays_listed(it: History, newest: History) -> Formula:
+def the_newest_segment_stays_listed(it: Lifetime, newest: Lifetime) -> Formula:
     """[REP-10] The control plane always lists the newest segment of the range.
 
     So it always knows the highest segment id and the highest sealed end.
@@ -191,22 +191,22 @@ def the_newest_segment_stays_listed(it: History, newest: History) -> Formula:
     return implies(it.is_opened, ascending(it.seq, newest.seq), newest.is_listed)
 
 
-def the_log_lists_a_segment_as_it_is(it: History, entry: Entry) -> Formula:
+def the_log_lists_a_segment_as_it_is(it: Lifetime, entry: ListEntry) -> Formula:
     """[RNG-19] The control plane lists a segment's true start, sealed end and replicas.
 
     The start and the sealed end never change, except that an expired segment is listed as empty.
     """
     return all_of(
         it.is_listed,
-        equal(entry.start, choice(it.is_expired, it.edge, it.start)),
-        same(it.is_sealed, entry.edge is not None),
+        equal(entry.start, integer_if(it.is_expired, it.edge, it.start)),
+        iff(it.is_sealed, entry.edge is not None),
         entry.edge is None or equal(entry.edge, it.edge),
         all_equal(entry.replicas, it.replicas),
         equal(entry.moves, it.moves),
     )
 
 
-def of_segment(it: History, brokers: Brokers = ()) -> Iterator[Claim]:
+def segment_facts(it: Lifetime, brokers: Brokers = ()) -> Iterator[Claim]:
     """Yield each invariant of one segment, as (function, formula).
 
     That includes the invariants of its copies at its replicas and at `brokers`.
@@ -227,7 +227,7 @@ def of_segment(it: History, brokers: Brokers = ()) -> Iterator[Claim]:
 # Frontends and messages. Once one of these holds, no step makes it false.
 
 
-def a_view_lists_what_the_log_has_listed(it: History, entry: Entry) -> Formula:
+def a_view_lists_what_the_log_has_listed(it: Lifetime, entry: ListEntry) -> Formula:
     """[REP-1] A view lists each segment as the control plane listed it at some time."""
     if entry.edge is None:
         opened = a_head_is_as_it_was_opened(it, entry.start, entry.replicas)
@@ -243,7 +243,7 @@ def a_view_lists_what_the_log_has_listed(it: History, entry: Entry) -> Formula:
     )
 
 
-def a_head_is_as_it_was_opened(it: History, start: int, replicas: Brokers) -> Formula:
+def a_head_is_as_it_was_opened(it: Lifetime, start: int, replicas: Brokers) -> Formula:
     """[REP-14] A frontend's cached active segment has the start and replicas it was opened with.
 
     The same holds for each batch that is sent to the segment.
@@ -251,12 +251,12 @@ def a_head_is_as_it_was_opened(it: History, start: int, replicas: Brokers) -> Fo
     return all_of(it.is_opened, equal(start, it.start), all_equal(replicas, it.first_replicas))
 
 
-def a_roll_names_the_primary(it: History, start: int, primary: int) -> Formula:
+def a_roll_names_the_primary(it: Lifetime, start: int, primary: int) -> Formula:
     """[ROL-1] A pending roll and its fence have the segment's start and its original primary."""
     return all_of(it.is_opened, equal(start, it.start), equal(primary, it.first_replicas[0]))
 
 
-def a_fence_answers_the_end_of_a_closed_copy(it: History, broker: int, end: int) -> Formula:
+def a_fence_answers_the_end_of_a_closed_copy(it: Lifetime, broker: int, end: int) -> Formula:
     """[ROL-33] A copy that has answered a fence stays fenced.
 
     Until the segment is sealed, the copy also keeps the end offset that it answered.
@@ -265,7 +265,7 @@ def a_fence_answers_the_end_of_a_closed_copy(it: History, broker: int, end: int)
     return all_of(copy.is_fenced, any_of(it.is_sealed, equal(end, copy.end)))
 
 
-def a_seal_covers_all_that_can_be_acknowledged(it: History, length: int) -> Formula:
+def a_seal_covers_all_that_can_be_acknowledged(it: Lifetime, length: int) -> Formula:
     """[HEA-10] A seal covers all acknowledged records, and no more can be acknowledged.
 
     It is sent only once the segment's primary is fenced, or both its followers are.
@@ -274,7 +274,7 @@ def a_seal_covers_all_that_can_be_acknowledged(it: History, length: int) -> Form
     return all_of(it.is_opened, any_of(it.is_sealed, is_right))
 
 
-def a_move_keeps_a_majority(it: History, replicas: Brokers, moves: int | None) -> Formula:
+def a_move_keeps_a_majority(it: Lifetime, replicas: Brokers, moves: int | None) -> Formula:
     """[REP-15] Two brokers of a proposed replica set hold all acknowledged records.
 
     That must hold for as long as the control plane would accept the proposal. `moves` is the number
@@ -286,11 +286,11 @@ def a_move_keeps_a_majority(it: History, replicas: Brokers, moves: int | None) -
         _is_closed(it),
         are_replicas(replicas),
         moves is None or ascending(moves, it.moves),
-        implies(all_of(is_current, _is_kept(it)), _majority_holds(it, replicas)),
+        implies(all_of(is_current, _is_retained(it)), _majority_holds(it, replicas)),
     )
 
 
-def only_an_opened_segment_is_deleted(it: History) -> Formula:
+def only_an_opened_segment_is_deleted(it: Lifetime) -> Formula:
     """[HEA-23] A `delete_segment` is sent only for a segment that was once opened.
 
     So the reply `no_such_segment` means that the segment has expired.
@@ -298,7 +298,7 @@ def only_an_opened_segment_is_deleted(it: History) -> Formula:
     return it.is_opened
 
 
-def only_expired_records_are_removed(it: History) -> Formula:
+def only_expired_records_are_removed(it: Lifetime) -> Formula:
     """[HEA-23] Brokers are told to delete a segment only if it has expired, or is sealed empty."""
     return all_of(it.is_sealed, any_of(it.is_expired, equal(it.start, it.edge)))
 
@@ -329,16 +329,16 @@ def are_different(numbers: tuple[int, ...]) -> Formula:
     return all_of(*(negation(equal(*pair)) for pair in combinations(numbers, 2)))
 
 
-def _is_kept(it: History) -> Formula:
+def _is_retained(it: Lifetime) -> Formula:
     return all_of(it.is_opened, negation(it.is_expired))
 
 
-def _is_closed(it: History) -> Formula:
+def _is_closed(it: Lifetime) -> Formula:
     primary, *followers = (it.copy_at(each).is_fenced for each in it.first_replicas)
     return any_of(primary, all_of(*followers))
 
 
-def _majority_holds(it: History, brokers: Brokers) -> Formula:
+def _majority_holds(it: Lifetime, brokers: Brokers) -> Formula:
     holders = (
         all_of(copy.is_stored, equal(copy.start, it.start), ascending(it.acknowledged, copy.end))
         for copy in map(it.copy_at, brokers)

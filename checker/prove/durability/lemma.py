@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, cast
 from malachi_model import reference
 from malachi_model.checker.model.mechanisms.variables import RANGE
 from malachi_model.checker.prove.durability.scenes import Scene, any_integer
-from malachi_model.checker.prove.paths import Draw, ExcludedError, current
+from malachi_model.checker.prove.paths import Draw, ExcludedError, active_draw
 from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.values import replace
@@ -31,7 +31,7 @@ FREE = ("offsets", "sequences", "fencing", "durable", "closed", "unrecovered", "
 AFTER_A_SEAL = ("offsets", "guessed", "heads", "rolling")
 
 
-class Helper(NamedTuple):
+class HelperSpec(NamedTuple):
     """Summarises a helper function of the reference: its arguments, and what it may change."""
 
     takes: tuple[str, ...]
@@ -44,17 +44,17 @@ class Helper(NamedTuple):
     reads_view: bool = False
 
 
-HELPERS: Mapping[str, Helper] = {
-    "producing.raise_counter": Helper(("range", "integer"), ("offsets",)),
-    "producing.learn_end": Helper(("range", "integer"), ("offsets", "unrecovered", "guessed")),
-    "rolling.raise_sequence": Helper(("range", "integer"), ("sequences",)),
-    "rolling._continue_at": Helper(("range", "segment", "integer"), AFTER_A_SEAL),
-    "rolling._clear_roll": Helper(("range", "segment"), ("rolling",)),
-    "rolling._clear_fencing": Helper(("range", "segment"), ("fencing",)),
-    "healing._close_head": Helper(("segment",), AFTER_A_SEAL, reads_view=True),
-    "refreshing._drop_stale_head": Helper(("range", "head"), AFTER_A_SEAL, reads_view=True),
-    "repairs._marked": Helper(("range", "integer"), ("durable",)),
-    "repairs._closed": Helper(("segment", "integer"), ("closed",)),
+HELPERS: Mapping[str, HelperSpec] = {
+    "producing.raise_counter": HelperSpec(("range", "integer"), ("offsets",)),
+    "producing.learn_end": HelperSpec(("range", "integer"), ("offsets", "unrecovered", "guessed")),
+    "rolling.raise_sequence": HelperSpec(("range", "integer"), ("sequences",)),
+    "rolling._continue_at": HelperSpec(("range", "segment", "integer"), AFTER_A_SEAL),
+    "rolling._clear_roll": HelperSpec(("range", "segment"), ("rolling",)),
+    "rolling._clear_fencing": HelperSpec(("range", "segment"), ("fencing",)),
+    "healing._close_head": HelperSpec(("segment",), AFTER_A_SEAL, reads_view=True),
+    "refreshing._drop_stale_head": HelperSpec(("range", "head"), AFTER_A_SEAL, reads_view=True),
+    "repairs._marked": HelperSpec(("range", "integer"), ("durable",)),
+    "repairs._closed": HelperSpec(("segment", "integer"), ("closed",)),
 }
 
 
@@ -114,7 +114,7 @@ def is_of_the_range(value: Iterable[RangeId]) -> bool:
     return isinstance(value, LazyMap | LazyRanges) or all(each == RANGE for each in value)
 
 
-def _function(name: str) -> Callable[..., Frontend]:
+def _reference_function(name: str) -> Callable[..., Frontend]:
     module, _, word = name.partition(".")
     found: Callable[..., Frontend] = vars(sys.modules[f"{reference.__name__}.{module}"])[word]
     return found
@@ -133,7 +133,7 @@ def prove_lemma(scene: Scene, front: Frontend, head: Callable[[], object]) -> No
         "head": head,
     }
     try:
-        after = _function(name)(front, *(made[kind]() for kind in helper.takes))
+        after = _reference_function(name)(front, *(made[kind]() for kind in helper.takes))
         for each in fields(Frontend):
             old, new = getattr(front, each.name), getattr(after, each.name)
             is_allowed = each.name in helper.changes
@@ -145,8 +145,8 @@ def prove_lemma(scene: Scene, front: Frontend, head: Callable[[], object]) -> No
         scene.assumed.clear()  # in the middle of a call, the invariant need not hold
 
 
-def _stand_in(helper: Helper, front: Frontend, *given: Any) -> Frontend:  # noqa: ANN401 - see `Helper`
-    made = current().made
+def _helper_stub(helper: HelperSpec, front: Frontend, *given: Any) -> Frontend:  # noqa: ANN401 - see `HelperSpec`
+    made = active_draw().made
     scene = cast("Scene", made["scene"])
     made["calls"] = call = cast("int", made.get("calls", 0)) + 1
     for kind, value in zip(helper.takes, given, strict=True):
@@ -154,7 +154,7 @@ def _stand_in(helper: Helper, front: Frontend, *given: Any) -> Frontend:  # noqa
         if kind != "integer":
             scene.require((value if kind == "range" else segment_id.range_id) == RANGE)
     if helper.reads_view:
-        scene.judge_view(front.view)
+        scene.claim_view(front.view)
     changes: dict[str, Any] = {}
     for name in helper.changes:
         old, word = getattr(front, name), f"{name} {call}"
@@ -164,7 +164,7 @@ def _stand_in(helper: Helper, front: Frontend, *given: Any) -> Frontend:  # noqa
 
 
 @contextmanager
-def summarised() -> Iterator[None]:
+def helpers_stubbed() -> Iterator[None]:
     """Within the block, replace each reference function in `HELPERS` by a stub.
 
     The stub makes arbitrary changes to the frontend's fields that the function may change.
@@ -175,10 +175,10 @@ def summarised() -> Iterator[None]:
         for module_name, module in [*sys.modules.items()]
         if module_name.startswith(f"{reference.__name__}.")
         for word, value in vars(module).items()
-        if value is _function(name)
+        if value is _reference_function(name)
     ]
     for namespace, word, _, helper in places:
-        namespace[word] = partial(_stand_in, helper)
+        namespace[word] = partial(_helper_stub, helper)
     try:
         yield
     finally:

@@ -13,26 +13,26 @@ from types import FunctionType
 from typing import Any
 
 from malachi_model import reference
-from malachi_model.checker.model.calls.repairs import repaired
-from malachi_model.checker.model.calls.rules import RAFT, Changes, Rules, exchanged
+from malachi_model.checker.model.calls.repairs import add_repairs
+from malachi_model.checker.model.calls.rules import RAFT, Changes, Rules, with_changes
 from malachi_model.checker.prove.durability import cluster_steps, frontend_steps, lemma
 from malachi_model.checker.prove.durability.formulas import (
     Formula,
     all_of,
     any_of,
     formula_of,
-    text_of,
-    written,
+    smt_term,
+    smtlib,
 )
-from malachi_model.checker.prove.durability.implication import Judge, Valuation, unknowns_in
-from malachi_model.checker.prove.durability.invariant import Part, of_segment
+from malachi_model.checker.prove.durability.implication import ClaimSolver, Valuation, unknowns_in
+from malachi_model.checker.prove.durability.invariant import Part, segment_facts
 from malachi_model.checker.prove.durability.scenes import Scene, Step, any_integer, history_of
-from malachi_model.checker.prove.durability.symbols import unknown_ids, unknown_records
+from malachi_model.checker.prove.durability.symbols import symbolic_records, symbolic_segment_ids
 from malachi_model.checker.prove.integers import NotSymbolicError
-from malachi_model.checker.prove.paths import Explorer, Path
+from malachi_model.checker.prove.paths import CodePath, Explorer
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
-from malachi_model.checker.prove.stand_ins import measuring
-from malachi_model.checker.search.verdict_cache import watch
+from malachi_model.checker.prove.stand_ins import symbolic_lengths
+from malachi_model.checker.search.verdict_cache import track_call
 from malachi_model.reference import commanding
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
@@ -52,7 +52,9 @@ def command_at_any_time(view: View, request: Command) -> tuple[View, CommandRepl
 
 def rules_with(repairs: Collection[str], defect: Changes | None = None) -> Rules:
     """Return the rules of the mode `raft` with exactly these repairs, plus an optional defect."""
-    return exchanged(repaired(replace(RAFT, command=command_at_any_time), repairs), defect or {})
+    return with_changes(
+        add_repairs(replace(RAFT, command=command_at_any_time), repairs), defect or {}
+    )
 
 
 def functions_of_reference() -> dict[str, FunctionType]:
@@ -74,7 +76,9 @@ def _noting(ran: set[str]) -> Iterator[None]:
     Generator functions cannot be watched, so they are never recorded.
     """
     functions = functions_of_reference().items()
-    undo = [watch(each, name, ran) for name, each in functions if not isgeneratorfunction(each)]
+    undo = [
+        track_call(each, name, ran) for name, each in functions if not isgeneratorfunction(each)
+    ]
     try:
         yield
     finally:
@@ -83,20 +87,20 @@ def _noting(ran: set[str]) -> Iterator[None]:
 
 
 @dataclass(slots=True)
-class _Judged:
+class _StepResults:
     """The results collected so far for one step of the durability proof."""
 
-    judge: Judge
+    judge: ClaimSolver
     paths: dict[Part, int] = field(default_factory=lambda: defaultdict(int))
     """For each condition of the invariant, on how many execution paths it was checked."""
     refuted: dict[Part, Plain] = field(default_factory=dict)
     is_taken: bool = False
     """Whether the step is enabled in some state that satisfies the invariant."""
 
-    def take(self, name: str, path: Path[tuple[Scene, Exception | None]]) -> None:
+    def check_path(self, name: str, path: CodePath[tuple[Scene, Exception | None]]) -> None:
         """Check the invariant on one execution path with the solver; record any counterexample."""
         scene, error = path.outcome
-        facts = _facts(path, scene)
+        facts = _path_facts(path, scene)
         if isinstance(error, NotSymbolicError | TypeError):
             if self.judge.counterexample(facts, [False]):
                 raise UndecidedError(f"the reference cannot run on unknown values: {error}")
@@ -107,25 +111,25 @@ class _Judged:
             self.is_taken = self.judge.counterexample(facts, [False]) is not None
         for part in dict(scene.claims):
             self.paths[part] += 1
-        if self._doubt(facts, scene) is not None:
+        if self._counterexample(facts, scene) is not None:
             self._refute(name if error is None else f"{name}, and raises {error!r}", path, facts)
 
-    def _doubt(self, facts: dict[str, None], scene: Scene) -> Valuation | None:
+    def _counterexample(self, facts: dict[str, None], scene: Scene) -> Valuation | None:
         left = (claim for part, claim in scene.claims if part not in self.refuted)
         return self.judge.counterexample(facts, left)
 
-    def _refute(self, label: str, path: Path[Any], facts: dict[str, None]) -> None:
+    def _refute(self, label: str, path: CodePath[Any], facts: dict[str, None]) -> None:
         scene: Scene = path.outcome[0]
         # A step assumes only what it needs. A counterexample should fulfil the rest too.
         for seq in scene.named.values():
-            facts |= dict.fromkeys(written(each) for _, each in of_segment(history_of(seq)))
-        while value_of := self._doubt(facts, scene):
+            facts |= dict.fromkeys(smtlib(each) for _, each in segment_facts(history_of(seq)))
+        while value_of := self._counterexample(facts, scene):
             for part, claim in scene.claims:
-                if part not in self.refuted and not value_of(written(claim)):
-                    self.refuted[part] = _shown(label, path, [*facts, written(claim)], value_of)
+                if part not in self.refuted and not value_of(smtlib(claim)):
+                    self.refuted[part] = _as_json(label, path, [*facts, smtlib(claim)], value_of)
 
 
-def _run(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
+def _run_step(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
     """Run a proof step; return its assumptions and goals (`scene`), and any exception raised.
 
     An exception fails the proof only if some valid state takes the path that raises it.
@@ -140,14 +144,14 @@ def _run(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
     return scene, None
 
 
-def _facts(path: Path[Any], scene: Scene) -> dict[str, None]:
+def _path_facts(path: CodePath[Any], scene: Scene) -> dict[str, None]:
     assumed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
     facts: tuple[Formula, ...] = (
         *scene.assumed,
         *assumed,
         *map(formula_of, (*path.domain, *path.condition)),
     )
-    return dict.fromkeys(written(each) for each in facts if each is not True)
+    return dict.fromkeys(smtlib(each) for each in facts if each is not True)
 
 
 def prove_step(
@@ -160,19 +164,19 @@ def prove_step(
     stops_at_first: bool = False,
 ) -> Plain:
     """Prove one step of the durability proof, and return the result as a dict for JSON."""
-    explorer, judged = Explorer(Solver(timeout, hear)), _Judged(Judge(timeout, hear))
+    explorer, judged = Explorer(Solver(timeout, hear)), _StepResults(ClaimSolver(timeout, hear))
     started, judging, count = time.process_time(), 0.0, 0
     shapes, ran, unknown = set(), set[str](), None
 
     def run() -> tuple[Scene, Exception | None]:
-        return _run(STEPS[name], Scene(explorer, rules, segments))
+        return _run_step(STEPS[name], Scene(explorer, rules, segments))
 
     with (
         _noting(ran),
-        measuring(),
-        unknown_ids(),
-        unknown_records(),
-        nullcontext() if name == frontend_steps.LEMMA else lemma.summarised(),
+        symbolic_lengths(),
+        symbolic_segment_ids(),
+        symbolic_records(),
+        nullcontext() if name == frontend_steps.LEMMA else lemma.helpers_stubbed(),
         closing(explorer.paths(run)) as paths,
     ):
         try:
@@ -180,7 +184,7 @@ def prove_step(
                 count += 1
                 shapes.add(frozenset(path.picks.items()))
                 begun = time.process_time()
-                judged.take(name, path)
+                judged.check_path(name, path)
                 judging += time.process_time() - begun
                 if stops_at_first and judged.refuted:
                     break
@@ -189,7 +193,7 @@ def prove_step(
     if unknown is None and not judged.is_taken:
         unknown = "no state takes this step, so nothing is proved of it"
     seconds = time.process_time() - started
-    law = partial(_law, judged, unknown, judging / max(1, sum(judged.paths.values())))
+    law = partial(_law_json, judged, unknown, judging / max(1, sum(judged.paths.values())))
     return {
         "step": name,
         "shapes": len(shapes),
@@ -202,7 +206,7 @@ def prove_step(
     }
 
 
-def _law(judged: _Judged, unknown: str | None, seconds_each: float, part: Part) -> Plain:
+def _law_json(judged: _StepResults, unknown: str | None, seconds_each: float, part: Part) -> Plain:
     """Return the proof result for one condition of the invariant, as a dict for JSON.
 
     The solver checks all conditions at once, so its time is divided among them.
@@ -219,7 +223,7 @@ def _law(judged: _Judged, unknown: str | None, seconds_each: float, part: Part) 
     }
 
 
-def _shown(label: str, path: Path[Any], formulas: list[str], value_of: Valuation) -> Plain:
+def _as_json(label: str, path: CodePath[Any], formulas: list[str], value_of: Valuation) -> Plain:
     """Return a failed proof step as a dict for JSON: its segments, and its unknowns' values."""
     scene: Scene = path.outcome[0]
     values = {name.strip("|"): value_of(name) for name in unknowns_in(formulas)}
@@ -227,9 +231,9 @@ def _shown(label: str, path: Path[Any], formulas: list[str], value_of: Valuation
     for name, value in values.items():
         group, _, word = name.partition(".")
         groups[group if word else "values"].append(f"{word or name} = {value:,}")
-    seqs = sorted({value_of(text_of(each)) for each in scene.named.values()})
+    seqs = sorted({value_of(smt_term(each)) for each in scene.named.values()})
     before = [
-        *(f"segment {seq:,}: {_in_words(seq, value_of)}" for seq in seqs),
+        *(f"segment {seq:,}: {_describe_segment(seq, value_of)}" for seq in seqs),
         *(f"{group}: {', '.join(said)}" for group, said in groups.items()),
     ]
     return {
@@ -243,18 +247,18 @@ def _shown(label: str, path: Path[Any], formulas: list[str], value_of: Valuation
     }
 
 
-def _in_words(seq: int, value_of: Valuation) -> str:
+def _describe_segment(seq: int, value_of: Valuation) -> str:
     it = history_of(seq)
 
     def number(value: int) -> str:
-        return f"{value_of(text_of(value)):,}"
+        return f"{value_of(smt_term(value)):,}"
 
-    if not value_of(written(it.is_opened)):
+    if not value_of(smtlib(it.is_opened)):
         return "never opened"
     said = [
         f"opened at {number(it.start)} on brokers {' '.join(map(number, it.first_replicas))}",
         f"written up to {number(it.written)}, acknowledged up to {number(it.acknowledged)}",
-        *([f"sealed at {number(it.edge)}"] if value_of(written(it.is_sealed)) else []),
-        *(["expired"] if value_of(written(it.is_expired)) else []),
+        *([f"sealed at {number(it.edge)}"] if value_of(smtlib(it.is_sealed)) else []),
+        *(["expired"] if value_of(smtlib(it.is_expired)) else []),
     ]
     return ", ".join(said)

@@ -12,44 +12,44 @@ from typing import Any, TypeVar, cast
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
-from malachi_model.checker.model.scopes.building import first_view
+from malachi_model.checker.model.scopes.building import initial_view
 from malachi_model.checker.prove.durability import invariant
 from malachi_model.checker.prove.durability.formulas import (
     Formula,
     all_of,
     ascending,
-    choice,
-    either,
     equal,
+    formula_if,
+    iff,
     implies,
+    integer_if,
     negation,
-    same,
-    term,
-    text_of,
+    smt_integer,
+    smt_term,
 )
 from malachi_model.checker.prove.durability.invariant import (
     NO_COPY,
     REPLICAS,
+    BrokerCopy,
     Claim,
-    Copy,
-    Entry,
-    History,
+    Lifetime,
+    ListEntry,
     Part,
 )
 from malachi_model.checker.prove.durability.symbols import (
     AnyBroker,
     AnyMetadata,
-    Stored,
+    RunList,
     entry_of,
     first_offset,
     number_of,
     numbers_of,
+    record_run,
     runs_of,
-    written,
 )
 from malachi_model.checker.prove.integers import Number, unknown
 from malachi_model.checker.prove.paths import Draw
-from malachi_model.checker.prove.stand_ins import LazyMap, measured
+from malachi_model.checker.prove.stand_ins import LazyMap, symbolic_len
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment
 from malachi_model.reference.store import Latch, Log
@@ -69,7 +69,7 @@ from malachi_model.spec.vocabulary import Broker, Dispatch, Roll, Segment, Segme
 Value = TypeVar("Value")
 Listed = tuple[SegmentId, Segment]
 
-FIRST_VIEW = first_view()
+FIRST_VIEW = initial_view()
 EMPTY = metadata_of(FIRST_VIEW, TOPIC)
 """The control plane's initial metadata: one topic with one range, and no segment."""
 FLAGS = ("is_opened", "is_sealed", "is_expired", "is_listed")
@@ -87,20 +87,22 @@ Each takes a segment's sequence number; some also take a replica's index or a br
 """
 
 
-def history_of(seq: int) -> History:
-    """Return the symbolic `History`, before the step, of the segment with this sequence number."""
-    at = text_of(seq)
+def history_of(seq: int) -> Lifetime:
+    """Return the symbolic `Lifetime`, before the step, of the segment with this sequence number."""
+    at = smt_term(seq)
 
-    def copy_at(broker: int) -> Copy:
-        both = f"{at} {text_of(broker)}"
-        start, end = term(f"(copy_start {both})"), term(f"(copy_end {both})")
-        return Copy(f"(is_stored {both})", start, end, f"(is_fenced {both})")
+    def copy_at(broker: int) -> BrokerCopy:
+        both = f"{at} {smt_term(broker)}"
+        start, end = smt_integer(f"(copy_start {both})"), smt_integer(f"(copy_end {both})")
+        return BrokerCopy(f"(is_stored {both})", start, end, f"(is_fenced {both})")
 
     found: dict[str, Any] = {name: f"({name} {at})" for name in FLAGS}
-    found |= {name: term(f"({name} {at})") for name in INTEGERS}
+    found |= {name: smt_integer(f"({name} {at})") for name in INTEGERS}
     for name in ("first_replica", "replica"):
-        found[f"{name}s"] = tuple(term(f"({name} {at} {place})") for place in range(REPLICAS))
-    return History(seq, copy_at=copy_at, **found)
+        found[f"{name}s"] = tuple(
+            smt_integer(f"({name} {at} {place})") for place in range(REPLICAS)
+        )
+    return Lifetime(seq, copy_at=copy_at, **found)
 
 
 def any_integer(name: str) -> Any:  # noqa: ANN401 - an offset, a size, a count or a time
@@ -108,36 +110,36 @@ def any_integer(name: str) -> Any:  # noqa: ANN401 - an offset, a size, a count 
     return unknown(name)
 
 
-def listing(segments: Iterable[Listed]) -> View:
+def view_with(segments: Iterable[Listed]) -> View:
     """Return a view that lists these segments."""
     metadata = AnyMetadata(EMPTY.topics, EMPTY.ranges, Map(segments))
     return replace(FIRST_VIEW, vnodes=Map({DEFAULT_VNODE: metadata}))
 
 
-def _spelled(value: object) -> object:
-    """Convert a value that holds symbolic integers to a hashable form; `_unspelled` reverses it."""
+def _to_hashable(value: object) -> object:
+    """Make a value with symbolic integers hashable; `_from_hashable` reverses it."""
     if type(value) is Number:
         return (Number, value.parts, value.rest)
-    return (type(value), *map(_spelled, value)) if isinstance(value, tuple) else value
+    return (type(value), *map(_to_hashable, value)) if isinstance(value, tuple) else value
 
 
-def _unspelled(value: Any) -> Any:  # noqa: ANN401 - whatever was spelled
+def _from_hashable(value: Any) -> Any:  # noqa: ANN401 - whatever was spelled
     if not isinstance(value, tuple):
         return value
     kind, *parts = value
     if kind is Number:
         return Number(*parts)
-    return tuple(map(_unspelled, parts)) if kind is tuple else kind(*map(_unspelled, parts))
+    return tuple(map(_from_hashable, parts)) if kind is tuple else kind(*map(_from_hashable, parts))
 
 
 @lru_cache(maxsize=1 << 12)
-def _applied(part: Part, spelled: object) -> Formula:
-    seq, *given = _unspelled(spelled)
+def _condition_formula(part: Part, spelled: object) -> Formula:
+    seq, *given = _from_hashable(spelled)
     return part(history_of(seq), *given)
 
 
 @lru_cache(maxsize=1 << 10)
-def _brokers(name: str, count: int) -> tuple[tuple[Broker, ...], Formula]:
+def _distinct_brokers(name: str, count: int) -> tuple[tuple[Broker, ...], Formula]:
     brokers = tuple(cast("Broker", AnyBroker(name, unknown(f"{name}.{n}"))) for n in range(count))
     return brokers, invariant.are_different(numbers_of(brokers))
 
@@ -164,7 +166,7 @@ class Scene:
     @property
     def picked(self) -> list[str]:
         """A description of each choice made on this execution path, for a counterexample."""
-        return [f"{name}: {_in_words(option)}" for name, option in self._picks]
+        return [f"{name}: {_describe_option(option)}" for name, option in self._picks]
 
     def pick(self, name: str, *options: Value) -> Value:
         """Return one of the options; the proof explores a separate execution path for each."""
@@ -178,12 +180,12 @@ class Scene:
 
     def assume(self, part: Part, segment_id: SegmentId, *given: object) -> None:
         """Assume that `part`, one condition of the invariant, holds for a segment."""
-        self.assumed.append(_applied(part, _spelled((segment_id.seq, *given))))
+        self.assumed.append(_condition_formula(part, _to_hashable((segment_id.seq, *given))))
 
     def claim(self, part: Part, segment_id: SegmentId, *given: object) -> None:
         """Record the proof goal that the invariant `part` holds for an unchanged segment."""
         self.require(segment_id.range_id == RANGE)
-        self.claims.append((part, _applied(part, _spelled((segment_id.seq, *given)))))
+        self.claims.append((part, _condition_formula(part, _to_hashable((segment_id.seq, *given)))))
 
     def conclude(self, part: Part, *given: object) -> None:
         """Record the proof goal that the invariant `part` holds for exactly these arguments."""
@@ -205,22 +207,22 @@ class Scene:
 
     def brokers(self, name: str, count: int = REPLICAS) -> tuple[Broker, ...]:
         """Return `count` symbolic brokers, and assume that they are all different."""
-        brokers, are_different = _brokers(name, count)
+        brokers, are_different = _distinct_brokers(name, count)
         self.assumed.append(are_different)
         return brokers
 
-    def know(self, segment_id: SegmentId, brokers: Iterable[Broker] = ()) -> History:
-        """Return a segment's symbolic `History`, and assume that it satisfies the invariant.
+    def assume_valid(self, segment_id: SegmentId, brokers: Iterable[Broker] = ()) -> Lifetime:
+        """Return a segment's symbolic `Lifetime`, and assume that it satisfies the invariant.
 
         The same is assumed for the segment's copies at `brokers`.
         """
         it = history_of(segment_id.seq)
-        self.assumed += _known(_spelled((segment_id.seq, *numbers_of(brokers))))
+        self.assumed += _segment_facts(_to_hashable((segment_id.seq, *numbers_of(brokers))))
         return it
 
     def segment(self, name: str, *, is_active: bool) -> Segment:
         """Return a segment with unknown numbers, as the control plane or a view might list it."""
-        return _segment(name, self.brokers(f"{name}.replica"), is_active=is_active)
+        return _any_segment(name, self.brokers(f"{name}.replica"), is_active=is_active)
 
     def entries(self, name: str) -> list[Listed]:
         """Return an arbitrary list of segments, by ascending id; only the last may be active."""
@@ -235,7 +237,7 @@ class Scene:
             found.append((segment_id, self.segment(f"{name}.{place}", is_active=is_active)))
         return found
 
-    def seen(self, segment_id: SegmentId, segment: Segment) -> Listed:
+    def assume_listed(self, segment_id: SegmentId, segment: Segment) -> Listed:
         """Assume that a valid view lists `segment` under this id, and return the pair."""
         self.assume(invariant.a_view_lists_what_the_log_has_listed, segment_id, entry_of(segment))
         self._seen.append((segment_id, segment))
@@ -243,11 +245,11 @@ class Scene:
 
     def view(self, name: str) -> View:
         """Return an arbitrary view that the invariant allows, however old."""
-        view = listing([self.seen(*each) for each in self.entries(name)])
+        view = view_with([self.assume_listed(*each) for each in self.entries(name)])
         self._views.append(view.vnodes[DEFAULT_VNODE])
         return view
 
-    def judge_shape(self, view: View) -> list[Listed]:
+    def claim_view_shape(self, view: View) -> list[Listed]:
         """Record the proof goal that a view is well formed, and return its segments.
 
         The form is the one that `entries` produces: ids ascend, and only the last segment may be
@@ -280,10 +282,10 @@ class Scene:
         The segment may be active or sealed.
         """
         segment = self.segment("segment", is_active=self.may("the view has it active"))
-        listed = self.seen(self.segment_id("segment"), segment)
-        return metadata_of(listing([listed]), TOPIC), *listed
+        listed = self.assume_listed(self.segment_id("segment"), segment)
+        return metadata_of(view_with([listed]), TOPIC), *listed
 
-    def judge_view(self, view: View) -> None:
+    def claim_view(self, view: View) -> None:
         """Record the proof goal that a view satisfies the invariant."""
         if view.ring == FIRST_VIEW.ring and isinstance(cast("object", view.vnodes), LazyMap):
             return  # it is drawn by `view` when somebody reads it
@@ -291,7 +293,7 @@ class Scene:
             held = view.vnodes[DEFAULT_VNODE]
             if any(held is each for each in self._views):
                 return
-        listed = self.judge_shape(view)
+        listed = self.claim_view_shape(view)
         for segment_id, segment in listed:
             part = invariant.a_view_lists_what_the_log_has_listed
             if any(segment_id is i and segment is s for i, s in self._seen):
@@ -307,7 +309,7 @@ class Scene:
         self.assume(invariant.a_roll_names_the_primary, segment_id, start, number_of(primary))
         return Roll(RANGE, segment_id, primary, start)
 
-    def judge_roll(self, roll: Roll) -> None:
+    def claim_roll(self, roll: Roll) -> None:
         """Record the proof goal that a roll, and so its fence, satisfies the invariant."""
         self.require(roll.range_id == RANGE)
         given = roll.start_offset, number_of(roll.primary)
@@ -315,36 +317,36 @@ class Scene:
 
     def batch(self, serial: int = 0) -> Any:  # noqa: ANN401 - it stands for a tuple of records
         """Return a symbolic batch of one or more records, identified by the offset `serial`."""
-        return Stored(written(serial, self.draw.integer("batch.count", 1), None))
+        return RunList(record_run(serial, self.draw.integer("batch.count", 1), None))
 
     def dispatch(self, records: Any) -> Dispatch:  # noqa: ANN401 - as above
         """Return an arbitrary batch on its way to a primary, planned at any offsets."""
         segment_id, replicas = self.segment_id("batch"), self.brokers("batch.replica")
         base, first, last = (any_integer(f"batch.{each}") for each in ("base", "first", "last"))
         self.assume(invariant.a_head_is_as_it_was_opened, segment_id, base, numbers_of(replicas))
-        count: Any = measured(records)
+        count: Any = symbolic_len(records)
         return Dispatch(RANGE, replicas[0], segment_id, replicas, base, records, first, last, count)
 
-    def judge_dispatch(self, sent: Dispatch, records: object) -> None:
+    def claim_dispatch(self, sent: Dispatch, records: object) -> None:
         """Record the proof goal that a sent batch satisfies the invariant and holds `records`."""
-        replicas, count = numbers_of(sent.replica_set), measured(records)
+        replicas, count = numbers_of(sent.replica_set), symbolic_len(records)
         self.claim(
             invariant.a_head_is_as_it_was_opened, sent.segment_id, sent.base_offset, replicas
         )
         self.require(sent.range_id == RANGE, equal(number_of(sent.primary), replicas[0]))
-        self.require(equal(sent.count, count), equal(measured(sent.records), count))
+        self.require(equal(sent.count, count), equal(symbolic_len(sent.records), count))
         place = 0
         for run in runs_of(sent.records):
             self.require(equal(run.serial, place))
             place += run.count
 
-    def judge_command(self, command: Command) -> None:
+    def claim_command(self, command: Command) -> None:
         """Record the proof goal that a command is safe however late it arrives."""
         if isinstance(command, RegisterSegment):
             self.require(command.range_id == command.segment_id.range_id == RANGE)
             self.require(invariant.are_replicas(numbers_of(command.replica_set)))
         elif isinstance(command, SealSegment | SetSegmentReplicas | DeleteSegment):
-            part, *given = premise_of(command)
+            part, *given = precondition_of(command)
             self.claim(part, command.segment_id, *given)
         else:
             self.require(False)
@@ -366,7 +368,7 @@ class Scene:
 
     # Copies
 
-    def copy(self, it: History, broker: Broker, name: str) -> Log | None:
+    def copy(self, it: Lifetime, broker: Broker, name: str) -> Log | None:
         """Return an arbitrary copy of a segment at a broker: open, fenced, or None."""
         held, kind = it.copy_at(number_of(broker)), self.pick(name, "none", "open", "fenced")
         self.assumed.append(invariant.a_copy_lies_within_its_segment(it, number_of(broker)))
@@ -374,34 +376,34 @@ class Scene:
             self.assumed.append(negation(held.is_stored))
             return None
         start, count = any_integer(f"{name}.start"), self.draw.integer(f"{name}.count", 0)
-        self.assumed += [held.is_stored, same(held.is_fenced, kind == "fenced")]
+        self.assumed += [held.is_stored, iff(held.is_fenced, kind == "fenced")]
         self.assumed += [equal(held.start, start), equal(held.end, start + count)]
         latch = Latch(start + count, any_integer(f"{name}.bytes")) if kind == "fenced" else None
-        return Log(start, cast("Any", Stored(written(start, count, start))), latch)
+        return Log(start, cast("Any", RunList(record_run(start, count, start))), latch)
 
-    def with_copies(self, it: History, logs: Mapping[Broker, Log | None]) -> History:
-        """Return a segment's `History` with the copies of some brokers replaced by `logs`.
+    def with_copies(self, it: Lifetime, logs: Mapping[Broker, Log | None]) -> Lifetime:
+        """Return a segment's `Lifetime` with the copies of some brokers replaced by `logs`.
 
         It also records the proof goal that each new copy has the form that the proof assumes of
         copies.
         """
-        changed = [(number_of(broker), self._judged_copy(log)) for broker, log in logs.items()]
+        changed = [(number_of(broker), self._checked_copy(log)) for broker, log in logs.items()]
 
-        def copy_at(broker: int) -> Copy:
+        def copy_at(broker: int) -> BrokerCopy:
             found = it.copy_at(broker)
             for number, new in changed:
                 is_it = equal(broker, number)
-                found = Copy(
-                    either(is_it, new.is_stored, found.is_stored),
-                    choice(is_it, new.start, found.start),
-                    choice(is_it, new.end, found.end),
-                    either(is_it, new.is_fenced, found.is_fenced),
+                found = BrokerCopy(
+                    formula_if(is_it, new.is_stored, found.is_stored),
+                    integer_if(is_it, new.start, found.start),
+                    integer_if(is_it, new.end, found.end),
+                    formula_if(is_it, new.is_fenced, found.is_fenced),
                 )
             return found
 
         return replace(it, copy_at=copy_at)
 
-    def _judged_copy(self, log: Log | None) -> Copy:
+    def _checked_copy(self, log: Log | None) -> BrokerCopy:
         if log is None:
             return NO_COPY
         end: int = log.start
@@ -411,11 +413,11 @@ class Scene:
             self.claims.append((part, implies(ascending(1, run.count), is_so)))
             end += run.count
         self.require(log.latch is None or equal(log.latch.end, end))
-        return Copy(is_stored=True, start=log.start, end=end, is_fenced=log.latch is not None)
+        return BrokerCopy(is_stored=True, start=log.start, end=end, is_fenced=log.latch is not None)
 
     # Changes
 
-    def judge_change(self, old: History, new: History) -> None:
+    def claim_change(self, old: Lifetime, new: Lifetime) -> None:
         """Record the proof goal that the invariant survives a segment's change to `new`.
 
         That covers the segment itself, and every frontend and message that refers to it. There may
@@ -425,17 +427,17 @@ class Scene:
         control plane's steps.
         """
         brokers = tuple(unknown(f"other.broker.{place}") for place in range(REPLICAS))
-        self.assumed += (formula for _, formula in invariant.of_segment(old, brokers))
+        self.assumed += (formula for _, formula in invariant.segment_facts(old, brokers))
         self.assumed += (invariant.a_copy_lies_within_its_segment(old, b) for b in new.replicas)
-        self.claims += invariant.of_segment(new, brokers[:1])
-        for part, *given in self._others(brokers):
+        self.claims += invariant.segment_facts(new, brokers[:1])
+        for part, *given in self._other_conditions(brokers):
             self.claims.append((part, implies(part(old, *given), part(new, *given))))
 
-    def _others(self, brokers: tuple[int, ...]) -> Iterator[tuple[Any, ...]]:
+    def _other_conditions(self, brokers: tuple[int, ...]) -> Iterator[tuple[Any, ...]]:
         """Yield each invariant about a frontend or a message, followed by unknown arguments."""
         start, end, moves = (unknown(f"other.{each}") for each in ("start", "end", "moves"))
-        yield invariant.a_view_lists_what_the_log_has_listed, Entry(start, None, brokers, moves)
-        yield invariant.a_view_lists_what_the_log_has_listed, Entry(start, end, brokers, moves)
+        yield invariant.a_view_lists_what_the_log_has_listed, ListEntry(start, None, brokers, moves)
+        yield invariant.a_view_lists_what_the_log_has_listed, ListEntry(start, end, brokers, moves)
         yield invariant.a_head_is_as_it_was_opened, start, brokers
         yield invariant.a_roll_names_the_primary, start, brokers[0]
         yield invariant.a_fence_answers_the_end_of_a_closed_copy, brokers[0], end
@@ -448,7 +450,7 @@ class Scene:
 Step = Callable[[Scene], None]
 
 
-def premise_of(command: SealSegment | SetSegmentReplicas | DeleteSegment) -> tuple[Any, ...]:
+def precondition_of(command: SealSegment | SetSegmentReplicas | DeleteSegment) -> tuple[Any, ...]:
     """Return the invariant that a command in flight must satisfy, followed by its arguments."""
     if isinstance(command, SealSegment):
         return invariant.a_seal_covers_all_that_can_be_acknowledged, command.length
@@ -459,12 +461,12 @@ def premise_of(command: SealSegment | SetSegmentReplicas | DeleteSegment) -> tup
 
 
 @lru_cache(maxsize=1 << 8)
-def _known(spelled: object) -> tuple[Formula, ...]:
-    seq, *brokers = _unspelled(spelled)
-    return tuple(formula for _, formula in invariant.of_segment(history_of(seq), tuple(brokers)))
+def _segment_facts(spelled: object) -> tuple[Formula, ...]:
+    seq, *brokers = _from_hashable(spelled)
+    return tuple(formula for _, formula in invariant.segment_facts(history_of(seq), tuple(brokers)))
 
 
-def _segment(name: str, replicas: tuple[Broker, ...], *, is_active: bool) -> Segment:
+def _any_segment(name: str, replicas: tuple[Broker, ...], *, is_active: bool) -> Segment:
     start, opened = any_integer(f"{name}.start"), any_integer(f"{name}.opened_at")
     if is_active:
         return Segment(RANGE, replicas, start, opened_at=opened)
@@ -473,7 +475,7 @@ def _segment(name: str, replicas: tuple[Broker, ...], *, is_active: bool) -> Seg
     return MovedSegment(RANGE, replicas, start, State.SEALED, length, size, opened, sealed, moves)
 
 
-def _in_words(option: object) -> str:
+def _describe_option(option: object) -> str:
     match option:
         case bool():
             return "yes" if option else "no"
@@ -484,7 +486,7 @@ def _in_words(option: object) -> str:
         case SegmentId():
             return str(option.seq)
         case tuple():
-            return _in_words(option[0])
+            return _describe_option(option[0])
         case _:
             kind = option if isinstance(option, type) else type(option)
             return str(option) if kind in {str, int} else kind.__name__

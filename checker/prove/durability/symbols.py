@@ -6,10 +6,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, cast
 
-from malachi_model.checker.prove.durability.invariant import Entry
+from malachi_model.checker.prove.durability.invariant import ListEntry
 from malachi_model.checker.prove.integers import NotSymbolicError, unknown
-from malachi_model.checker.prove.paths import current
-from malachi_model.checker.prove.stand_ins import Blob, Counted, Run
+from malachi_model.checker.prove.paths import active_draw
+from malachi_model.checker.prove.stand_ins import AnyRun, Blob, SymbolicLength
 from malachi_model.reference import producing, store
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment
@@ -55,11 +55,11 @@ def numbers_of(brokers: Iterable[Broker]) -> tuple[int, ...]:
     return tuple(map(number_of, brokers))
 
 
-def entry_of(segment: Segment) -> Entry:
-    """Convert a segment from a view into the `Entry` that the invariant's functions take."""
+def entry_of(segment: Segment) -> ListEntry:
+    """Convert a segment from a view into the `ListEntry` that the invariant's functions take."""
     edge = None if segment.length is None else segment.start_offset + segment.length
     moves = segment.moves if isinstance(segment, MovedSegment) else 0
-    return Entry(segment.start_offset, edge, numbers_of(segment.replica_set), moves)
+    return ListEntry(segment.start_offset, edge, numbers_of(segment.replica_set), moves)
 
 
 class AnyMetadata(Metadata):
@@ -78,13 +78,13 @@ class AnyMetadata(Metadata):
             return (other.topics, other.ranges) == (self.topics, self.ranges)
         pair = (self, other)  # kept, so that no other value gets one of these two identities
         name = f"equal {sorted(map(id, pair))}"
-        return current().once(name, lambda draw: (draw.pick("equal", (False, True)), pair))[0]
+        return active_draw().once(name, lambda draw: (draw.pick("equal", (False, True)), pair))[0]
 
     __hash__ = None  # type: ignore[assignment] # it has unknowns
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Written(Run):
+class RecordRun(AnyRun):
     """One value that represents consecutive records, which the primary wrote at offset `serial`.
 
     `serial` identifies the records: the reference does not know this field, and so cannot change
@@ -97,10 +97,10 @@ class Written(Run):
     __hash__ = object.__hash__
 
 
-def written(serial: int, count: int, offset: int | None) -> Written:
-    """Return `count` consecutive records of unknown byte size, as one `Written` value."""
+def record_run(serial: int, count: int, offset: int | None) -> RecordRun:
+    """Return `count` consecutive records of unknown byte size, as one `RecordRun` value."""
     size = Blob(unknown(f"bytes of {count} records from {serial}"))
-    return Written(None, size, offset=cast("Offset", offset), count=Count(count), serial=serial)
+    return RecordRun(None, size, offset=cast("Offset", offset), count=Count(count), serial=serial)
 
 
 def first_offset(run: Record) -> int | None:
@@ -116,7 +116,7 @@ class _Consecutive:
     different results for them, the group is shortened, and the next iteration handles the rest.
     """
 
-    def __init__(self, run: Written, first: int, loop: list[Written]) -> None:
+    def __init__(self, run: RecordRun, first: int, loop: list[RecordRun]) -> None:
         self.run, self.first = run, first
         self.loop = loop
         """A list that holds the run of records that the loop is currently handling."""
@@ -153,35 +153,35 @@ class _Consecutive:
     __hash__ = None  # type: ignore[assignment] # it has unknowns
 
 
-class Stored(Counted):
+class RunList(SymbolicLength):
     """The records of a log, as a few values (runs) that each represent many records.
 
     A run's length is an unknown integer. Slicing and looping split the runs where necessary.
     """
 
-    def __init__(self, *runs: Written) -> None:
+    def __init__(self, *runs: RecordRun) -> None:
         self.runs = runs
         self.size = sum(each.count for each in runs)
 
     def __bool__(self) -> bool:
         return self.size > 0
 
-    def __add__(self, other: "Stored | tuple[Written, ...]") -> "Stored":
-        return Stored(*self.runs, *runs_of(other))
+    def __add__(self, other: "RunList | tuple[RecordRun, ...]") -> "RunList":
+        return RunList(*self.runs, *runs_of(other))
 
-    def __radd__(self, other: tuple[Written, ...]) -> "Stored":
-        return Stored(*other, *self.runs)
+    def __radd__(self, other: tuple[RecordRun, ...]) -> "RunList":
+        return RunList(*other, *self.runs)
 
-    def __iter__(self) -> Iterator[Written]:
+    def __iter__(self) -> Iterator[RecordRun]:
         return (run for _, run in self.enumerated(0))
 
-    def enumerated(self, place: int) -> Iterator[tuple[_Consecutive, Written]]:
+    def enumerated(self, place: int) -> Iterator[tuple[_Consecutive, RecordRun]]:
         """Yield each group of consecutive records with its indexes, as `enumerate` would."""
-        loop: list[Written] = []
+        loop: list[RecordRun] = []
         for run in self.runs:
             done = 0
             while done < run.count:
-                loop[:] = [piece := _part(run, done, run.count)]
+                loop[:] = [piece := _slice_run(run, done, run.count)]
                 if piece.offset is not None:
                     object.__setattr__(piece, "offset", _Consecutive(piece, piece.offset, loop))
                 yield _Consecutive(piece, place + done, loop), piece
@@ -189,50 +189,50 @@ class Stored(Counted):
                 done += piece.count
             place += run.count
 
-    def __getitem__(self, part: slice | int) -> "Stored":
+    def __getitem__(self, part: slice | int) -> "RunList":
         if not isinstance(part, slice) or part.step is not None:
             raise NotSymbolicError("a log is indexed by something other than a plain slice")
-        low, high = self._place(part.start, 0), self._place(part.stop, self.size)
+        low, high = self._absolute_index(part.start, 0), self._absolute_index(part.stop, self.size)
         runs = []
         for run in self.runs:
             first, last = max(low, 0), min(high, run.count)
-            runs += [_part(run, first, last)] if first < last else []
+            runs += [_slice_run(run, first, last)] if first < last else []
             low, high = low - run.count, high - run.count
-        return Stored(*runs)
+        return RunList(*runs)
 
-    def _place(self, index: int | None, default: int) -> int:
+    def _absolute_index(self, index: int | None, default: int) -> int:
         if index is None:
             return default
         return index if index >= 0 else index + self.size
 
 
-def runs_of(records: object) -> tuple[Written, ...]:
+def runs_of(records: object) -> tuple[RecordRun, ...]:
     """Return a log's or batch's records as runs: values that each represent many records."""
-    return records.runs if isinstance(records, Stored) else tuple(cast("list[Written]", records))
+    return records.runs if isinstance(records, RunList) else tuple(cast("list[RecordRun]", records))
 
 
-def _part(run: Written, low: int, high: int) -> Written:
+def _slice_run(run: RecordRun, low: int, high: int) -> RecordRun:
     offset = first_offset(run)
-    return written(run.serial + low, high - low, None if offset is None else offset + low)
+    return record_run(run.serial + low, high - low, None if offset is None else offset + low)
 
 
-def _tuple(values: Iterable[object] = ()) -> object:
+def _symbolic_tuple(values: Iterable[object] = ()) -> object:
     found = tuple(values)
-    return Stored(*runs_of(found)) if found and isinstance(found[0], Written) else found
+    return RunList(*runs_of(found)) if found and isinstance(found[0], RecordRun) else found
 
 
-def _enumerate(values: Iterable[object], start: int = 0) -> object:
-    return values.enumerated(start) if isinstance(values, Stored) else enumerate(values, start)
+def _symbolic_enumerate(values: Iterable[object], start: int = 0) -> object:
+    return values.enumerated(start) if isinstance(values, RunList) else enumerate(values, start)
 
 
 @contextmanager
-def unknown_records() -> Iterator[None]:
+def symbolic_records() -> Iterator[None]:
     """Within the `with` block, let `tuple` and `enumerate` work on symbolic groups of records.
 
     Only the reference's modules `producing` and `store` are patched.
     """
     for module in (producing, store):
-        vars(module).update(tuple=_tuple, enumerate=_enumerate)
+        vars(module).update(tuple=_symbolic_tuple, enumerate=_symbolic_enumerate)
     try:
         yield
     finally:
@@ -241,7 +241,7 @@ def unknown_records() -> Iterator[None]:
 
 
 @contextmanager
-def unknown_ids() -> Iterator[None]:
+def symbolic_segment_ids() -> Iterator[None]:
     """Within the block, hash segment ids by their range alone.
 
     A symbolic sequence number cannot be hashed, so maps then have to compare the ids instead.

@@ -5,10 +5,10 @@ from importlib.resources import files
 from textwrap import indent, wrap
 
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.holes import Cause, repair_in_words
+from malachi_model.checker.model.findings.holes import Hole, repair_in_words
 from malachi_model.checker.model.findings.today import HOLES, STATUSES, VERSION, Status
-from malachi_model.checker.report.exunit.elixir_steps import lines_of, term
-from malachi_model.checker.report.exunit.todays_runs import Run
+from malachi_model.checker.report.exunit.elixir_steps import body_lines, elixir_term
+from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
 
 HELPER = "holes_helper.exs"
 WIDTH = 98
@@ -25,41 +25,43 @@ These fixes belong in code that the helper only imitates, such as `BrokerServer`
 """
 
 
-def exunit_files(runs: Mapping[str, Run]) -> dict[str, str]:
+def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
     """Return the text of each generated ExUnit file, by file name.
 
     `runs` holds the shortest run of each finding for which `today.toml` names a test (its
     `promise`).
     """
     found = {
-        f"{hole.name.replace('-', '_')}_test.exs": _file(hole, tested)
+        f"{hole.name.replace('-', '_')}_test.exs": _test_file(hole, tested)
         for hole in HOLES
         if (tested := [(STATUSES[each], runs[each]) for each in hole.variants if each in runs])
     }
     return found | {HELPER: files(__package__).joinpath(HELPER).read_text("utf-8")}
 
 
-def _file(hole: Cause, tested: Sequence[tuple[Status, Run]]) -> str:
+def _test_file(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
+    """Return the ExUnit file with the tests of one hole."""
     module = hole.name.title().replace("-", "")
     origin = (
         f"Written by `malachi-model findings --exunit`. Each test fails on Malachi {VERSION}, and"
         " passes once the hole is closed."
     )
     lines = [
-        *_comment(0, f"{hole.title}.", origin),
+        *_comment_lines(0, f"{hole.title}.", origin),
         f'Code.require_file("{HELPER}", __DIR__)',
         "",
         f"defmodule Malachi.Holes.{module}Test do",
         "  use ExUnit.Case, async: true",
         "",
         "  import Malachi.Holes",
-        *(line for status, run in tested for line in ("", *_test(hole, status, run))),
+        *(line for status, run in tested for line in ("", *_test_lines(hole, status, run))),
         "end",
     ]
     return "\n".join(lines) + "\n"
 
 
-def _test(hole: Cause, status: Status, run: Run) -> Iterator[str]:
+def _test_lines(hole: Hole, status: Status, run: HarmfulRun) -> Iterator[str]:
+    """Yield the lines of the ExUnit test for one finding."""
     said = [
         f"A user sees: {SEEN_AS[status.finding]}.",
         f"In Malachi: {status.note}. More: `malachi-model findings {status.finding}`.",
@@ -71,17 +73,18 @@ def _test(hole: Cause, status: Status, run: Run) -> Iterator[str]:
             f"{fix} lies in {IMITATED[status.switch]}, which {HELPER} imitates, so this test"
             f' cannot see it. Once it is made, turn on the switch "{status.switch}" there.'
         )
-    yield from _comment(2, *said)
-    yield f"  @tag finding: {term(status.finding)}"
-    yield f"  test {term(status.promise)} do"
-    lines = list(lines_of(run, hole.name))
+    yield from _comment_lines(2, *said)
+    yield f"  @tag finding: {elixir_term(status.finding)}"
+    yield f"  test {elixir_term(status.promise)} do"
+    lines = list(body_lines(run, hole.name))
     for line, before in zip(lines, ["", *lines], strict=False):
         if line or before:
             yield indent(line, "    ")
     yield "  end"
 
 
-def _comment(depth: int, *paragraphs: str) -> Iterator[str]:
+def _comment_lines(depth: int, *paragraphs: str) -> Iterator[str]:
+    """Yield paragraphs as a wrapped Elixir comment, indented by `depth`."""
     mark = f"{' ' * depth}# "
     for at, each in enumerate(paragraphs):
         yield from [mark.rstrip()] if at else ()

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.model.cluster.state import TOPIC, Task, range_named
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.report.exunit.todays_runs import Moment, Run
+from malachi_model.checker.report.exunit.todays_runs import HarmfulRun, ScriptStep
 from malachi_model.spec.answers import Consumed, Lookup
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 from malachi_model.spec.vocabulary import Sequence as Seq
@@ -31,39 +31,39 @@ An earlier action's line, or the final assertion, already covers them.
 """
 
 
-class UnsayableError(Exception):
+class NoHelperError(Exception):
     """Raised if `holes_helper.exs` has no function that performs a step of a run."""
 
     def __init__(self, task: Task) -> None:
         super().__init__(f"holes_helper.exs has no call for {task.words or task.name!r} here")
 
 
-def node(name: str) -> str:
+def node_atom(name: str) -> str:
     """Return the Elixir atom of a frontend's or broker's node: `:node1` for `f1` or `b1`."""
     return f":node{name[1:]}"
 
 
-def term(value: object) -> str:
+def elixir_term(value: object) -> str:
     """Return a string, an integer or None as an Elixir term."""
     return "nil" if value is None else json.dumps(value).replace("#{", r"\#{")
 
 
-def call(function: str, *arguments: str) -> str:
+def helper_call(function: str, *arguments: str) -> str:
     """Return the Elixir source of a call into `holes_helper.exs`, leaving out empty arguments."""
     return f"{function}({', '.join(('cluster', *filter(None, arguments)))})"
 
 
-def listed(names: Sequence[str]) -> str:
+def node_list(names: Sequence[str]) -> str:
     """Return the Elixir list of the nodes of some frontends or brokers: `[:node1, :node2]`."""
-    return f"[{', '.join(map(node, names))}]"
+    return f"[{', '.join(map(node_atom, names))}]"
 
 
-def lines_of(run: Run, hole: str) -> Iterator[str]:
+def body_lines(run: HarmfulRun, hole: str) -> Iterator[str]:
     """Yield the Elixir body of a test, which starts a cluster and replays a run.
 
     The test ends by asserting the promise to clients that the run breaks.
     """
-    yield f"cluster = start_cluster({', '.join(_settings(run))})"
+    yield f"cluster = start_cluster({', '.join(_cluster_options(run))})"
     yield ""
     openings = [
         (at, each.name)
@@ -74,16 +74,17 @@ def lines_of(run: Run, hole: str) -> Iterator[str]:
     first = min((at for at, _ in openings), default=0)
     marked = min((at for at, name in openings if name == hole), default=first)
     for at, moment in enumerate(run.moments[:-1]):
-        lines = list(_calls(run, at))
+        lines = list(_step_lines(run, at))
         if any(isinstance(each, facts.Acknowledged) for each in moment.facts):
             # Once a hole is open, a fix may refuse the first try of a produce that succeeds today.
             function = "produce" if at < first else "produce_with_retry"
             lines = [f":ok = {function}{each.removeprefix('produce')}" for each in lines]
         yield from ("", "# The hole opens here.", *lines) if at == marked and lines else lines
-    yield from _promise(run, list(_calls(run, len(run.moments) - 1)))
+    yield from _assertion_lines(run, list(_step_lines(run, len(run.moments) - 1)))
 
 
-def _settings(run: Run) -> Iterator[str]:
+def _cluster_options(run: HarmfulRun) -> Iterator[str]:
+    """Yield the Elixir options with which the test starts its cluster."""
     script = run.script
     yield f"nodes: {max(script.frontends, script.brokers)}"
     if script.brokers > 1:
@@ -96,10 +97,10 @@ def _settings(run: Run) -> Iterator[str]:
         count = 1 + max((each.segment_id.seq for each in aimed), default=0)
         segments = [SegmentId(root, Seq(seq)) for seq in range(count)]
         leaders = [max(script.broker_names, key=lambda it: rank(each, it)) for each in segments]
-        yield f"leaders: {listed(leaders)}"
+        yield f"leaders: {node_list(leaders)}"
 
 
-def _calls(run: Run, at: int) -> Iterator[str]:
+def _step_lines(run: HarmfulRun, at: int) -> Iterator[str]:
     """Yield the Elixir lines for the step of a run with the index `at`.
 
     A control plane command that is late or unanswered is written as a timeout.
@@ -108,80 +109,83 @@ def _calls(run: Run, at: int) -> Iterator[str]:
     fault = re.fullmatch(r"(\w+) (is late|gets no answer)", task.fault)
     if fault is None:
         if task.fault and task.name not in FAULTY:
-            raise UnsayableError(task)
-        yield from _act(run, at, task)
+            raise NoHelperError(task)
+        yield from _action_lines(run, at, task)
         return
-    (line,) = _act(run, at, task._replace(fault=""))
-    yield from ("", "late =", f"  {call('time_out', f':{fault[1]}', 'fn ->')[:-1]}")
+    (line,) = _action_lines(run, at, task._replace(fault=""))
+    yield from ("", "late =", f"  {helper_call('time_out', f':{fault[1]}', 'fn ->')[:-1]}")
     yield from (f"    {line}", "  end)", "")
     if fault[2] == "gets no answer":
-        yield call("land", "late")
+        yield helper_call("land", "late")
 
 
-def _act(run: Run, at: int, task: Task) -> Iterator[str]:  # noqa: C901, PLR0912 - one case for each task
+def _action_lines(run: HarmfulRun, at: int, task: Task) -> Iterator[str]:  # noqa: C901, PLR0912 - one case for each task
+    """Yield the Elixir lines for the action of a client or a frontend."""
     later = [each.task for each in run.moments[at + 1 :]]
-    own = node(task.front)
+    own = node_atom(task.front)
     match task.name, *task.given:
         case (name, *_) if name in PLAIN:
-            yield call(PLAIN[name], own)
+            yield helper_call(PLAIN[name], own)
         case "produce", str(record), None if task.is_whole and " " not in record:
             key = "" if record[-1] == "0" else f"key: {record[-1]}"
-            yield call("produce", own, term(record[:-1]), key, _reached(run, task))
+            yield helper_call(
+                "produce", own, elixir_term(record[:-1]), key, _reaches_option(run, task)
+            )
         case "consume", "the consumer", None, None, None:
-            yield call("consume", own)
+            yield helper_call("consume", own)
         case ("refresh",) if task.is_whole and task.fault in {"", "v3 does not answer"}:
-            yield call("catch_up", own, "silent: [:new_vnode]" if task.fault else "")
-        case ("refresh" | "recover",) if not task.is_whole and _is_still(task, later):
+            yield helper_call("catch_up", own, "silent: [:new_vnode]" if task.fault else "")
+        case ("refresh" | "recover",) if not task.is_whole and _is_answered_next(task, later):
             pass  # the line is that of its answer
         case "install", _, _:
-            yield call("refresh", own)
+            yield helper_call("refresh", own)
         case ("settle",):
-            yield call("settle")
+            yield helper_call("settle")
         case ("sweep_and_fence",):
-            yield from _roll(run, task, later)
+            yield from _roll_line(run, task, later)
         case "fence_is_answered", *_:
             if at == 0 or run.moments[at - 1].task.name != "fence_arrives":
-                yield call("finish_roll", own, "answers")
+                yield helper_call("finish_roll", own, "answers")
         case "reshape", str(parent), None:
-            yield call("split", own, f"range: {range_named(parent).seq}")
+            yield helper_call("split", own, f"range: {range_named(parent).seq}")
         case "expire", "expires", None, "0":
-            yield call("expire", own)
+            yield helper_call("expire", own)
         case "fail_over", suspected if task.is_whole:
-            primary = f"from: {node(suspected or 'b1')}"
-            yield call("fail_over", own, primary, _reached(run, task))
+            primary = f"from: {node_atom(suspected or 'b1')}"
+            yield helper_call("fail_over", own, primary, _reaches_option(run, task))
         case "command_lands", _:
-            yield call("land", "late")
+            yield helper_call("land", "late")
         case (name, *_) if name in SILENT:
             pass
         case _:
-            yield from _operation(task)
+            yield from _operator_lines(task)
 
 
-def _operation(task: Task) -> Iterator[str]:
+def _operator_lines(task: Task) -> Iterator[str]:
     """Yield the Elixir lines for an operator's action, or for an event such as a stopped store."""
-    own = node(task.front)
+    own = node_atom(task.front)
     match task.name, *task.given:
         case "create", "t", bits:
-            yield call("create_topic", own, f"bits: {bits}" if bits else "")
+            yield helper_call("create_topic", own, f"bits: {bits}" if bits else "")
         case "end_topic", "deletes", "t":
-            yield call("delete_topic", own)
+            yield helper_call("delete_topic", own)
         case "create_again", "t":
-            yield from (call("delete_topic", own), call("create_topic", own))
+            yield from (helper_call("delete_topic", own), helper_call("create_topic", own))
         case "bind", "t", str(policy):
-            yield call("bind_policy", own, term(policy))
+            yield helper_call("bind_policy", own, elixir_term(policy))
         case "commit", str(said), "g" if at := re.fullmatch(r"r0 at (\d+)\.(\d+)", said):
-            yield call("commit", own, f"{{{at[1]}, {at[2]}}}")
+            yield helper_call("commit", own, f"{{{at[1]}, {at[2]}}}")
         case "hear_of_brokers", str(brokers):
-            yield call("set_brokers", own, listed(brokers.split()))
+            yield helper_call("set_brokers", own, node_list(brokers.split()))
         case "move_topic", "t", "begins to move" | "moves" as stage, None:
-            yield from [call("move_topic_to_new_vnode")] if stage == "moves" else ()
+            yield from [helper_call("move_topic_to_new_vnode")] if stage == "moves" else ()
         case "stop" | "come_back" as name, str(broker):
-            yield call("stop_store" if name == "stop" else "start_store", node(broker))
+            yield helper_call("stop_store" if name == "stop" else "start_store", node_atom(broker))
         case _:
-            raise UnsayableError(task)
+            raise NoHelperError(task)
 
 
-def _is_still(task: Task, later: Sequence[Task]) -> bool:
+def _is_answered_next(task: Task, later: Sequence[Task]) -> bool:
     """Return whether a node's request is answered in the very next step.
 
     Consumers' reads in `later` are ignored. It is also true if the request is the last step.
@@ -191,55 +195,56 @@ def _is_still(task: Task, later: Sequence[Task]) -> bool:
     return answer is None or (answer.front == task.front and not answer.words)
 
 
-def _roll(run: Run, task: Task, later: Sequence[Task]) -> Iterator[str]:
+def _roll_line(run: HarmfulRun, task: Task, later: Sequence[Task]) -> Iterator[str]:
     """Yield the Elixir line for a roll of a segment.
 
     It is one call of `roll`, unless the fence's answer arrives after other steps, or twice; then
     the line only starts the roll.
     """
-    given = node(task.front), "unseen: true" if run.script.vnodes > 1 else ""
+    given = node_atom(task.front), "unseen: true" if run.script.vnodes > 1 else ""
     following = [each.name for each in later[:2]]
     if task.fault == "the fence is answered twice":
-        yield f"answers = {call('start_roll', *given)}"
-        yield call("finish_roll", given[0], "answers")
+        yield f"answers = {helper_call('start_roll', *given)}"
+        yield helper_call("finish_roll", given[0], "answers")
     elif task.fault or not (task.is_whole or following[:1] == ["fence_arrives"]):
-        raise UnsayableError(task)
+        raise NoHelperError(task)
     elif task.is_whole or following[1:] == ["fence_is_answered"]:
-        yield call("roll", *given)
+        yield helper_call("roll", *given)
     else:
-        yield f"answers = {call('start_roll', *given)}"
+        yield f"answers = {helper_call('start_roll', *given)}"
 
 
-def _reached(run: Run, task: Task) -> str:
-    """Return the Elixir option `reaches:`, which lists the followers that a batch or fence reaches.
-
-    Return an empty string if it reaches all of them.
-    """
+def _reaches_option(run: HarmfulRun, task: Task) -> str:
+    """Return the option `reaches:`, the followers that a batch or fence reaches; empty if all."""
     if not task.fault:
         return ""
     if task.fault == "it misses every follower":
         return "reaches: []"
     missed = re.fullmatch(r"(?:it misses|the fence does not reach) (b\d)", task.fault)
     if missed is None:
-        raise UnsayableError(task)
-    return f"reaches: {listed([it for it in run.script.broker_names[1:] if it != missed[1]])}"
+        raise NoHelperError(task)
+    return f"reaches: {node_list([it for it in run.script.broker_names[1:] if it != missed[1]])}"
 
 
-def _promise(run: Run, lines: Sequence[str]) -> Iterator[str]:
+def _assertion_lines(run: HarmfulRun, lines: Sequence[str]) -> Iterator[str]:
     """Yield the Elixir lines for a run's last step, with the assertion that fails there."""
     last = run.moments[-1]
     if last.task.name == "produce" and any(each in run.broken for each in FAILURES):
         yield from ("", f"assert {lines[-1]} == :ok")
     elif last.task.name == "look_up":
-        yield from ("", f"assert {_lookup(last)}")
+        yield from ("", f"assert {_setting_comparison(last)}")
     elif consumed := [each for each in last.answers if isinstance(each, Consumed)]:
         is_false = "no_loss_is_told_that_did_not_happen" in run.broken and not consumed[0].expired
-        yield from (*lines, "", f"assert {call('skips' if is_false else 'undelivered')} == []")
+        yield from (
+            *lines,
+            "",
+            f"assert {helper_call('skips' if is_false else 'undelivered')} == []",
+        )
     else:
-        raise UnsayableError(last.task)
+        raise NoHelperError(last.task)
 
 
-def _lookup(moment: Moment) -> str:
+def _setting_comparison(moment: ScriptStep) -> str:
     """Return an Elixir comparison for the first topic setting that a node reports wrongly."""
     (shown,) = (each for each in moment.facts if isinstance(each, facts.Shown))
     lookups = (each for each in moment.answers if isinstance(each, Lookup))
@@ -248,10 +253,10 @@ def _lookup(moment: Moment) -> str:
         for ((_, setting), _), lookup in zip(shown.values, lookups, strict=False)
         if lookup.answer not in lookup.allowed
     )
-    own = node(moment.task.front)
+    own = node_atom(moment.task.front)
     if setting not in {"keys", "policy"}:  # a fix may refuse a commit that succeeds today
-        return f"{call('committed', own)} == {call('last_confirmed')}"
+        return f"{helper_call('committed', own)} == {helper_call('last_confirmed')}"
     values = [0 if each is None and setting == "keys" else each for each in allowed]
-    terms = [*dict.fromkeys(map(term, values))]
+    terms = [*dict.fromkeys(map(elixir_term, values))]
     expected = f"in [{', '.join(terms)}]" if terms[1:] else f"== {terms[0]}"
-    return f"{call('keys_served' if setting == 'keys' else 'policy', own)} {expected}"
+    return f"{helper_call('keys_served' if setting == 'keys' else 'policy', own)} {expected}"

@@ -14,7 +14,7 @@ from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.promises.facts import Fact
 from malachi_model.checker.model.promises.notes import History
 from malachi_model.checker.model.promises.observer import observe
-from malachi_model.checker.model.scopes.naming import rules_of, world_named
+from malachi_model.checker.model.scopes.naming import rules_of, settings_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
@@ -24,7 +24,7 @@ WATCHFUL = Tolerance(tuple((each.name, ()) for each in CAUSES))
 """A `Tolerance` that records which known holes a run triggers, but still reports violations."""
 
 
-class Moment(NamedTuple):
+class ScriptStep(NamedTuple):
     """One step of a run that is to become an ExUnit test: its action, and what was observed."""
 
     task: Task
@@ -34,18 +34,18 @@ class Moment(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class HarmfulRun:
     """The shortest run of a script that breaks a promise to users (an invariant of harm)."""
 
     script: Script
-    moments: tuple[Moment, ...]
+    moments: tuple[ScriptStep, ...]
     broken: Collection[str]
     """The names of the invariants that the run's last step breaks."""
 
 
-def shortest_run(scope: str) -> Run | None:
+def shortest_run(scope: str) -> HarmfulRun | None:
     """Return the shortest run of a scope's fixed script that harms a client, or None."""
-    world = world_named(scope)
+    world = settings_named(scope)
     assert world is not None, f"{scope} names a world"
     assert world.script is not None, f"{scope} is a script"
     model = scripted(scope, world.script, world.faults, rules_of(scope), WATCHFUL)
@@ -55,10 +55,11 @@ def shortest_run(scope: str) -> Run | None:
     if report.trace is None:
         return None
     broken = tuple(each.name for each in report.laws if each.verdict == "broken")
-    return Run(world.script, tuple(_moments(model, report.trace)), broken)
+    return HarmfulRun(world.script, tuple(_script_steps(model, report.trace)), broken)
 
 
-def _moments(model: Model, trace: Trace) -> Iterator[Moment]:
+def _script_steps(model: Model, trace: Trace) -> Iterator[ScriptStep]:
+    """Yield the action and the observations of each step of a counterexample."""
     rules, parts = {step.name: step.rule for step in model.steps}, trace.initial
     for move in trace.moves:
         rule = rules[move.step]
@@ -71,5 +72,5 @@ def _moments(model: Model, trace: Trace) -> Iterator[Moment]:
         assert isinstance(before, History), "that part is the observer's notes"
         configuration = configuration_of(rule.space.stepper.setup)
         answers = observe(configuration, before, done.facts, is_wrong=task.is_wrong).answers
-        yield Moment(task, done.facts, answers)
+        yield ScriptStep(task, done.facts, answers)
         parts = move.parts

@@ -17,7 +17,7 @@ from malachi_model.checker.search.compiled.kernels import ARRIVALS
 from malachi_model.checker.search.compiled.memory import FULL_WORD
 
 
-def skipped_after(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]]) -> list[int]:
+def skip_masks(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]]) -> list[int]:
     """Return for each step a 128-bit mask that says after which steps it can be skipped.
 
     A mask is two 64-bit integers. Bit n + 1 is set if the step need not be taken in a state that

@@ -64,7 +64,7 @@ INSTRUCTIONS: Mapping[str, tuple[str, str]] = {
 """The parameters and LLVM IR body of each primitive of compiled code, such as `load`."""
 
 
-def processor() -> tuple[str, str]:
+def host_cpu() -> tuple[str, str]:
     """Return the name and features of this processor; empty strings if LLVM does not know them."""
     try:
         return llvm.get_host_cpu_name(), llvm.get_host_cpu_features().flatten()
@@ -72,14 +72,14 @@ def processor() -> tuple[str, str]:
         return "", ""
 
 
-def machine_code(source: str, constants: Mapping[str, object], called: Iterable[str]) -> bytes:
+def compile_to_object(source: str, constants: Mapping[str, object], called: Iterable[str]) -> bytes:
     """Compile Python source to an object file that exports the functions named in `called`.
 
     Each is exported as `kernel.NAME`. The code is for this processor. Raises SyntaxError for a
     construct that this compiler does not support.
     """
-    target = llvm.Target.from_default_triple().create_target_machine(*processor(), opt=2, jit=True)
-    module = llvm.parse_assembly(translated(source, constants, set(called)))
+    target = llvm.Target.from_default_triple().create_target_machine(*host_cpu(), opt=2, jit=True)
+    module = llvm.parse_assembly(translate_to_ir(source, constants, set(called)))
     module.triple, module.data_layout = target.triple, str(target.target_data)
     module.verify()
     options = llvm.create_pipeline_tuning_options(speed_level=2)
@@ -90,39 +90,36 @@ def machine_code(source: str, constants: Mapping[str, object], called: Iterable[
     return code
 
 
-def translated(source: str, constants: Mapping[str, object], called: set[str]) -> str:
+def translate_to_ir(source: str, constants: Mapping[str, object], called: set[str]) -> str:
     """Translate a module's functions to LLVM IR. Functions not in `called` are inlined."""
     texts = [
-        _defined(name, parameters, f"start:\n{body}", is_called=False)
+        _define(name, parameters, f"start:\n{body}", is_called=False)
         for name, (parameters, body) in INSTRUCTIONS.items()
     ]
     nodes = [each for each in ast.parse(source).body if isinstance(each, ast.FunctionDef)]
     arities = {name: len(parameters) for name, (parameters, _) in INSTRUCTIONS.items()}
     arities |= {each.name: len(each.args.args) for each in nodes}
     for node in nodes:
-        function = Function(node, constants, arities)
+        function = FunctionTranslator(node, constants, arities)
         body = "\n".join(function.lines)
-        texts.append(_defined(node.name, function.parameters, body, is_called=node.name in called))
+        texts.append(_define(node.name, function.parameters, body, is_called=node.name in called))
     return "\n".join(texts)
 
 
-def _defined(name: str, parameters: Sequence[str], body: str, *, is_called: bool) -> str:
+def _define(name: str, parameters: Sequence[str], body: str, *, is_called: bool) -> str:
     linkage, inlined = ("", "") if is_called else ("internal", "alwaysinline")
     given = ", ".join(f"i64 %{each}" for each in parameters)
     return f"define {linkage} i64 @kernel.{name}({given}) {inlined} {ATTRIBUTES} {{\n{body}\n}}"
 
 
-class Function:
+class FunctionTranslator:
     """Translates one function to LLVM IR.
 
     Variables are on the stack; LLVM moves them to registers.
     """
 
     def __init__(
-        self,
-        node: ast.FunctionDef,
-        constants: Mapping[str, object],
-        arities: Mapping[str, int],
+        self, node: ast.FunctionDef, constants: Mapping[str, object], arities: Mapping[str, int]
     ) -> None:
         self._constants, self._arities = constants, arities
         self._numbers = count()
@@ -134,151 +131,153 @@ class Function:
         self._variables = stored.union(self.parameters)
         self.lines = ["start.0:", *(f"%{each}.at = alloca i64" for each in sorted(self._variables))]
         self.lines += [f"store i64 %{each}, ptr %{each}.at" for each in self.parameters]
-        self._block(node.body[1:] if ast.get_docstring(node) else node.body)
+        self._emit_block(node.body[1:] if ast.get_docstring(node) else node.body)
         self.lines.append("ret i64 0")
 
-    def _block(self, statements: Sequence[ast.stmt]) -> None:
+    def _emit_block(self, statements: Sequence[ast.stmt]) -> None:
         for each in statements:
-            self._statement(each)
+            self._emit_statement(each)
 
-    def _statement(self, node: ast.stmt) -> None:  # noqa: C901 - a case for each construct
+    def _emit_statement(self, node: ast.stmt) -> None:  # noqa: C901 - a case for each construct
         match node:
             case ast.Assign(targets, value):
-                values = [self._value(each) for each in _elements(value)]
+                values = [self._emit_expr(each) for each in _elements(value)]
                 for target in targets:
                     for name, each in zip(_elements(target), values, strict=True):
-                        self._set(name, each)
+                        self._emit_store(name, each)
             case ast.AugAssign(target, operator, value):
-                self._set(target, self._value(ast.BinOp(target, operator, value)))
+                self._emit_store(target, self._emit_expr(ast.BinOp(target, operator, value)))
             case ast.Expr(value):
-                self._value(value)
+                self._emit_expr(value)
             case ast.Return(value):
-                self._leave(f"ret i64 {self._value(value) if value else 0}")
+                self._end_block(f"ret i64 {self._emit_expr(value) if value else 0}")
             case ast.Break():
-                self._leave(f"br label %{self._exits[-1]}")
+                self._end_block(f"br label %{self._exits[-1]}")
             case ast.If(test, body, otherwise):
-                no, end = self._when(self._truth(test)), self._name()
-                self._block(body)
+                no, end = self._emit_branch(self._emit_truth(test)), self._fresh_name()
+                self._emit_block(body)
                 self.lines += [f"br label %{end}", f"{no}:"]
-                self._block(otherwise)
-                self._begin(end)
+                self._emit_block(otherwise)
+                self._begin_block(end)
             case ast.While(test, body, []):
-                head = self._begin(self._name())
-                self._exits.append(self._when(self._truth(test)))
-                self._repeat(head, body)
+                head = self._begin_block(self._fresh_name())
+                self._exits.append(self._emit_branch(self._emit_truth(test)))
+                self._emit_loop(head, body)
             case ast.For(target, ast.Call(ast.Name("range"), [_] | [_, _] as bounds), body, []):
-                first, last = ["0", *map(self._value, bounds)][-2:]
-                counter, head = self._cell(first), self._begin(self._name())
-                now = self._made(f"load i64, ptr {counter}")
-                self._exits.append(self._when(self._made(f"icmp slt i64 {now}, {last}")))
-                self.lines.append(f"store i64 {self._made(f'add i64 {now}, 1')}, ptr {counter}")
-                self._set(target, now)
-                self._repeat(head, body)
+                first, last = ["0", *map(self._emit_expr, bounds)][-2:]
+                counter, head = self._emit_temporary(first), self._begin_block(self._fresh_name())
+                now = self._emit(f"load i64, ptr {counter}")
+                self._exits.append(self._emit_branch(self._emit(f"icmp slt i64 {now}, {last}")))
+                self.lines.append(f"store i64 {self._emit(f'add i64 {now}, 1')}, ptr {counter}")
+                self._emit_store(target, now)
+                self._emit_loop(head, body)
             case _:
-                raise _refused(node)
+                raise _unsupported_error(node)
 
-    def _repeat(self, head: str, body: Sequence[ast.stmt]) -> None:
-        self._block(body)
+    def _emit_loop(self, head: str, body: Sequence[ast.stmt]) -> None:
+        self._emit_block(body)
         self.lines += [f"br label %{head}", f"{self._exits.pop()}:"]
 
-    def _value(self, node: ast.expr) -> str:  # noqa: PLR0911 - one for each construct
+    def _emit_expr(self, node: ast.expr) -> str:  # noqa: PLR0911 - one for each construct
         """Emit code for an expression, and return the register or constant with its value."""
         match node:
             case ast.Name(name) if name in self._variables:
-                return self._made(f"load i64, ptr %{name}.at")
+                return self._emit(f"load i64, ptr %{name}.at")
             case ast.Name(name) if isinstance(constant := self._constants.get(name), int):
                 return str(int(constant))
             case ast.Constant(int(constant)):
                 return str(int(constant))
             case ast.BinOp(left, ast.FloorDiv(), right):
-                return self._call("floor", [left, right])
+                return self._emit_call("floor", [left, right])
             case ast.BinOp(left, operator, right) if type(operator) in OPERATORS:
                 name = OPERATORS[type(operator)]
-                return self._made(f"{name} i64 {self._value(left)}, {self._value(right)}")
+                return self._emit(f"{name} i64 {self._emit_expr(left)}, {self._emit_expr(right)}")
             case ast.UnaryOp(ast.USub() | ast.Invert() as operator, operand):
                 zero = 0 if isinstance(operator, ast.USub) else -1
-                return self._made(f"sub i64 {zero}, {self._value(operand)}")
+                return self._emit(f"sub i64 {zero}, {self._emit_expr(operand)}")
             case ast.Compare(left, [operator], [right]) if type(operator) in COMPARISONS:
                 name = COMPARISONS[type(operator)]
-                said = self._made(f"icmp {name} i64 {self._value(left)}, {self._value(right)}")
-                return self._made(f"zext i1 {said} to i64")
+                said = self._emit(
+                    f"icmp {name} i64 {self._emit_expr(left)}, {self._emit_expr(right)}"
+                )
+                return self._emit(f"zext i1 {said} to i64")
             case ast.Call(ast.Name("min" | "max" as name) as function, [first, *rest]) if rest[1:]:
-                return self._call(name, [first, ast.Call(function, rest, [])])
+                return self._emit_call(name, [first, ast.Call(function, rest, [])])
             case ast.Call(ast.Name(name), arguments, []):
-                return self._call(name, arguments)
+                return self._emit_call(name, arguments)
             case _:
-                return self._chosen(node)
+                return self._emit_conditional(node)
 
-    def _chosen(self, node: ast.expr) -> str:
+    def _emit_conditional(self, node: ast.expr) -> str:
         """Emit code for a conditional or short-circuit expression, and return its register."""
-        cell, end = self._cell("0"), self._name()
+        cell, end = self._emit_temporary("0"), self._fresh_name()
         match node:
             case ast.IfExp(test, body, last):
-                no = self._when(self._truth(test))
-                self.lines.append(f"store i64 {self._value(body)}, ptr {cell}")
+                no = self._emit_branch(self._emit_truth(test))
+                self.lines.append(f"store i64 {self._emit_expr(body)}, ptr {cell}")
                 self.lines += [f"br label %{end}", f"{no}:"]
             case ast.BoolOp(operator, [*some, last]):
                 for each in some:
-                    value, further = self._value(each), self._name()
+                    value, further = self._emit_expr(each), self._fresh_name()
                     name = "ne" if isinstance(operator, ast.And) else "eq"
-                    goes_on = self._made(f"icmp {name} i64 {value}, 0")
+                    goes_on = self._emit(f"icmp {name} i64 {value}, 0")
                     self.lines.append(f"store i64 {value}, ptr {cell}")
                     self.lines += [
                         f"br i1 {goes_on}, label %{further}, label %{end}",
                         f"{further}:",
                     ]
             case _:
-                raise _refused(node)
-        self.lines.append(f"store i64 {self._value(last)}, ptr {cell}")
-        self._begin(end)
-        return self._made(f"load i64, ptr {cell}")
+                raise _unsupported_error(node)
+        self.lines.append(f"store i64 {self._emit_expr(last)}, ptr {cell}")
+        self._begin_block(end)
+        return self._emit(f"load i64, ptr {cell}")
 
-    def _call(self, name: str, arguments: Sequence[ast.expr]) -> str:
+    def _emit_call(self, name: str, arguments: Sequence[ast.expr]) -> str:
         if self._arities.get(name) != len(arguments):
-            raise _refused(ast.Call(ast.Name(name), list(arguments), []))
-        given = ", ".join(f"i64 {self._value(each)}" for each in arguments)
-        return self._made(f"call i64 @kernel.{name}({given})")
+            raise _unsupported_error(ast.Call(ast.Name(name), list(arguments), []))
+        given = ", ".join(f"i64 {self._emit_expr(each)}" for each in arguments)
+        return self._emit(f"call i64 @kernel.{name}({given})")
 
-    def _truth(self, node: ast.expr) -> str:
-        return self._made(f"icmp ne i64 {self._value(node)}, 0")
+    def _emit_truth(self, node: ast.expr) -> str:
+        return self._emit(f"icmp ne i64 {self._emit_expr(node)}, 0")
 
-    def _set(self, target: ast.expr, value: str) -> None:
+    def _emit_store(self, target: ast.expr, value: str) -> None:
         if not isinstance(target, ast.Name):
-            raise _refused(target)
+            raise _unsupported_error(target)
         self.lines.append(f"store i64 {value}, ptr %{target.id}.at")
 
-    def _name(self) -> str:
+    def _fresh_name(self) -> str:
         return f"n.{next(self._numbers)}"
 
-    def _made(self, instruction: str) -> str:
-        register = f"%{self._name()}"
+    def _emit(self, instruction: str) -> str:
+        register = f"%{self._fresh_name()}"
         self.lines.append(f"{register} = {instruction}")
         return register
 
-    def _cell(self, value: str) -> str:
+    def _emit_temporary(self, value: str) -> str:
         """Allocate a temporary stack variable, store a value in it, and return its name."""
-        cell = f"%{self._name()}"
+        cell = f"%{self._fresh_name()}"
         self.lines.insert(1, f"{cell} = alloca i64")
         self.lines.append(f"store i64 {value}, ptr {cell}")
         return cell
 
-    def _when(self, condition: str) -> str:
+    def _emit_branch(self, condition: str) -> str:
         """Emit a conditional branch and start its `then` block; return the label for `else`."""
-        yes, no = self._name(), self._name()
+        yes, no = self._fresh_name(), self._fresh_name()
         self.lines += [f"br i1 {condition}, label %{yes}, label %{no}", f"{yes}:"]
         return no
 
-    def _begin(self, label: str) -> str:
+    def _begin_block(self, label: str) -> str:
         self.lines += [f"br label %{label}", f"{label}:"]
         return label
 
-    def _leave(self, instruction: str) -> None:
-        self.lines += [instruction, f"{self._name()}:"]
+    def _end_block(self, instruction: str) -> None:
+        self.lines += [instruction, f"{self._fresh_name()}:"]
 
 
 def _elements(node: ast.expr) -> Sequence[ast.expr]:
     return node.elts if isinstance(node, ast.Tuple) else [node]
 
 
-def _refused(node: ast.stmt | ast.expr) -> SyntaxError:
+def _unsupported_error(node: ast.stmt | ast.expr) -> SyntaxError:
     return SyntaxError(f"a kernel cannot use `{ast.unparse(node).splitlines()[0]}`")

@@ -211,24 +211,24 @@ The field is in the first 64 bits of a packed state, and counts steps from 1.
 MIX, MIX_AGAIN = -0x61C8864680B583EB, -0x3D4D51C2D82B14B1
 
 
-def factor(word: int) -> int:
+def hash_factor(word: int) -> int:
     """Return the odd multiplier for hashing the 64-bit word number `word` of a packed state."""
     mixed = product(word + 1, MIX)
     return product(mixed ^ shifted(mixed, 29), MIX_AGAIN) | 1
 
 
-def finished(mixed: int) -> int:
+def finish_hash(mixed: int) -> int:
     """Finish the hash of a state by scrambling `mixed`, the XOR of its partial hashes."""
     mixed = product(mixed ^ shifted(mixed, 32), MIX_AGAIN)
     return mixed ^ shifted(mixed, 32)
 
 
-def term(word: int, place: int) -> int:
+def hash_word(word: int, place: int) -> int:
     """Hash one 64-bit word of a packed state. `place` is the index of that word."""
-    return product(word ^ shifted(word, 31), factor(place))
+    return product(word ^ shifted(word, 31), hash_factor(place))
 
 
-def state_in(row: int, place: int) -> int:
+def state_word(row: int, place: int) -> int:
     """Return the 64-bit word at index `place` of a packed state, for hashing or comparing.
 
     The bits that record which step first reached the state are cleared.
@@ -244,8 +244,8 @@ def hash_of(row: int) -> int:
     """
     mixed = 0
     for j in range(WORDS):
-        mixed ^= term(state_in(row, j), j)
-    return finished(mixed)
+        mixed ^= hash_word(state_word(row, j), j)
+    return finish_hash(mixed)
 
 
 def key_hash(row: int, masks: int, who: int) -> int:
@@ -255,11 +255,11 @@ def key_hash(row: int, masks: int, who: int) -> int:
     """
     mixed = product(who, MIX)
     for j in range(WORDS):
-        mixed += product(load(row, j) & load(masks, j), factor(j))
+        mixed += product(load(row, j) & load(masks, j), hash_factor(j))
     return mixed
 
 
-def difference(slot: int, row: int, masks: int) -> int:
+def key_difference(slot: int, row: int, masks: int) -> int:
     """Compare a cache slot's key with a packed state, and return 0 only if they match.
 
     Only the bits of the state that `masks` selects are compared.
@@ -276,10 +276,10 @@ def find(table: int, shift: int, last: int, row: int, masks: int, who: int) -> i
     If no result is cached, return the empty slot where it would go.
     """
     place = shifted(key_hash(row, masks, who), shift)
-    return find_from(place, table, last, row, masks, who)
+    return find_slot_from(place, table, last, row, masks, who)
 
 
-def find_from(place: int, table: int, last: int, row: int, masks: int, who: int) -> int:
+def find_slot_from(place: int, table: int, last: int, row: int, masks: int, who: int) -> int:
     """Probe the result cache for the result of step or predicate `who` in the state `row`.
 
     Probing starts at index `place`. Returns the address of the matching slot, or of the first empty
@@ -290,12 +290,12 @@ def find_from(place: int, table: int, last: int, row: int, masks: int, who: int)
         information = load(slot, WORDS)
         if information == 0:
             return slot
-        if shifted(information, WHO) == who + 1 and difference(slot, row, masks) == 0:
+        if shifted(information, WHO) == who + 1 and key_difference(slot, row, masks) == 0:
             return slot
         place = (place + 1) & last
 
 
-def emit(context: int, row: int, information: int, target: int) -> int:
+def emit_successors(context: int, row: int, information: int, target: int) -> int:
     """Apply a step's cached outcomes to a state, and write the successors at address `target`.
 
     `information` comes from the cache entry, and encodes the number and position of the outcomes.
@@ -309,14 +309,14 @@ def emit(context: int, row: int, information: int, target: int) -> int:
     for _ in range(count):
         step = load(outcome, WORDS)
         for j in range(WORDS):
-            word = (state_in(row, j) & load(keeps, step * WORDS + j)) | load(outcome, j)
+            word = (state_word(row, j) & load(keeps, step * WORDS + j)) | load(outcome, j)
             store(target, j, word if j else word | min(step + 1, ARRIVALS) << ARRIVAL)
         outcome += (WORDS + 1) * 8
         target += (~shifted(load(skipped, 2 * step), arrival & 63) & 1) * (WORDS * 8)
     return target
 
 
-def hand_on(context: int, row: int, end: int) -> None:
+def route_states(context: int, row: int, end: int) -> None:
     """Copy each state between the addresses `row` and `end` to one of two output buffers.
 
     There is one buffer for each half of the visited set. The state's hash selects it.
@@ -329,7 +329,7 @@ def hand_on(context: int, row: int, end: int) -> None:
             bits = odd if partition else odd ^ shifted(-1, 64 - size)
             out, taken = load(context, OUT + partition), load(context, OUT_COUNT + partition)
             while bits:
-                put(out + taken * (WORDS * 8), row + lowest(bits) * (WORDS * 8))
+                copy_state(out + taken * (WORDS * 8), row + lowest(bits) * (WORDS * 8))
                 taken += 1
                 bits &= bits - 1
             store(context, OUT_COUNT + partition, taken)
@@ -353,7 +353,7 @@ def rows_that_fit(context: int) -> int:
     )
 
 
-def note(context: int, pairs: int, count: int, index: int, who: int) -> None:
+def append_pair(context: int, pairs: int, count: int, index: int, who: int) -> None:
     """Append a state's index and the number `who` of a step or predicate to an output list.
 
     The list is that of cache misses, or of states found. `pairs` and `count` say where the argument
@@ -380,9 +380,9 @@ def expand(context: int) -> int:
             enabled = look_up(context, index, size, load(load(context, ACTIVE), turn))
             while enabled:
                 row = rows + (index + lowest(enabled)) * (WORDS * 8)
-                target = emit(context, row, load(entries, lowest(enabled)), target)
+                target = emit_successors(context, row, load(entries, lowest(enabled)), target)
                 enabled &= enabled - 1
-        hand_on(context, made, target)
+        route_states(context, made, target)
         index += size
     store(context, NEXT, index)
     return 0
@@ -406,7 +406,7 @@ def look_up(context: int, first: int, size: int, who: int) -> int:
     for number in range(size):
         slot, row = table + load(entries, BLOCK + number) * (SLOT * 8), rows + number * (WORDS * 8)
         information = load(slot, WORDS)
-        different = difference(slot, row, mask) | (shifted(information, WHO) ^ (who + 1))
+        different = key_difference(slot, row, mask) | (shifted(information, WHO) ^ (who + 1))
         store(entries, number, information)
         further |= (different != 0) << number
         enabled |= has_outcomes(information) << number
@@ -414,10 +414,10 @@ def look_up(context: int, first: int, size: int, who: int) -> int:
     while further:
         number = lowest(further)
         place, row = load(entries, BLOCK + number), rows + number * (WORDS * 8)
-        slot = find_from(place, table, load(context, TABLE_LAST), row, mask, who)
+        slot = find_slot_from(place, table, load(context, TABLE_LAST), row, mask, who)
         information = load(slot, WORDS)
         if information == 0:
-            note(context, MISSES, MISS_COUNT, first + number, who)
+            append_pair(context, MISSES, MISS_COUNT, first + number, who)
         store(entries, number, information)
         enabled |= has_outcomes(information) << number
         further &= further - 1
@@ -447,10 +447,10 @@ def answer_misses(context: int) -> int:
         pair = load(context, MISSES) + index * 16
         row, who = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
         slot = find(table, shift, table_last, row, masks + who * (WORDS * 8), who)
-        target = emit(context, row, load(slot, WORDS), target)
+        target = emit_successors(context, row, load(slot, WORDS), target)
         index += 1
     store(context, NEXT, index)
-    hand_on(context, made, target)
+    route_states(context, made, target)
     return 0
 
 
@@ -467,14 +467,14 @@ def collect(context: int) -> int:
     while index < last and count < limit:
         pair = load(context, MISSES) + index * 16
         row, who = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
-        count += enter(table, shift, table_last, row, masks, who, keys, count)
+        count += reserve_slot(table, shift, table_last, row, masks, who, keys, count)
         index += 1
     store(context, NEXT, index)
     store(context, KEY_COUNT, count)
     return 0
 
 
-def enter(
+def reserve_slot(
     table: int, shift: int, last: int, row: int, masks: int, who: int, keys: int, count: int
 ) -> int:
     """Reserve a cache slot for the step or predicate `who` in the state `row`.
@@ -512,19 +512,19 @@ def take_in(context: int) -> int:
     while index < last and logged < limit:
         if index + 2 * AHEAD < last:
             mixed = hash_of(rows + (index + 2 * AHEAD) * (WORDS * 8))
-            store(hashes, in_batch(index + 2 * AHEAD), mixed)
+            store(hashes, ring_slot(index + 2 * AHEAD), mixed)
             fetch(seen + shifted(mixed, shift) * 4, 0)
             fetch(seen + shifted(mixed, shift) * 4, 3)
-        mixed = load(hashes, in_batch(index + AHEAD))
+        mixed = load(hashes, ring_slot(index + AHEAD))
         if shifted(shifted(mixed, 1), portion_shift) == portion:
-            place = candidate(seen, shifted(mixed, shift), seen_last, tag_of(mixed, seen_last))
-            store(hashes, BATCH + in_batch(index + AHEAD), place)
+            place = candidate_slot(seen, shifted(mixed, shift), seen_last, tag_of(mixed, seen_last))
+            store(hashes, BATCH + ring_slot(index + AHEAD), place)
             fetch(log + max(0, (load_half(seen, place) & seen_last) - 1) * (WORDS * 8), 0)
-        mixed, row = load(hashes, in_batch(index)), rows + index * (WORDS * 8)
+        mixed, row = load(hashes, ring_slot(index)), rows + index * (WORDS * 8)
         if index >= first and shifted(shifted(mixed, 1), portion_shift) == portion:
-            place = probe(seen, load(hashes, BATCH + in_batch(index)), seen_last, log, mixed, row)
+            place = probe(seen, load(hashes, BATCH + ring_slot(index)), seen_last, log, mixed, row)
             if place >= 0:
-                put(log + logged * (WORDS * 8), row)
+                copy_state(log + logged * (WORDS * 8), row)
                 logged += 1
                 store_half(seen, place, tag_of(mixed, seen_last) | logged)
         index += 1
@@ -533,7 +533,7 @@ def take_in(context: int) -> int:
     return 0
 
 
-def in_batch(index: int) -> int:
+def ring_slot(index: int) -> int:
     """Return the position of state number `index` in the ring buffer of recent hashes."""
     return index & (BATCH - 1)
 
@@ -555,7 +555,7 @@ def tag_of(mixed: int, last: int) -> int:
     return mixed & (START_MASK ^ last)
 
 
-def candidate(seen: int, place: int, last: int, tag: int) -> int:
+def candidate_slot(seen: int, place: int, last: int, tag: int) -> int:
     """Probe the visited set's index from `place`, for an entry that is empty or has this tag.
 
     The tag is some bits of a state's hash. Returns the entry's position.
@@ -580,13 +580,13 @@ def probe(seen: int, place: int, last: int, log: int, mixed: int, row: int) -> i
         if (entry ^ tag) <= last:
             known, different = log + ((entry ^ tag) - 1) * (WORDS * 8), 0
             for j in range(WORDS):
-                different |= state_in(known, j) ^ state_in(row, j)
+                different |= state_word(known, j) ^ state_word(row, j)
             if different == 0:
                 return -1
         place = (place + 1) & last
 
 
-def put(target: int, row: int) -> None:
+def copy_state(target: int, row: int) -> None:
     """Copy the packed state at address `row` to address `target`."""
     for j in range(WORDS):
         store(target, j, load(row, j))
@@ -604,14 +604,14 @@ def ask(context: int) -> int:
         for turn in range(load(context, ASKERS)):
             hit = look_up(context, index, size, load(load(context, ACTIVE), turn))
             while hit:
-                tally(context, load(entries, lowest(hit)))
-                note(context, HITS, HIT_COUNT, index + lowest(hit), 0)
+                count_state(context, load(entries, lowest(hit)))
+                append_pair(context, HITS, HIT_COUNT, index + lowest(hit), 0)
                 hit &= hit - 1
         index += size
     return 0
 
 
-def tally(context: int, information: int) -> None:
+def count_state(context: int, information: int) -> None:
     """Count one more state for the invariant or goal that a cache entry belongs to."""
     tallies, who = load(context, TALLIES), shifted(information, WHO) - 1
     store(tallies, who, load(tallies, who) + 1)
@@ -630,7 +630,7 @@ def tally_misses(context: int) -> int:
         slot = find(table, shift, table_last, row, masks + who * (WORDS * 8), who)
         information = load(slot, WORDS)
         if shifted(information, COUNT) & COUNT_MASK:
-            tally(context, information)
+            count_state(context, information)
     return 0
 
 
@@ -640,7 +640,7 @@ def deal(context: int) -> int:
     There is one buffer for each half of the visited set.
     """
     rows, first, last = load(context, ROWS), load(context, FIRST), load(context, LAST)
-    hand_on(context, rows + first * (WORDS * 8), rows + last * (WORDS * 8))
+    route_states(context, rows + first * (WORDS * 8), rows + last * (WORDS * 8))
     return 0
 
 
@@ -694,8 +694,8 @@ def match(context: int) -> int:
     rows, mask, key = load(context, ROWS), load(context, MASKS), load(context, KEY)
     for index in range(load(context, FIRST), load(context, LAST)):
         row = rows + index * (WORDS * 8)
-        if difference(key, row, mask) == 0:
-            note(context, HITS, HIT_COUNT, index, 0)
+        if key_difference(key, row, mask) == 0:
+            append_pair(context, HITS, HIT_COUNT, index, 0)
     return 0
 
 
@@ -715,7 +715,7 @@ def trace_back(context: int) -> int:
             slot = find(table, shift, table_last, row, masks + who * (WORDS * 8), who)
             leads = leads or leads_to_target(context, row, load(slot, WORDS))
         if leads:
-            note(context, HITS, HIT_COUNT, index, 0)
+            append_pair(context, HITS, HIT_COUNT, index, 0)
     return 0
 
 
@@ -778,7 +778,7 @@ def split(context: int) -> int:
             guard = who + load(context, GUARDS)
             slot = find(table, shift, table_last, group + 16, masks + guard * (WORDS * 8), guard)
             if moved != 0 or shifted(load(slot, WORDS), COUNT) & COUNT_MASK:
-                count += enter(
+                count += reserve_slot(
                     table, shift, table_last, group + 16, masks, who + moved, keys, count
                 )
         index += 1
@@ -842,7 +842,7 @@ def canonicalise(context: int) -> int:
             least = least_image(context, row)
             taker = hash_of(least) & 1
             taken = load(context, CANONICAL_COUNT + taker)
-            put(load(context, CANONICAL + taker) + taken * (WORDS * 8), least)
+            copy_state(load(context, CANONICAL + taker) + taken * (WORDS * 8), least)
             store(context, CANONICAL_COUNT + taker, taken + 1)
             row += WORDS * 8
     for partition in range(2):
@@ -859,7 +859,7 @@ def least_image(context: int, row: int) -> int:
     exchange = load(context, EXCHANGES)
     for _ in range(load(context, EXCHANGE_COUNT)):
         if is_less(exchange, row, least):
-            rename(exchange, row, image)
+            permute_state(exchange, row, image)
             least = image
         exchange += load(context, EXCHANGE_WORDS) * 8
     return least
@@ -878,7 +878,7 @@ def is_less(exchange: int, row: int, least: int) -> bool:
     return False
 
 
-def rename(exchange: int, row: int, image: int) -> None:
+def permute_state(exchange: int, row: int, image: int) -> None:
     """Apply a symmetry permutation to a packed state, and write the result at address `image`."""
     for j in range(WORDS):
         store(image, j, load(row, j) & load(exchange, j + 1))

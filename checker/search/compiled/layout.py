@@ -24,7 +24,7 @@ def ids_in(words: Sequence[int], fields: Sequence[Field]) -> tuple[int, ...]:
 
 
 @dataclass(frozen=True, slots=True)
-class Layout:
+class BitLayout:
     """Says where a packed state stores each state variable: 64-bit word, shift and width."""
 
     words: int
@@ -39,7 +39,7 @@ class Layout:
             words[self.word[part]] |= ((1 << self.width[part]) - 1) << self.shift[part]
         return words
 
-    def packed(self, parts: Sequence[int], ids: Sequence[int]) -> list[int]:
+    def pack_ids(self, parts: Sequence[int], ids: Sequence[int]) -> list[int]:
         """Pack the value ids of some state variables into 64-bit words; other bits are zero."""
         words, word, shift = [0] * self.words, self.word, self.shift
         for part, known in zip(parts, ids):  # noqa: B905 - of one length; hot
@@ -48,7 +48,7 @@ class Layout:
 
     def row(self, ids: Sequence[int]) -> list[int]:
         """Pack a whole state, given as one value id for each variable, into 64-bit words."""
-        words = self.packed(range(len(self.word)), ids)
+        words = self.pack_ids(range(len(self.word)), ids)
         words[0] |= PRESENT
         return words
 
@@ -67,7 +67,7 @@ class Layout:
 
 def layout_for(
     counts: Sequence[int], before: Sequence[int] | None = None, least_words: int = 1
-) -> Layout:
+) -> BitLayout:
     """Return a bit layout with room for `counts[i]` values of each state variable `i`.
 
     `before` has the counts at an earlier time. Spare bits go to the variables whose counts grew,
@@ -75,34 +75,34 @@ def layout_for(
     """
     needs = [max(1, (count - 1).bit_length()) for count in counts]
     words = least_words
-    while _placed(needs, words) is None:
+    while _assign_words(needs, words) is None:
         words += 1
     growth = [count / max(1, old) for count, old in zip(counts, before or counts, strict=True)]
     eager = sorted(range(len(counts)), key=lambda part: (-growth[part], -counts[part]))
     growing = [part for part in eager if growth[part] > 1 or counts[part] == 1]
-    widths, placed = list(needs), _placed(needs, words)
+    widths, placed = list(needs), _assign_words(needs, words)
     assert placed is not None, "so many words were tried"
-    free = _room(words)
+    free = _free_bits(words)
     for part, word in enumerate(placed):
         free[word] -= widths[part]
     for part in (*growing, *growing, *eager) * 2:
         if free[placed[part]]:
             free[placed[part]] -= 1
             widths[part] += 1
-    return _laid_out(widths, placed, words)
+    return _build_layout(widths, placed, words)
 
 
-def _room(words: int) -> list[int]:
+def _free_bits(words: int) -> list[int]:
     """Return for each 64-bit word of a packed state how many bits are free for value ids."""
     return [ARRIVAL, *[BITS] * (words - 1)]
 
 
-def _placed(widths: Sequence[int], words: int) -> list[int] | None:
+def _assign_words(widths: Sequence[int], words: int) -> list[int] | None:
     """Assign each state variable to a 64-bit word of a packed state; None if they do not fit.
 
     The widest variable is placed first. Each goes into the word with the most free bits.
     """
-    free = _room(words)
+    free = _free_bits(words)
     placed = [0] * len(widths)
     for part in sorted(range(len(widths)), key=lambda part: -widths[part]):
         word = max(range(words), key=lambda word: free[word])
@@ -113,9 +113,9 @@ def _placed(widths: Sequence[int], words: int) -> list[int] | None:
     return placed
 
 
-def _laid_out(widths: Sequence[int], placed: Sequence[int], words: int) -> Layout:
+def _build_layout(widths: Sequence[int], placed: Sequence[int], words: int) -> BitLayout:
     shifts, taken = [], [0] * words
     for width, word in zip(widths, placed, strict=True):
         shifts.append(taken[word])
         taken[word] += width
-    return Layout(words, tuple(placed), tuple(shifts), tuple(widths))
+    return BitLayout(words, tuple(placed), tuple(shifts), tuple(widths))

@@ -13,12 +13,12 @@ from zlib import crc32
 
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.compiled import kernels as k
-from malachi_model.checker.search.compiled.layout import Layout, ids_in
-from malachi_model.checker.search.compiled.machinecode import Machine, slot_words
+from malachi_model.checker.search.compiled.layout import BitLayout, ids_in
+from malachi_model.checker.search.compiled.machinecode import Kernels, slot_words
 from malachi_model.checker.search.compiled.memory import WORD, Block
-from malachi_model.checker.search.compiled.partitions import Move, fields_between
-from malachi_model.checker.search.evaluation import Judges
-from malachi_model.checker.search.tables import Change, Row, Tables, ids_of, key_of
+from malachi_model.checker.search.compiled.partitions import Repacking, fields_between
+from malachi_model.checker.search.evaluation import Evaluation
+from malachi_model.checker.search.tables import Row, Tables, Update, ids_of, key_of
 from malachi_model.checker.support.errors import ModelError
 
 Words = Sequence[int]
@@ -32,13 +32,13 @@ NOTHING: Records = []
 """The empty list of outcomes. It is shared, and must not be modified."""
 
 
-class Rules:
+class RuleEvaluator:
     """Runs the steps' rules and guards in Python when the compiled search misses its cache."""
 
-    def __init__(self, begun: Search, layout: Layout) -> None:
+    def __init__(self, begun: Search, layout: BitLayout) -> None:
         self.tables: Tables = begun.tables
         self.layout = layout
-        self._fresh: list[tuple[int, Row, tuple[Change, ...]]] = []
+        self._fresh: list[tuple[int, Row, tuple[Update, ...]]] = []
         self._known = {
             (look.step, ids_of(key, look.reads)): entry[1] if entry else ()
             for look in begun.successors.looks
@@ -69,46 +69,46 @@ class Rules:
         is_guard, who = divmod(who, len(self._fields))
         ids = ids_in(words, self._fields[who])
         if is_guard:
-            return NOTHING if self.tables.is_shut(who, ids) else [0] * (len(words) + 1)
+            return NOTHING if self.tables.is_disabled(who, ids) else [0] * (len(words) + 1)
         changes = self._known.pop((who, ids), None)
         if changes is None:
             changes = (
-                self._noted(who, ids)
+                self._run_and_record(who, ids)
                 if self.is_noting
-                else self.tables.learn(who, ids, is_open=True)
+                else self.tables.run_step(who, ids, is_open=True)
             )
         self._fresh.append((who, ids, changes))
         records: Records = []
         for change in changes:
-            records += self._layout.packed(change.positions, change.ids)
+            records += self._layout.pack_ids(change.positions, change.ids)
             records.append(who)
         return records
 
     @property
-    def layout(self) -> Layout:
+    def layout(self) -> BitLayout:
         """The bit layout in which states are currently packed."""
         return self._layout
 
     @layout.setter
-    def layout(self, layout: Layout) -> None:
+    def layout(self, layout: BitLayout) -> None:
         self._layout = layout
         self._fields = [layout.fields(reads) for reads in self.tables.step_reads]
 
-    def _noted(self, step: int, ids: Row) -> tuple[Change, ...]:
+    def _run_and_record(self, step: int, ids: Row) -> tuple[Update, ...]:
         self.calls.append(step)
         self.calls.extend(ids)
-        changes = self.tables.learn(step, ids)
+        changes = self.tables.run_step(step, ids)
         for change in changes:
             self._answered.extend(change.ids)
         return changes
 
-    def answer_sum(self) -> int:
+    def checksum(self) -> int:
         """Return a checksum of all recorded results of the rules."""
         self._sum = crc32(self._answered, self._sum)
         self._answered = array("q")
         return self._sum
 
-    def run_again(self, calls: "array[int]") -> bool:
+    def repeat_calls(self, calls: "array[int]") -> bool:
         """Repeat the rule calls of a checkpoint in their original order, and keep the results.
 
         Return False if a call refers to a value that does not exist, which means that the rules
@@ -123,7 +123,7 @@ class Rules:
             known = (len(values[part]) for part in self.tables.step_reads[step])
             if any(each >= count for each, count in zip(ids, known, strict=True)):
                 return False
-            self._known[step, ids] = self._noted(step, ids)
+            self._known[step, ids] = self._run_and_record(step, ids)
             place = end
         return True
 
@@ -139,13 +139,13 @@ class Rules:
         return fits
 
 
-class Questions:
+class PredicateEvaluator:
     """Evaluates invariants, goals and limits in Python when the compiled search misses its cache.
 
     A broken invariant or a reached goal is encoded as one dummy outcome, anything else as none.
     """
 
-    def __init__(self, judges: Judges, layout: Layout) -> None:
+    def __init__(self, judges: Evaluation, layout: BitLayout) -> None:
         self.judges = judges
         by_parts: dict[Row, list[int]] = {}
         for place, law in enumerate(judges.laws):
@@ -157,9 +157,9 @@ class Questions:
         """
         self.reads = [*by_parts, *(goal.parts for goal in judges.goals)]
         self.broken: set[int] = set()
-        self.lay_out(layout)
+        self.set_layout(layout)
 
-    def lay_out(self, layout: Layout) -> None:
+    def set_layout(self, layout: BitLayout) -> None:
         """Switch to a new bit layout of the packed states."""
         self._fields = [layout.fields(parts) for parts in self.reads]
         self._outcome = [0] * (layout.words + 1)
@@ -187,7 +187,7 @@ class Questions:
         question.kinds += 1
         if not question.ask(ids):
             return NOTHING
-        self.judges.reach(goal)
+        self.judges.mark_reached(goal)
         return self._outcome
 
     def fits(self) -> bool:
@@ -203,7 +203,7 @@ FULL = 0.5
 """The fraction of its slots that a hash table may fill before it is enlarged."""
 
 
-class Answers(Protocol):
+class Evaluator(Protocol):
     """The interface through which Python computes the results that the compiled cache lacks."""
 
     def answer(self, who: int, words: Words) -> Records:
@@ -217,7 +217,7 @@ class LayoutFullError(Exception):
     """A state variable has more values than its bits can encode; a wider layout is needed."""
 
 
-class Lookups:
+class ResultCache:
     """The hash table in which compiled code looks up cached results of steps or predicates.
 
     It also holds the outcomes, and for each step or predicate a mask of the state bits that it
@@ -226,10 +226,10 @@ class Lookups:
 
     def __init__(
         self,
-        machine: Machine,
-        layout: Layout,
+        machine: Kernels,
+        layout: BitLayout,
         reads: Sequence[Sequence[int]],
-        answers: Answers,
+        answers: Evaluator,
     ) -> None:
         self.machine = machine
         self.layout = layout
@@ -244,9 +244,9 @@ class Lookups:
         self._outcomes = Block(1 << 12)
         self._slots = Block(slot_words(layout.words) << self._bits)
         self._active = Block(len(reads))
-        self._lay_out()
+        self._write_masks()
 
-    def _lay_out(self) -> None:
+    def _write_masks(self) -> None:
         words = self.layout.words
         self._keys = Block(MOST_KEYS * (words + 2))
         self._masks = Block(len(self.reads) * words)
@@ -263,7 +263,7 @@ class Lookups:
         view[k.TABLE_LAST], view[k.KEYS] = size - 1, self._keys.address
         view[k.TABLE_LIMIT] = int(FULL * size) - self._count
 
-    def learn(self, context: Block) -> None:
+    def fill_misses(self, context: Block) -> None:
         """Compute and cache the results for the misses that compiled code listed in `context`.
 
         Raises LayoutFullError if a state variable gets more values than its bits can encode. In
@@ -275,8 +275,8 @@ class Lookups:
             view[k.FIRST], view[k.KEY_COUNT], view[k.KEY_ROOM] = start, 0, MOST_KEYS
             self.machine.collect(context.address)
             start = view[k.NEXT]
-            self.answer_keys(view[k.KEY_COUNT])
-            self.grow_where_full(context)
+            self.evaluate_keys(view[k.KEY_COUNT])
+            self.grow_if_full(context)
 
     def tally_misses(self, context: Block) -> None:
         """Count the states that break an invariant or reach a goal, among the cache misses.
@@ -286,12 +286,12 @@ class Lookups:
         self.attach(context)
         self.machine.tally_misses(context.address)
 
-    def grow_where_full(self, context: Block) -> None:
+    def grow_if_full(self, context: Block) -> None:
         """Enlarge the table if it has reached its maximum load factor."""
         if self._count >= int(FULL * (1 << self._bits)):
             self.grow(context)
 
-    def answer_keys(self, count: int) -> None:
+    def evaluate_keys(self, count: int) -> None:
         """Compute and store the outcomes for the `count` new keys that compiled code listed."""
         words, stride = self.layout.words, self.layout.words + 2
         flat, answer = self._keys.view[: count * stride].tolist(), self.answers.answer
@@ -310,7 +310,7 @@ class Lookups:
         if not self.answers.fits():
             # An id that is too wide may not even fit into a word.
             raise LayoutFullError
-        self._append(array("Q", made))
+        self._append_outcomes(array("Q", made))
         self._count += count
         if start > k.START_MASK - k.COUNT_MASK or max(most) > k.COUNT_MASK:
             raise ModelError("the steps of the model have more outcomes than the cache can hold")
@@ -318,9 +318,9 @@ class Lookups:
         for slot, information in zip(flat[1::stride], entries, strict=True):
             slots[(slot - base) // WORD] = information
 
-    def _append(self, made: "array[int]") -> None:
+    def _append_outcomes(self, made: "array[int]") -> None:
         used = self._outcome_count * (self.layout.words + 1)
-        self._outcomes.ensure(used + len(made))
+        self._outcomes.ensure_size(used + len(made))
         self._outcomes.view[used : used + len(made)] = memoryview(made)
         self._outcome_count += len(made) // (self.layout.words + 1)
 
@@ -329,9 +329,9 @@ class Lookups:
         old, size = self._slots, 1 << self._bits
         self._bits += 1
         self._slots = Block(slot_words(self.layout.words) << self._bits)
-        self._refill(context, old, size)
+        self._rehash(context, old, size)
 
-    def _refill(self, context: Block, old: Block, size: int) -> None:
+    def _rehash(self, context: Block, old: Block, size: int) -> None:
         view = context.view
         rows, last = view[k.ROWS], view[k.LAST]
         self.attach(context)
@@ -339,11 +339,11 @@ class Lookups:
         self.machine.rebuild(context.address)
         view[k.ROWS], view[k.LAST] = rows, last
 
-    def move(self, machine: Machine, layout: Layout, context: Block) -> None:
+    def change_layout(self, machine: Kernels, layout: BitLayout, context: Block) -> None:
         """Convert the table to a new bit layout of states, dropping keys with no result yet."""
         old, size = self.layout, 1 << self._bits
         slots, stride = slot_words(layout.words), slot_words(old.words)
-        moved = Move(fields_between(old, layout, beside=1))
+        moved = Repacking(fields_between(old, layout, beside=1))
         copied = Block(slots << self._bits)
         moved.copy(machine, context, (self._slots.address, stride, size), (copied.address, slots))
         outcomes = Block(max(1, self._outcome_count) * 2 * (layout.words + 1))
@@ -355,8 +355,8 @@ class Lookups:
         )
         self.machine, self.layout, self._outcomes = machine, layout, outcomes
         self._slots = Block(slots << self._bits)
-        self._lay_out()
-        self._refill(context, copied, size)
+        self._write_masks()
+        self._rehash(context, copied, size)
 
 
 SAMPLE = 400
@@ -375,7 +375,7 @@ The first has the state variables that the steps read, and the second has the st
 """
 
 
-def groups_for(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Group]:
+def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Group]:
     """Divide the steps into groups, each of which needs only one cache look-up.
 
     `reads` has the state variables that each step reads, and `rows` is a sample of states.
@@ -390,7 +390,7 @@ def groups_for(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Grou
             counts[parts] = len(set(map(mask.__and__, sample)))
         return counts[parts]
 
-    groups = _with_subsets([(frozenset(parts), (step,)) for step, parts in enumerate(reads)])
+    groups = _merge_subsets([(frozenset(parts), (step,)) for step, parts in enumerate(reads)])
     if len(sample) < SAMPLE:
         return sorted((tuple(sorted(parts)), steps) for parts, steps in groups)
     costs = {
@@ -414,7 +414,7 @@ def groups_for(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Grou
     return sorted((tuple(sorted(parts)), steps) for parts, steps in groups)
 
 
-def _with_subsets(
+def _merge_subsets(
     groups: list[tuple[frozenset[int], tuple[int, ...]]],
 ) -> list[tuple[frozenset[int], tuple[int, ...]]]:
     """Merge a group of steps into another one if that reads all of its state variables too."""
@@ -429,13 +429,13 @@ def _with_subsets(
     return [(parts, tuple(sorted(steps))) for parts, steps in hosts]
 
 
-class Grouped(Lookups):
+class GroupedCache(ResultCache):
     """A result cache with one entry for a whole group of steps, which saves look-ups.
 
     It is filled from the cache of single steps.
     """
 
-    def __init__(self, steps: Lookups, groups: Sequence[Group]) -> None:
+    def __init__(self, steps: ResultCache, groups: Sequence[Group]) -> None:
         self._steps = steps
         self._context = Block(k.PLACES)
         members = [steps for _, steps in groups]
@@ -450,22 +450,22 @@ class Grouped(Lookups):
         self._most = Block(len(groups))
         super().__init__(steps.machine, steps.layout, [parts for parts, _ in groups], steps.answers)
 
-    def answer_keys(self, count: int) -> None:
+    def evaluate_keys(self, count: int) -> None:
         """Compute the missing entries of single steps, then combine them into group entries."""
         view, guards = self._context.view, len(self._steps.reads) // 2
         view[k.IN], view[k.IN_COUNT], view[k.GUARDS] = self._keys.address, count, guards
         view[k.MEMBERS], view[k.MOST] = self._members.address, self._most.address
-        self._split(count, guards)
-        self._split(count, 0)
-        self._compose(count)
+        self._evaluate_steps(count, guards)
+        self._evaluate_steps(count, 0)
+        self._compose_entries(count)
         self._count += count
         self.most = self._most.view.tolist()
 
-    def regrouped(self, groups: Sequence[Group]) -> "Grouped":
+    def regrouped(self, groups: Sequence[Group]) -> "GroupedCache":
         """Return an empty table for another grouping of the same steps."""
-        return Grouped(self._steps, groups)
+        return GroupedCache(self._steps, groups)
 
-    def _split(self, count: int, moved: int) -> None:
+    def _evaluate_steps(self, count: int, moved: int) -> None:
         view, steps = self._context.view, self._steps
         view[k.NEXT], view[k.MOVED] = 0, moved
         while view[k.NEXT] < count:
@@ -474,10 +474,10 @@ class Grouped(Lookups):
             self.machine.split(self._context.address)
             if view[k.NEXT] == view[k.FIRST]:
                 steps.grow(self._context)
-            steps.answer_keys(view[k.KEY_COUNT])
-            steps.grow_where_full(self._context)
+            steps.evaluate_keys(view[k.KEY_COUNT])
+            steps.grow_if_full(self._context)
 
-    def _compose(self, count: int) -> None:
+    def _compose_entries(self, count: int) -> None:
         view, stride = self._context.view, self.layout.words + 1
         self._steps.attach(self._context)
         view[k.NEXT], view[k.MADE_COUNT] = 0, self._outcome_count
@@ -486,12 +486,12 @@ class Grouped(Lookups):
             view[k.FIRST] = view[k.NEXT]
             self.machine.compose(self._context.address)
             if view[k.NEXT] < count:
-                self._outcomes.ensure(self._outcomes.words + 1)
+                self._outcomes.ensure_size(self._outcomes.words + 1)
         self._outcome_count = view[k.MADE_COUNT]
         if max(self._most.view) > k.COUNT_MASK or self._outcome_count > k.START_MASK - k.COUNT_MASK:
             raise ModelError("the steps of the model have more outcomes than the cache can hold")
 
-    def move(self, machine: Machine, layout: Layout, context: Block) -> None:
+    def change_layout(self, machine: Kernels, layout: BitLayout, context: Block) -> None:
         """Convert this table, and the table of single steps, to a new bit layout of states."""
-        self._steps.move(machine, layout, context)
-        super().move(machine, layout, context)
+        self._steps.change_layout(machine, layout, context)
+        super().change_layout(machine, layout, context)

@@ -14,8 +14,8 @@ from types import ModuleType
 import llvmlite
 import llvmlite.binding as llvm
 
-from malachi_model.checker.search.cache import read_file, why_not_kept, write_file
-from malachi_model.checker.search.compiled.compiling import machine_code, processor
+from malachi_model.checker.search.cache import read_file, why_not_cached, write_file
+from malachi_model.checker.search.compiled.compiling import compile_to_object, host_cpu
 from malachi_model.checker.search.compiled.memory import address_space_left
 from malachi_model.checker.search.report import TooLittleToCompileError
 
@@ -32,7 +32,7 @@ llvm.initialize_native_target()
 llvm.initialize_native_asmprinter()
 
 
-class Machine:
+class Kernels:
     """The compiled inner loops (kernels) of the search, as callable attributes.
 
     Each takes the address of an array that holds its arguments.
@@ -56,14 +56,14 @@ class Machine:
         return kernel
 
 
-_made: dict[int, Machine] = {}
+_made: dict[int, Kernels] = {}
 _said = set[str]()
 
 
-def machine_for(words: int, warn: Callable[[str], None] | None = None) -> Machine:
+def load_kernels(words: int, warn: Callable[[str], None] | None = None) -> Kernels:
     """Return the compiled search loops for states of `words` 64-bit words; load them once."""
     if words not in _made:
-        _made[words] = Machine(stored_or_compiled(words, warn))
+        _made[words] = Kernels(load_or_compile(words, warn))
     return _made[words]
 
 
@@ -75,7 +75,7 @@ def slot_words(words: int) -> int:
     return 1 << words.bit_length()
 
 
-def kernels_for(words: int) -> ModuleType:
+def kernels_module(words: int) -> ModuleType:
     """Return a fresh copy of the module `kernels`, set up for states of `words` 64-bit words."""
     module = ModuleType(f"{__package__}.kernels_{words}")
     exec(compile(KERNELS.read_bytes(), KERNELS, "exec"), module.__dict__)  # noqa: S102 - own text
@@ -83,21 +83,21 @@ def kernels_for(words: int) -> ModuleType:
     return module
 
 
-def stored_or_compiled(words: int, warn: Callable[[str], None] | None = None) -> bytes:
+def load_or_compile(words: int, warn: Callable[[str], None] | None = None) -> bytes:
     """Return the machine code from the cache; if it is missing, compile it and try to cache it."""
     name = f"kernels-{code_hash(words)}.txt"
     stored = read_code(name)
     if stored is not None:
         return stored
-    code = compiled(words)
+    code = compile_kernels(words)
     try:
         write_code(name, code)
     except OSError as error:
-        say_once(f"machine code is compiled anew each time: {why_not_kept(error)}", warn)
+        warn_once(f"machine code is compiled anew each time: {why_not_cached(error)}", warn)
     return code
 
 
-def compiled(words: int) -> bytes:
+def compile_kernels(words: int) -> bytes:
     """Compile the search's inner loops. Raises NoMachineCodeError if memory is too short."""
     left = address_space_left()
     if left < COMPILER_BYTES:
@@ -105,12 +105,12 @@ def compiled(words: int) -> bytes:
             f"ulimit -v leaves {max(0, left) >> 20:,} MB, but compiling the search needs"
             f" {COMPILER_BYTES >> 20:,} MB"
         )
-    kernels = kernels_for(words)
+    kernels = kernels_module(words)
     called = (each.__name__ for each in kernels.CALLED)
-    return machine_code(KERNELS.read_text("utf-8"), vars(kernels), called)
+    return compile_to_object(KERNELS.read_text("utf-8"), vars(kernels), called)
 
 
-def say_once(what: str, warn: Callable[[str], None] | None) -> None:
+def warn_once(what: str, warn: Callable[[str], None] | None) -> None:
     """Pass a warning to `warn`, unless this process has already given that warning."""
     if warn is not None and what not in _said:
         _said.add(what)
@@ -123,7 +123,7 @@ def code_hash(words: int) -> str:
     here = Path(__file__).parent
     for name in SOURCES:
         digest.update((here / name).read_bytes())
-    machine = [*processor(), llvm.get_process_triple()]
+    machine = [*host_cpu(), llvm.get_process_triple()]
     for text in (str(words), sys.version, llvmlite.__version__, *machine):
         digest.update(text.encode())
     return digest.hexdigest()[:32]
@@ -132,13 +132,13 @@ def code_hash(words: int) -> str:
 def read_code(name: str) -> bytes | None:
     """Return the machine code in a cache file, or None if the file is missing or damaged."""
     check, _, text = (read_file(name) or "").partition("\n")
-    return bytes.fromhex(text) if check == _check(text) else None
+    return bytes.fromhex(text) if check == _checksum(text) else None
 
 
 def write_code(name: str, code: bytes) -> None:
     """Write machine code to a cache file. Raises OSError if that fails."""
-    write_file(name, f"{_check(code.hex())}\n{code.hex()}")
+    write_file(name, f"{_checksum(code.hex())}\n{code.hex()}")
 
 
-def _check(text: str) -> str:
+def _checksum(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()

@@ -77,7 +77,7 @@ def product(left: int, right: int) -> int:
 
 
 class Block:
-    """A zero-initialised array of 64-bit words, which `ensure` can enlarge.
+    """A zero-initialised array of 64-bit words, which `ensure_size` can enlarge.
 
     Raises MemoryError if the system grants no memory. If it is backed by a file, only recently used
     pages stay in memory.
@@ -92,17 +92,17 @@ class Block:
             self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
             weakref.finalize(self, os.close, self._file)
             path.unlink()  # gone with the process, however that ends
-        self._lay_open(self._mapped(words))
+        self._use_mapping(self._map_memory(words))
 
-    def _mapped(self, words: int) -> mmap.mmap:
-        size = size_for(words)
+    def _map_memory(self, words: int) -> mmap.mmap:
+        size = bytes_to_map(words)
         if self._file is not None:
             if os.fstat(self._file).st_size < size:
                 os.ftruncate(self._file, size)
-            return granted(size, lambda: mmap.mmap(self._file or 0, size))
-        return granted(size, lambda: mmap.mmap(-1, size, flags=ANONYMOUS))
+            return map_or_raise(size, lambda: mmap.mmap(self._file or 0, size))
+        return map_or_raise(size, lambda: mmap.mmap(-1, size, flags=ANONYMOUS))
 
-    def _lay_open(self, mapped: mmap.mmap) -> None:
+    def _use_mapping(self, mapped: mmap.mmap) -> None:
         self._map = mapped
         if self._file is None and len(mapped) > HUGE and hasattr(mmap, "MADV_HUGEPAGE"):
             with suppress(OSError):  # a kernel may be built without them
@@ -110,7 +110,7 @@ class Block:
         self.view = memoryview(mapped).cast("Q")
         self.address = ctypes.addressof(ctypes.c_char.from_buffer(mapped))
 
-    def ensure(self, words: int) -> None:
+    def ensure_size(self, words: int) -> None:
         """Enlarge the array, and its file if it has one, to at least `words` 64-bit words.
 
         The address may change. Raises OSError if the disk is full; a later write to the mapped file
@@ -118,7 +118,7 @@ class Block:
         memory.
         """
         if self._file is not None and (size := max(words, 1) * WORD) > self._reserved:
-            reserve(self._file, self._reserved, size)
+            reserve_disk(self._file, self._reserved, size)
             self._reserved = size
         if words <= self.words:
             return
@@ -129,22 +129,22 @@ class Block:
 
     def _extend(self, words: int) -> None:
         if self._file is not None:
-            self._lay_open(self._mapped(words))
+            self._use_mapping(self._map_memory(words))
         elif sys.platform == "linux":
-            size = size_for(words)
+            size = bytes_to_map(words)
             self.view.release()
             try:
                 # The system moves the pages, and copies nothing.
-                granted(size, lambda: self._map.resize(size))
+                map_or_raise(size, lambda: self._map.resize(size))
             finally:
-                self._lay_open(self._map)
+                self._use_mapping(self._map)
         else:
-            old, mapped = self._map, self._mapped(words)
+            old, mapped = self._map, self._map_memory(words)
             mapped[: len(old)] = old
-            self._lay_open(mapped)
+            self._use_mapping(mapped)
         self.words = words
 
-    def rest(self) -> None:
+    def release_ram(self) -> None:
         """Free the RAM that this array uses, if a file backs it. The data stays in the file."""
         if self._file is not None:
             self._map.madvise(mmap.MADV_DONTNEED)
@@ -153,20 +153,20 @@ class Block:
         """Set the first `words` elements of the array to zero."""
         for start in range(0, words * WORD, PORTION):
             ctypes.memset(self.address + start, 0, min(PORTION, words * WORD - start))
-            self.rest()
+            self.release_ram()
 
-    def moved(self, words: int, path: Path) -> "Block":
+    def move_to_file(self, words: int, path: Path) -> "Block":
         """Move the first `words` elements to a new, file-backed array, and return that array.
 
         It has the same size as this one, which is unusable afterwards. Raises OSError if the disk
         is full; this array is then still intact.
         """
         copy = Block(self.words, path)
-        copy.ensure(words)
+        copy.ensure_size(words)
         for start in range(0, words * WORD, PORTION):
             size = min(PORTION, words * WORD - start)
             ctypes.memmove(copy.address + start, self.address + start, size)
-            copy.rest()
+            copy.release_ram()
             self._map.madvise(mmap.MADV_DONTNEED, start, size)
         return copy
 
@@ -175,7 +175,7 @@ class Block:
         self.view[start : start + len(values)] = memoryview(array("Q", values))
 
 
-def reserve(file: int, start: int, end: int) -> None:
+def reserve_disk(file: int, start: int, end: int) -> None:
     """Allocate disk space for a byte range of a file. Raises OSError if the disk is full.
 
     If the system has no call for that, the range is rewritten with its current content.
@@ -193,7 +193,7 @@ def reserve(file: int, start: int, end: int) -> None:
         start += os.pwrite(file, os.pread(file, size, start).ljust(size, b"\0"), start)
 
 
-def size_for(words: int) -> int:
+def bytes_to_map(words: int) -> int:
     """Return how many bytes to map for `words` 64-bit words.
 
     A large size is rounded up to a multiple of the huge page size.
@@ -202,15 +202,15 @@ def size_for(words: int) -> int:
     return size if size < HUGE else -(-size // HUGE) * HUGE
 
 
-def granted(size: int, ask: Callable[[], Mapped]) -> Mapped:
+def map_or_raise(size: int, ask: Callable[[], Mapped]) -> Mapped:
     """Call `ask` to map memory, and return its result. Raises MemoryError if mapping fails."""
     try:
         return ask()
     except (OSError, OverflowError) as error:
-        raise MemoryError(f"the system grants no {size >> 20:,} MB{why_not()}") from error
+        raise MemoryError(f"the system grants no {size >> 20:,} MB{ulimit_hint()}") from error
 
 
-def why_not() -> str:
+def ulimit_hint() -> str:
     """Return a suffix for an out-of-memory message that names the `ulimit -v` limit, if any."""
     most = resource.getrlimit(resource.RLIMIT_AS)[0]
     return "" if most == resource.RLIM_INFINITY else f" more: ulimit -v allows {most >> 20:,} MB"
@@ -228,7 +228,7 @@ def address_space_left() -> int:
         return most
 
 
-def resident() -> int:
+def resident_bytes() -> int:
     """Return the resident memory of this process, in bytes.
 
     Linux and macOS report it. The fallback is the peak so far, read as bytes, which is the unit on

@@ -12,15 +12,15 @@ from tempfile import TemporaryFile, gettempdir
 from typing import NamedTuple
 
 from malachi_model.checker.search.compiled import kernels as k
-from malachi_model.checker.search.compiled.layout import BITS, Layout
-from malachi_model.checker.search.compiled.machinecode import Machine
+from malachi_model.checker.search.compiled.layout import BITS, BitLayout
+from malachi_model.checker.search.compiled.machinecode import Kernels
 from malachi_model.checker.search.compiled.memory import (
     FULL_WORD,
     HALF,
     WORD,
     Block,
     address_space_left,
-    resident,
+    resident_bytes,
 )
 from malachi_model.checker.support.cgroups import memory_limits
 
@@ -34,7 +34,7 @@ They are the old word index, old shift, mask, new word index and new shift.
 Field = tuple[int, int, int, int, int]
 
 
-def fields_between(old: Layout, new: Layout, beside: int = 0) -> list[Field]:
+def fields_between(old: BitLayout, new: BitLayout, beside: int = 0) -> list[Field]:
     """Return the bit fields to copy when packed states are converted to a new bit layout.
 
     Each state may be followed by `beside` more 64-bit words, which are copied unchanged.
@@ -49,7 +49,7 @@ def fields_between(old: Layout, new: Layout, beside: int = 0) -> list[Field]:
     return [(0, BITS - 1, 1, 0, BITS - 1), *parts, *besides]
 
 
-def fields_from_ids(new: Layout) -> list[Field]:
+def fields_from_ids(new: BitLayout) -> list[Field]:
     """Return the bit fields to copy when unpacked states are packed into the layout `new`.
 
     An unpacked state has one 64-bit integer for each state variable, followed by a 1.
@@ -58,7 +58,7 @@ def fields_from_ids(new: Layout) -> list[Field]:
     return [*parts, (len(parts), 0, 1, 0, BITS - 1)]
 
 
-class Move:
+class Repacking:
     """Converts packed states from one bit layout to another."""
 
     def __init__(self, fields: Sequence[Field]) -> None:
@@ -67,7 +67,7 @@ class Move:
         self._fields.put(0, [number for field in fields for number in field])
 
     def copy(
-        self, machine: Machine, context: Block, source: tuple[int, int, int], to: tuple[int, int]
+        self, machine: Kernels, context: Block, source: tuple[int, int, int], to: tuple[int, int]
     ) -> None:
         """Convert an array of packed states to the new bit layout.
 
@@ -138,7 +138,7 @@ class Buffers:
         """
         return self._hits.view[: 2 * self.context.view[k.HIT_COUNT] : 2].tolist()
 
-    def tallied(self, who: int) -> int:
+    def count_of(self, who: int) -> int:
         """Return how many states broke the invariant, or reached the goal, with number `who`."""
         return self._tallies.view[who]
 
@@ -153,7 +153,7 @@ class Partition:
         self._context = Block(k.PLACES)
         self._log = Block(FIRST_ROWS * words)
         self._bits = bits
-        self._seen = Block(self.growth // WORD)
+        self._seen = Block(self.index_bytes // WORD)
         self._hashes = Block(2 * k.BATCH)
 
     @property
@@ -161,7 +161,7 @@ class Partition:
         """The address of the array of visited states. `make_room` and `take_in` may change it."""
         return self._log.address
 
-    def take_in(self, machine: Machine, rows: tuple[int, int]) -> None:
+    def add_states(self, machine: Kernels, rows: tuple[int, int]) -> None:
         """Add the states that are new to this half of the visited set.
 
         `rows` is their address and count. If memory is short, this takes several passes, each over
@@ -171,15 +171,15 @@ class Partition:
         view[k.IN], view[k.IN_COUNT] = rows
         self.make_room(rows[1])
         for portion in range(1 << self._portion_bits):
-            self._take_in(machine, rows[1], portion)
+            self._add_portion(machine, rows[1], portion)
             if self._portion_bits:
-                self.rest()
+                self.release_ram()
 
     def make_room(self, rows: int) -> None:
         """Enlarge the array of visited states now, so that adding `rows` more cannot move it."""
-        self._log.ensure((self.count + rows) * self.words)
+        self._log.ensure_size((self.count + rows) * self.words)
 
-    def _take_in(self, machine: Machine, last: int, portion: int) -> None:
+    def _add_portion(self, machine: Kernels, last: int, portion: int) -> None:
         context, view, start = self._context, self._context.view, 0
         while start < last:
             self.attach(view, portion)
@@ -189,9 +189,9 @@ class Partition:
             if start < last:
                 self._grow(machine)
 
-    def take_in_by(self, size: int) -> None:
+    def limit_pass_size(self, size: int) -> None:
         """Make later insertions run in passes that touch at most `size` bytes of the hash index."""
-        self._portion_bits = min(MOST_PORTION_BITS, (2 * self.growth // size).bit_length())
+        self._portion_bits = min(MOST_PORTION_BITS, (2 * self.index_bytes // size).bit_length())
 
     def attach(self, view: memoryview, portion: int = 0) -> None:
         """Write the addresses and sizes of the stored states and their index into `view`.
@@ -204,30 +204,30 @@ class Partition:
         view[k.LOG], view[k.LOG_COUNT], view[k.HASHES] = self.log, self.count, self._hashes.address
         view[k.PORTION], view[k.PORTION_SHIFT] = portion, WORD_BITS - 1 - self._portion_bits
 
-    def _grow(self, machine: Machine) -> None:
+    def _grow(self, machine: Kernels) -> None:
         """Double the size of the hash index, and rebuild it from the stored states."""
         if self._bits == MOST_BITS:
             raise MemoryError(f"a search can store only about {PARTITIONS * self.count:,} states")
         view = self._context.view
-        self._seen.ensure(2 * self.growth // WORD)
-        self._seen.clear(self.growth // WORD)
+        self._seen.ensure_size(2 * self.index_bytes // WORD)
+        self._seen.clear(self.index_bytes // WORD)
         self._bits += 1
         for portion in range(1 << self._portion_bits):
             self.attach(view, portion)
             for first in range(0, self.count, PORTION):
                 view[k.FIRST], view[k.LAST] = first, min(first + PORTION, self.count)
                 machine.index_log(self._context.address)
-                self._log.rest()
-            self._seen.rest()
+                self._log.release_ram()
+            self._seen.release_ram()
 
     @property
-    def growth(self) -> int:
+    def index_bytes(self) -> int:
         """The size of the hash index in bytes. Doubling the index needs this much more memory."""
         return HALF << self._bits
 
     def growth_with(self, rows: int) -> int:
         """Return by how many bytes the hash index may grow if `rows` more states are added."""
-        return self.growth if self.count + rows > int(FULL * (1 << self._bits)) else 0
+        return self.index_bytes if self.count + rows > int(FULL * (1 << self._bits)) else 0
 
     def bytes_for(self, rows: int) -> int:
         """Return the bytes that this half of the visited set needs if both hold `rows` states."""
@@ -239,19 +239,19 @@ class Partition:
         Raises OSError if the disk is full.
         """
         share = int(rows * UNEVEN / PARTITIONS)
-        self._log.ensure(max(1, share * self.words))
+        self._log.ensure_size(max(1, share * self.words))
         size = 1 << max(FIRST_BITS, int(share / FULL).bit_length())
-        self._seen.ensure(size * HALF // WORD)
+        self._seen.ensure_size(size * HALF // WORD)
 
     def spill(self, folder: Path, name: str) -> None:
         """Move the stored states and their hash index into files in `folder`."""
-        self._log = self._log.moved(self.count * self.words, folder / f"{name}-log")
-        self._seen = self._seen.moved(self.growth // WORD, folder / f"{name}-seen")
+        self._log = self._log.move_to_file(self.count * self.words, folder / f"{name}-log")
+        self._seen = self._seen.move_to_file(self.index_bytes // WORD, folder / f"{name}-seen")
 
-    def rest(self) -> None:
+    def release_ram(self) -> None:
         """Free the RAM that the visited states and their index use, if they are in files."""
-        self._log.rest()
-        self._seen.rest()
+        self._log.release_ram()
+        self._seen.release_ram()
 
     def rows(self, start: int, end: int) -> memoryview:
         """Return the packed states from index `start` up to `end`, as bytes."""
@@ -262,11 +262,11 @@ class Partition:
         return self._log.view[index * self.words : (index + 1) * self.words].tolist()
 
 
-def deal(
-    machine: Machine,
+def repack_into_halves(
+    machine: Kernels,
     partitions: list[Partition],
     buffers: Buffers,
-    move: Move,
+    move: Repacking,
     source: tuple[int, int, int],
 ) -> None:
     """Repack states in a new bit layout, and add each to its half of the visited set."""
@@ -282,7 +282,7 @@ def deal(
         view[k.ROWS], view[k.FIRST], view[k.LAST] = copied.address, 0, some
         machine.deal(buffers.context.address)
         for number, partition in enumerate(partitions):
-            partition.take_in(machine, buffers.out(number))
+            partition.add_states(machine, buffers.out(number))
     buffers.clear()
 
 
@@ -305,7 +305,7 @@ IN_MEMORY = ("tmpfs", "ramfs")
 """The types of file system that keep their files in memory."""
 
 
-class Stop(NamedTuple):
+class StopReason(NamedTuple):
     """The reason why a search cannot continue, with a message for the user."""
 
     reason: str
@@ -313,12 +313,12 @@ class Stop(NamedTuple):
     sentence: str
 
 
-def no_room(folder: Path | None, error: OSError) -> str:
+def disk_full_text(folder: Path | None, error: OSError) -> str:
     """Return the error message for a disk that has no room for more visited states."""
     return f"no room for states in {folder}: {error.strerror or error}; use --spill OTHER_FOLDER"
 
 
-class Budget:
+class RamBudget:
     """The memory limit of a search, and an optional folder for the states that do not fit."""
 
     def __init__(self, most: int, folder: Path | None) -> None:
@@ -328,7 +328,7 @@ class Budget:
         """Whether the visited states have been moved from memory to files."""
         self._first_bits = FIRST_BITS
 
-    def expect(self, states: int) -> None:
+    def presize(self, states: int) -> None:
         """Presize the visited set for the expected number of states, if memory is plentiful."""
         if self.folder is None and min(self.most, address_space_left()) > PLENTY:
             bits = int(min(states, MOST_EXPECTED) / PARTITIONS / FULL).bit_length()
@@ -344,7 +344,7 @@ class Budget:
             return partitions
         if (
             self.is_spilled
-            or resident() + sum(each.bytes_for(rows) for each in partitions) > self.most
+            or resident_bytes() + sum(each.bytes_for(rows) for each in partitions) > self.most
         ):
             try:
                 self.spill(partitions)
@@ -363,56 +363,56 @@ class Budget:
         for number, partition in enumerate(partitions):
             partition.spill(self.folder, f"rows-{os.getpid()}-{number}")
 
-    def passed(self, partitions: Sequence[Partition], rows: int) -> Stop | None:
+    def stop_reason(self, partitions: Sequence[Partition], rows: int) -> StopReason | None:
         """Check the memory budget: return why the search must stop, or None if it can go on.
 
         If memory is short, the visited states are first moved to files. `rows` is the most states
         that will be added before the next call.
         """
         if self.folder is None:
-            needed = resident() + sum(partition.growth_with(rows) for partition in partitions)
-            return None if needed <= self.most else Stop("memory", self._too_much(needed))
+            needed = resident_bytes() + sum(partition.growth_with(rows) for partition in partitions)
+            return None if needed <= self.most else StopReason("memory", self._overrun_text(needed))
         if not self.is_spilled:
-            growth = sum(partition.growth for partition in partitions) + self.most // AT_HAND
-            if resident() + growth <= self.most:
+            growth = sum(partition.index_bytes for partition in partitions) + self.most // AT_HAND
+            if resident_bytes() + growth <= self.most:
                 return None
             try:
                 self.spill(partitions)
             except OSError as error:
-                return Stop("disk", no_room(self.folder, error))
-        self.let_go(partitions)
-        held = resident()
+                return StopReason("disk", disk_full_text(self.folder, error))
+        self.release_if_full(partitions)
+        held = resident_bytes()
         for partition in partitions:
             # Both partitions are at work at once, and half of the room is for what else they touch.
-            partition.take_in_by(max(LEAST_ROOM, (self.most - held) // (2 * PARTITIONS)))
+            partition.limit_pass_size(max(LEAST_ROOM, (self.most - held) // (2 * PARTITIONS)))
         if held <= self.most:
             return None
         taken = f"what cannot be kept in files takes {held >> 20:,} MB"
-        return Stop("memory", f"{taken}, and {self.most >> 20:,} MB are allowed")
+        return StopReason("memory", f"{taken}, and {self.most >> 20:,} MB are allowed")
 
-    def _too_much(self, needed: int) -> str:
+    def _overrun_text(self, needed: int) -> str:
         return (
             f"the search needs {needed >> 20:,} MB of memory, and {self.most >> 20:,} MB are there"
             " for it: --memory SIZE keeps what does not fit on the disk"
         )
 
-    def let_go(self, partitions: Sequence[Partition]) -> None:
+    def release_if_full(self, partitions: Sequence[Partition]) -> None:
         """If memory is nearly full, drop from RAM the visited states that are in files."""
-        if self.is_spilled and resident() > self.most * NEARLY:
+        if self.is_spilled and resident_bytes() > self.most * NEARLY:
             for partition in partitions:
-                partition.rest()
+                partition.release_ram()
 
 
-def budget_for(
+def memory_budget(
     most: int | None, folder: Path | None, warn: Callable[[str], None] | None = None
-) -> Budget:
+) -> RamBudget:
     """Return a search's memory budget: `most` bytes, or all available memory if that is None.
 
     Visited states are moved to files only if `most` is given.
     """
     if most is None:
-        return Budget(memory_allowed(), None)
-    return Budget(min(most, memory_allowed()), folder_for_rows(folder, warn))
+        return RamBudget(memory_allowed(), None)
+    return RamBudget(min(most, memory_allowed()), spill_folder(folder, warn))
 
 
 def memory_allowed(root: Path = Path("/")) -> int:
@@ -421,13 +421,13 @@ def memory_allowed(root: Path = Path("/")) -> int:
     return int(min([machine, *memory_limits(root)]) * (1 - SPARED))
 
 
-def folder_for_rows(asked: Path | None, warn: Callable[[str], None] | None = None) -> Path:
+def spill_folder(asked: Path | None, warn: Callable[[str], None] | None = None) -> Path:
     """Return the folder for states that do not fit into memory, preferring one on a real disk."""
     if asked is not None:
         folder = asked
     else:
         folder = Path(gettempdir())
-        if is_in_memory(folder) and not is_in_memory(LASTING) and _takes_files(LASTING):
+        if is_in_memory(folder) and not is_in_memory(LASTING) and _is_writable(LASTING):
             folder = LASTING
     if warn is not None and is_in_memory(folder):
         warn(
@@ -449,11 +449,11 @@ def is_in_memory(folder: Path, mounts: Path = Path("/proc/self/mountinfo")) -> b
     return False
 
 
-def _takes_files(folder: Path) -> bool:
+def _is_writable(folder: Path) -> bool:
     with suppress(OSError), TemporaryFile(dir=folder):
         return True
     return False
 
 
-NO_BUDGET = Budget(1 << 62, None)
+NO_BUDGET = RamBudget(1 << 62, None)
 """A budget with no memory limit."""

@@ -13,36 +13,36 @@ from functools import partial
 from itertools import chain, pairwise, starmap
 
 from malachi_model.checker.search.breadth_first import Search
-from malachi_model.checker.search.checkpoints import Keeper, Place
+from malachi_model.checker.search.checkpoints import Frontier, Keeper
 from malachi_model.checker.search.compiled import kernels as k
-from malachi_model.checker.search.compiled.arrivals import skipped_after
-from malachi_model.checker.search.compiled.layout import Layout, ids_in, layout_for
+from malachi_model.checker.search.compiled.arrivals import skip_masks
+from malachi_model.checker.search.compiled.layout import BitLayout, ids_in, layout_for
 from malachi_model.checker.search.compiled.lookups import (
     SAMPLE,
-    Grouped,
+    GroupedCache,
     LayoutFullError,
-    Lookups,
-    Questions,
-    Rules,
-    groups_for,
+    PredicateEvaluator,
+    ResultCache,
+    RuleEvaluator,
+    group_steps,
 )
-from malachi_model.checker.search.compiled.machinecode import machine_for
+from malachi_model.checker.search.compiled.machinecode import load_kernels
 from malachi_model.checker.search.compiled.memory import FULL_WORD, WORD, Block
 from malachi_model.checker.search.compiled.partitions import (
     NO_BUDGET,
     PARTITIONS,
-    Budget,
     Buffers,
-    Move,
     Partition,
-    deal,
+    RamBudget,
+    Repacking,
+    disk_full_text,
     fields_between,
     fields_from_ids,
-    no_room,
+    repack_into_halves,
 )
 from malachi_model.checker.search.report import Progress, Trace
 from malachi_model.checker.search.tables import Row
-from malachi_model.checker.search.traces import Marks, first_trace
+from malachi_model.checker.search.traces import PathLayers, first_trace
 from malachi_model.checker.support.errors import ModelError
 
 CHUNK = 1 << 16
@@ -77,7 +77,7 @@ class Compiled:
         begun: Search,
         workers: int,
         warn: Callable[[str], None] | None,
-        budget: Budget = NO_BUDGET,
+        budget: RamBudget = NO_BUDGET,
     ) -> None:
         self.tables, self.judges, self.limits = begun.tables, begun.judges, begun.limits
         self.stopped_by: str | None = None
@@ -100,14 +100,14 @@ class Compiled:
         Each pair has the number of states at some time, and each variable's number of values then.
         """
         self.layout = self._new_layout(k.WORDS, len(begun.rows))
-        self.machine = machine_for(self.layout.words, warn)
-        groups = groups_for(self.tables.step_reads, ())
+        self.machine = load_kernels(self.layout.words, warn)
+        groups = group_steps(self.tables.step_reads, ())
         self._is_regrouped = False
-        self._rules = Rules(begun, self.layout)
-        self.asked = Questions(self.judges, self.layout)
-        each_step = Lookups(self.machine, self.layout, self._rules.reads, self._rules)
-        self.steps = Grouped(each_step, groups)
-        self.questions = Lookups(self.machine, self.layout, self.asked.reads, self.asked)
+        self._rules = RuleEvaluator(begun, self.layout)
+        self.asked = PredicateEvaluator(self.judges, self.layout)
+        each_step = ResultCache(self.machine, self.layout, self._rules.reads, self._rules)
+        self.steps = GroupedCache(each_step, groups)
+        self.questions = ResultCache(self.machine, self.layout, self.asked.reads, self.asked)
         self._room = ROOM
         """How many states, or cache misses, fit into each buffer of a thread."""
         self._keeper: Keeper | None = None
@@ -116,9 +116,9 @@ class Compiled:
         """Whether repacking the states in a wider layout failed midway, so the data is unusable."""
         self._skipped = Block(2 * len(self.tables.step_reads))
         if not begun.is_reduced:
-            self._skipped.put(0, skipped_after(self.tables.step_reads, self.tables.step_writes))
-        self._settle(0)
-        self._take_over(begun)
+            self._skipped.put(0, skip_masks(self.tables.step_reads, self.tables.step_writes))
+        self._allocate(0)
+        self._import_states(begun)
         self._firsts, self._to = self.bounds[-1], self.ends()
         """The start and end of the states at the current depth that are still to be expanded."""
 
@@ -145,12 +145,12 @@ class Compiled:
         """
         if goes_on and not self._expand_layer():
             return
-        while not self._judge_last() and not self.tables.breaches:
+        while not self._check_last_layer() and not self.tables.breaches:
             self._firsts, self._to = self.bounds[-1], self.ends()
             if self._firsts == self._to or not self._expand_layer():
                 return
 
-    def _settle(self, rows: int) -> None:
+    def _allocate(self, rows: int) -> None:
         """Allocate the visited set and the buffers for the current bit layout of states.
 
         `rows` is the number of states that the visited set is expected to hold at first.
@@ -166,20 +166,20 @@ class Compiled:
             kept = [word ^ FULL_WORD for word in self.layout.mask(writes)]
             self._keeps.put(step * words, kept)
 
-    def _take_over(self, begun: Search) -> None:
-        move, stride = Move(fields_from_ids(self.layout)), len(self.tables.names) + 1
+    def _import_states(self, begun: Search) -> None:
+        move, stride = Repacking(fields_from_ids(self.layout)), len(self.tables.names) + 1
         ends = [*begun.layers[1:], len(begun.rows)]
         for start, end in zip(begun.layers, ends, strict=True):
             self.bounds.append(self.ends())
             flat = array("q", chain.from_iterable((*row, 1) for row in begun.rows[start:end]))
             source = (flat.buffer_info()[0], stride, end - start)
-            deal(self.machine, self.partitions, self.buffers[0], move, source)
+            repack_into_halves(self.machine, self.partitions, self.buffers[0], move, source)
 
     def ends(self) -> Bounds:
         """Return the number of states in each half of the visited set."""
         return tuple(partition.count for partition in self.partitions)
 
-    def _both(self, work: Callable[[int], None], rows: int) -> None:
+    def _on_both_halves(self, work: Callable[[int], None], rows: int) -> None:
         """Call `work` for both halves of the visited set, on two threads if `rows` is large."""
         if self._pool is None or rows < SMALL:
             for partition in range(PARTITIONS):
@@ -191,42 +191,42 @@ class Compiled:
         finally:
             other.result()
 
-    def _judge_last(self) -> bool:
+    def _check_last_layer(self) -> bool:
         """Check the invariants on the deepest states, and return whether the search must end."""
         try:
-            return self._judge(self.bounds[-1], self.ends())
+            return self._check_states(self.bounds[-1], self.ends())
         except MemoryError as error:
-            self._run_out(error)
+            self._stop_exhausted(error)
             return True
 
-    def _run_out(self, error: MemoryError | OSError) -> None:
+    def _stop_exhausted(self, error: MemoryError | OSError) -> None:
         """Stop the search as unfinished, and report that memory or disk space ran out."""
         if isinstance(error, MemoryError):
             self.stopped_by = "memory"
             self._say(f"no memory for more states: {str(error) or 'the system grants none'}")
         else:
             self.stopped_by = "disk"
-            self._say(no_room(self._budget.folder, error))
+            self._say(disk_full_text(self._budget.folder, error))
 
-    def _judge(self, firsts: Bounds, ends: Bounds) -> bool:
+    def _check_states(self, firsts: Bounds, ends: Bounds) -> bool:
         """Check the states from `firsts` to `ends`, and return whether any breaks an invariant."""
         self.judges.begin_layer()
         laws = len(self.asked.laws)
         while firsts != ends:
             goals = [laws + goal for goal in self.judges.open_goals()]
             self.questions.active = [*range(laws), *goals]
-            firsts = self.sweep(self.questions, self.machine.ask, firsts, ends)
+            firsts = self.run_kernel(self.questions, self.machine.ask, firsts, ends)
             for each in self.buffers:
-                self.questions.learn(each.context)
+                self.questions.fill_misses(each.context)
                 self.questions.tally_misses(each.context)
-            self.judges.count(lambda goal: sum(each.tallied(laws + goal) for each in self.buffers))
+            self.judges.count(lambda goal: sum(each.count_of(laws + goal) for each in self.buffers))
         hit = sorted(self.asked.broken)
         self.judges.violations = {self.judges.law_places[who]: 0 for who in hit}
         return bool(hit)
 
-    def sweep(
+    def run_kernel(
         self,
-        lookups: Lookups,
+        lookups: ResultCache,
         kernel: Callable[[int], None],
         firsts: Bounds,
         ends: Bounds,
@@ -239,7 +239,7 @@ class Compiled:
         """
         stops_in_time = kernel == self._expand
         most = CHUNK if stops_in_time else min(CHUNK, self._room // (len(lookups.active) + 1))
-        self._budget.let_go(self.partitions)
+        self._budget.release_if_full(self.partitions)
         margin = sum(lookups.most)
         if margin > self._room:
             raise ModelError(
@@ -255,7 +255,7 @@ class Compiled:
             view[k.OUT_MARGIN] = margin
             if prepare is not None:
                 prepare(number, view)
-        self._both(
+        self._on_both_halves(
             lambda number: kernel(self.buffers[number].context.address), sum(lasts) - sum(firsts)
         )
         return tuple(each.context.view[k.NEXT] for each in self.buffers)
@@ -270,44 +270,44 @@ class Compiled:
             return
         places, fields = range(first, end, (end - first) // SAMPLE), self.layout.fields(parts)
         sample = [ids_in(self.partitions[0].row(place), fields) for place in places[:SAMPLE]]
-        self.steps = self.steps.regrouped(groups_for(self.tables.step_reads, sample))
+        self.steps = self.steps.regrouped(group_steps(self.tables.step_reads, sample))
         self.foreign, self._is_regrouped = len(self.bounds), True
 
     def _expand_layer(self) -> bool:
         if self.states > LARGE and not self._is_regrouped:
             self._regroup()
         while self._firsts != self._to:
-            self.stopped_by = self.limits.passed(self.states) or self._memory_passed()
+            self.stopped_by = self.limits.exceeded(self.states) or self._memory_stop_reason()
             if self.stopped_by is not None:
                 return self._stop()
-            self._speak(sum(self._to) - sum(self.bounds[-1]))
+            self._report_progress(sum(self._to) - sum(self.bounds[-1]))
             if self._keeper is not None and self._keeper.is_due():
-                self._keep()
+                self._write_checkpoint()
             counted = self.transitions
             try:
-                self._round(counted)
+                self._run_round(counted)
             except KeyboardInterrupt:
                 self._transitions -= self.transitions - counted
                 self._stop()
                 raise
             except (OSError, MemoryError) as error:
                 self._transitions -= self.transitions - counted
-                self._run_out(error)
+                self._stop_exhausted(error)
                 return self._stop()
         self.bounds.append(self._to)
         self._ages.append((self.states, [len(values) for values in self.tables.values]))
         return True
 
-    def _round(self, counted: int) -> None:
-        nexts = self.sweep(self.steps, self._expand, self._firsts, self._to)
+    def _run_round(self, counted: int) -> None:
+        nexts = self.run_kernel(self.steps, self._expand, self._firsts, self._to)
         self._lookups += (sum(nexts) - sum(self._firsts)) * len(self.steps.active)
         self._misses += sum(each.context.view[k.MISS_COUNT] for each in self.buffers)
-        if self._learn_and_take_in():
+        if self._evaluate_and_store():
             self._finish_round()
             self._firsts = nexts
         else:
             self._transitions -= self.transitions - counted
-            self._firsts, self._to = self._widen(self._firsts, self._to)
+            self._firsts, self._to = self._widen_layout(self._firsts, self._to)
 
     def _stop(self) -> bool:
         """End an unfinished search: write a checkpoint if enabled, and return False.
@@ -316,7 +316,7 @@ class Compiled:
         """
         if self._keeper is not None and not self.is_torn:
             try:
-                self._keep()
+                self._write_checkpoint()
             except OSError as error:
                 self._say(f"a new checkpoint cannot be written; the last one stays valid: {error}")
         self.bounds.append(self._to)
@@ -326,8 +326,8 @@ class Compiled:
         if self._warn is not None:
             self._warn(what)
 
-    def _memory_passed(self) -> str | None:
-        stop = self._budget.passed(self.partitions, PARTITIONS * self._room)
+    def _memory_stop_reason(self) -> str | None:
+        stop = self._budget.stop_reason(self.partitions, PARTITIONS * self._room)
         if stop is None:
             return None
         self._say(stop.sentence)
@@ -336,14 +336,14 @@ class Compiled:
     def _expand(self, context: int) -> None:
         self.machine.expand(context)
 
-    def _answer_misses(self, context: int) -> None:
+    def _expand_misses(self, context: int) -> None:
         self.machine.answer_misses(context)
 
     def images(self, row: Sequence[int]) -> Sequence[Sequence[int]]:
         """Return the states symmetric to a packed state; without symmetry, only that state."""
         return (row,)
 
-    def _learn_and_take_in(self) -> bool:
+    def _evaluate_and_store(self) -> bool:
         """Run the rules for the cache misses, and add the known successors to the visited set.
 
         The two may run in parallel. Returns whether all new values fit the bit layout of a state.
@@ -352,11 +352,11 @@ class Compiled:
         fits, waiting = True, list(range(PARTITIONS))
         self._make_room()
         begun = (
-            [self._pool.submit(self._take_in, number) for number in waiting] if self._pool else []
+            [self._pool.submit(self._store_new, number) for number in waiting] if self._pool else []
         )
         try:
             for each in self.buffers:
-                self.steps.learn(each.context)
+                self.steps.fill_misses(each.context)
         except LayoutFullError:
             fits = False
         except BaseException:
@@ -364,7 +364,7 @@ class Compiled:
             raise
         for number in reversed(waiting):
             if not begun or begun[number].cancel():
-                self._take_in(number)
+                self._store_new(number)
             else:
                 begun[number].result()
         return fits
@@ -393,59 +393,58 @@ class Compiled:
                 view[k.ROWS], view[k.FIRST] = partition.log, start
                 view[k.OUT_MARGIN] = sum(self.steps.most)
             size = sum(counts) - sum(waiting)
-            self._both(
-                lambda number: self._answer_misses(self.buffers[number].context.address),
-                size,
+            self._on_both_halves(
+                lambda number: self._expand_misses(self.buffers[number].context.address), size
             )
             waiting = [each.context.view[k.NEXT] for each in self.buffers]
-            self._both(self._take_in, size)
+            self._on_both_halves(self._store_new, size)
 
-    def _take_in(self, number: int) -> None:
+    def _store_new(self, number: int) -> None:
         for each in self.buffers:
-            self.partitions[number].take_in(self.machine, each.out(number))
+            self.partitions[number].add_states(self.machine, each.out(number))
 
-    def _widen(self, firsts: Bounds, ends: Bounds) -> tuple[Bounds, Bounds]:
+    def _widen_layout(self, firsts: Bounds, ends: Bounds) -> tuple[Bounds, Bounds]:
         """Repack all states in a bit layout that has enough bits for every state variable.
 
         Returns the positions `firsts` and `ends` as they are after repacking.
         """
         old, partitions, bounds = self.layout, self.partitions, self.bounds
         try:
-            self._move(self._new_layout(old.words, self.states))
-            return self._relaid(old, partitions, [*bounds, firsts, ends])
+            self._change_layout(self._new_layout(old.words, self.states))
+            return self._repack_states(old, partitions, [*bounds, firsts, ends])
         except BaseException:
             self.partitions, self.bounds, self.is_torn = partitions, bounds, True
             raise
 
-    def _relaid(
-        self, old: Layout, partitions: Sequence[Partition], places: Sequence[Bounds]
+    def _repack_states(
+        self, old: BitLayout, partitions: Sequence[Partition], places: Sequence[Bounds]
     ) -> tuple[Bounds, Bounds]:
         """Copy all states from the old visited set to the new one, in the new bit layout.
 
         `places` are the starts of the layers, and then the start and end of the states still to
         expand. Returns the new positions of these last two.
         """
-        move, self.bounds = Move(fields_between(old, self.layout)), []
+        move, self.bounds = Repacking(fields_between(old, self.layout)), []
         for start, end in pairwise([*places, tuple(partition.count for partition in partitions)]):
             self.bounds.append(self.ends())
             for partition, first, last in zip(partitions, start, end, strict=True):
                 source = (partition.log + first * old.words * 8, old.words, last - first)
-                deal(self.machine, self.partitions, self.buffers[0], move, source)
+                repack_into_halves(self.machine, self.partitions, self.buffers[0], move, source)
         ends, firsts = self.bounds.pop(), self.bounds.pop()
         return firsts, ends
 
-    def _move(self, layout: Layout) -> None:
+    def _change_layout(self, layout: BitLayout) -> None:
         """Convert the result caches to another bit layout, and allocate a visited set for it."""
         self._transitions = self.transitions
         if layout.words != self.layout.words:
-            self.machine = machine_for(layout.words, self._warn)
+            self.machine = load_kernels(layout.words, self._warn)
         self.layout = self._rules.layout = layout
-        self.asked.lay_out(layout)
+        self.asked.set_layout(layout)
         for lookups in (self.steps, self.questions):
-            lookups.move(self.machine, layout, self.buffers[0].context)
-        self._settle(self.states)
+            lookups.change_layout(self.machine, layout, self.buffers[0].context)
+        self._allocate(self.states)
 
-    def _new_layout(self, words: int, states: int) -> Layout:
+    def _new_layout(self, words: int, states: int) -> BitLayout:
         while len(self._ages) > 1 and self._ages[1][0] * YOUNGER <= states:
             del self._ages[0]
         return layout_for([len(values) for values in self.tables.values], self._ages[0][1], words)
@@ -455,20 +454,20 @@ class Compiled:
         if self._pool is not None:
             self._pool.shutdown()
 
-    def keep_with(self, keeper: Keeper) -> None:
+    def use_checkpoints(self, keeper: Keeper) -> None:
         """Make the search write checkpoints through `keeper` from now on."""
         self._keeper, self._rules.is_noting = keeper, True
 
-    def _keep(self) -> None:
+    def _write_checkpoint(self) -> None:
         assert self._keeper is not None
-        place = Place(
+        place = Frontier(
             layout=self.layout,
             bounds=tuple(self.bounds),
             firsts=self._firsts,
             ends=self._to,
             counts=self.ends(),
             transitions=self.transitions,
-            answer_sum=self._rules.answer_sum(),
+            answer_sum=self._rules.checksum(),
         )
         self._keeper.keep(
             place,
@@ -476,24 +475,24 @@ class Compiled:
             self._rules.calls,
         )
 
-    def go_on_from(self, place: Place, calls: "array[int]", rows: Sequence[bytes]) -> bool:
+    def resume_from(self, place: Frontier, calls: "array[int]", rows: Sequence[bytes]) -> bool:
         """Restore a checkpoint, and return whether the rules give the same results as before."""
-        if not self._rules.run_again(calls) or self._rules.answer_sum() != place.answer_sum:
+        if not self._rules.repeat_calls(calls) or self._rules.checksum() != place.answer_sum:
             return False
-        self._move(place.layout)
+        self._change_layout(place.layout)
         for partition, data in zip(self.partitions, rows, strict=True):
             kept = Block(max(1, len(data) // WORD))
             kept.view[: len(data) // WORD] = memoryview(data).cast("Q")
-            partition.take_in(
+            partition.add_states(
                 self.machine, (kept.address, len(data) // (WORD * place.layout.words))
             )
         self.bounds, self._transitions = list(place.bounds), place.transitions
         self._firsts, self._to = place.firsts, place.ends
         judged, self.foreign = self.foreign, len(place.bounds)
-        return not any(starmap(self._judge, pairwise([*self.bounds[judged:], self._to])))
+        return not any(starmap(self._check_states, pairwise([*self.bounds[judged:], self._to])))
 
-    def _speak(self, frontier: int) -> None:
-        self.limits.speak(
+    def _report_progress(self, frontier: int) -> None:
+        self.limits.report_progress(
             lambda seconds: Progress(
                 model=self.tables.model.name,
                 layer=len(self.bounds) - 1,
@@ -522,38 +521,38 @@ def trace_of(search: Compiled) -> Trace | None:
     if search.is_torn or (not search.judges.violations and not breaches):
         return None
     layers = list(pairwise([*search.bounds, search.ends()]))
-    marked = [_breaking(search, layers[-1]) if search.judges.violations else NO_HITS]
+    marked = [_violating_states(search, layers[-1]) if search.judges.violations else NO_HITS]
     for layer in layers[: search.foreign]:
-        _look_up(search, layer)
+        _cache_layer(search, layer)
     for number, layer in enumerate(reversed(layers[:-1])):
-        hits = _leading(search, layer, marked[-1])
+        hits = _predecessors(search, layer, marked[-1])
         for breach in breaches if number == 0 else ():
-            for step, read_ids in search.tables.readings(breach.step, breach.read_ids):
-                hits = _merged(hits, _reading(search, layer, step, read_ids))
+            for step, read_ids in search.tables.input_images(breach.step, breach.read_ids):
+                hits = _merge_hits(hits, _states_with(search, layer, step, read_ids))
         marked.append(hits)
-    rows = [partial(_rows, search, hits) for hits in reversed(marked)]
-    return first_trace(search.tables, Marks(rows, breaches))
+    rows = [partial(_unpack_hits, search, hits) for hits in reversed(marked)]
+    return first_trace(search.tables, PathLayers(rows, breaches))
 
 
-def _look_up(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
+def _cache_layer(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
     """Cache the steps' outcomes for all states of a layer, so that a trace can be rebuilt.
 
     This is needed for layers that were expanded before the current cache existed.
     """
     firsts, ends = layer
     while firsts != ends:
-        firsts = search.sweep(search.steps, search.machine.ask, firsts, ends)
+        firsts = search.run_kernel(search.steps, search.machine.ask, firsts, ends)
         for buffers in search.buffers:
-            search.steps.learn(buffers.context)
+            search.steps.fill_misses(buffers.context)
 
 
-def _breaking(search: Compiled, layer: tuple[Bounds, Bounds]) -> Hits:
+def _violating_states(search: Compiled, layer: tuple[Bounds, Bounds]) -> Hits:
     """Return the states at one depth (`layer`) that break an invariant."""
     search.questions.active = list(range(len(search.asked.laws)))
-    return _hits(search, search.questions, search.machine.ask, layer)
+    return _matching_states(search, search.questions, search.machine.ask, layer)
 
 
-def _leading(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits) -> Hits:
+def _predecessors(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits) -> Hits:
     """Return the states at one depth (`layer`) that lead to one of `targets` in one step."""
     words = search.layout.words
     images = [
@@ -566,53 +565,53 @@ def _leading(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits) -> H
     for number, image in enumerate(images):
         rows.put(number * words, image)
     table, scratch = Partition(words), [Block(words) for _ in range(PARTITIONS)]
-    table.take_in(search.machine, (rows.address, len(images)))
+    table.add_states(search.machine, (rows.address, len(images)))
 
     def prepare(number: int, view: memoryview) -> None:
         table.attach(view)
         view[k.TO] = scratch[number].address
 
-    return _hits(search, search.steps, search.machine.trace_back, layer, prepare)
+    return _matching_states(search, search.steps, search.machine.trace_back, layer, prepare)
 
 
-def _reading(search: Compiled, layer: tuple[Bounds, Bounds], step: int, read_ids: Row) -> Hits:
+def _states_with(search: Compiled, layer: tuple[Bounds, Bounds], step: int, read_ids: Row) -> Hits:
     """Return the states of a layer in which `step` reads exactly the values `read_ids`."""
     words, reads = search.layout.words, search.tables.step_reads[step]
     both = Block(2 * words)
     both.put(0, search.layout.mask(reads))
-    both.put(words, search.layout.packed(reads, read_ids))
+    both.put(words, search.layout.pack_ids(reads, read_ids))
 
     def prepare(_number: int, view: memoryview) -> None:
         view[k.MASKS], view[k.KEY] = both.address, both.address + words * 8
 
-    return _hits(search, search.steps, search.machine.match, layer, prepare)
+    return _matching_states(search, search.steps, search.machine.match, layer, prepare)
 
 
-def _nothing_more(_number: int, _view: memoryview) -> None:
+def _no_arguments(_number: int, _view: memoryview) -> None:
     """Do nothing. This is the default for the hook that sets extra arguments of a compiled loop."""
 
 
-def _hits(
+def _matching_states(
     search: Compiled,
-    lookups: Lookups,
+    lookups: ResultCache,
     kernel: Callable[[int], None],
     layer: tuple[Bounds, Bounds],
-    prepare: Callable[[int, memoryview], None] = _nothing_more,
+    prepare: Callable[[int, memoryview], None] = _no_arguments,
 ) -> Hits:
     firsts, ends = layer
     found: Hits = tuple([] for _ in range(PARTITIONS))
     while firsts != ends:
-        firsts = search.sweep(lookups, kernel, firsts, ends, prepare)
+        firsts = search.run_kernel(lookups, kernel, firsts, ends, prepare)
         for places, buffers in zip(found, search.buffers, strict=True):
             places.extend(dict.fromkeys(buffers.hits()))
     return found
 
 
-def _merged(left: Hits, right: Hits) -> Hits:
+def _merge_hits(left: Hits, right: Hits) -> Hits:
     return tuple(sorted({*old, *new}) for old, new in zip(left, right, strict=True))
 
 
-def _rows(search: Compiled, hits: Sequence[Sequence[int]]) -> frozenset[Row]:
+def _unpack_hits(search: Compiled, hits: Sequence[Sequence[int]]) -> frozenset[Row]:
     parts = range(len(search.tables.names))
     return frozenset(
         search.layout.ids(parts, partition.row(place))

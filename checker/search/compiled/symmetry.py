@@ -6,49 +6,54 @@ The plain Python search still verifies the symmetries, and computes the renamed 
 from collections.abc import Callable, Sequence
 
 from malachi_model.checker.search.compiled import kernels as k
-from malachi_model.checker.search.compiled.layout import PRESENT, Layout
+from malachi_model.checker.search.compiled.layout import PRESENT, BitLayout
 from malachi_model.checker.search.compiled.memory import Block
-from malachi_model.checker.search.compiled.partitions import NO_BUDGET, PARTITIONS, Budget, Buffers
+from malachi_model.checker.search.compiled.partitions import (
+    NO_BUDGET,
+    PARTITIONS,
+    Buffers,
+    RamBudget,
+)
 from malachi_model.checker.search.compiled.search import Compiled
-from malachi_model.checker.search.symmetry import ClosedTables, Exchange, Symmetric
+from malachi_model.checker.search.symmetry import ClosedTables, Permutation, SymmetricSearch
 
 FIELD = 7
 """The number of integers that describe how a symmetry renames one state variable."""
 
 
-class CompiledSymmetric(Compiled):
+class CompiledSymmetricSearch(Compiled):
     """A compiled search that visits only one state of each symmetry class."""
 
     engine = "compiled, up to symmetry"
 
     def __init__(
         self,
-        begun: Symmetric,
+        begun: SymmetricSearch,
         workers: int,
         warn: Callable[[str], None] | None,
-        budget: Budget = NO_BUDGET,
+        budget: RamBudget = NO_BUDGET,
     ) -> None:
         self._closed = begun.closed
         super().__init__(begun, workers, warn, budget)
 
-    def _settle(self, rows: int) -> None:
-        super()._settle(rows)
-        self._renaming = Renaming(self._closed, self.layout)
-        self._renaming.catch_up()
+    def _allocate(self, rows: int) -> None:
+        super()._allocate(rows)
+        self._renaming = RenamingTables(self._closed, self.layout)
+        self._renaming.add_new_values()
         self._further = [SecondBuffers(each, self.layout.words) for each in self.buffers]
         for each in self.buffers:
             self._renaming.attach(each.context)
 
     def _finish_round(self) -> None:
-        self._renaming.catch_up()
+        self._renaming.add_new_values()
         super()._finish_round()
 
     def _expand(self, context: int) -> None:
         super()._expand(context)
         self.machine.canonicalise(context)
 
-    def _answer_misses(self, context: int) -> None:
-        super()._answer_misses(context)
+    def _expand_misses(self, context: int) -> None:
+        super()._expand_misses(context)
         self.machine.canonicalise(context)
 
     def images(self, row: Sequence[int]) -> list[list[int]]:
@@ -75,14 +80,14 @@ class SecondBuffers:
         view[k.IMAGE] = self._image.address
 
 
-class Renaming:
+class RenamingTables:
     """The tables by which compiled code applies symmetries to packed states.
 
     For each permutation they map a value's id to the id of the renamed value, shifted to its bit
     field.
     """
 
-    def __init__(self, tables: ClosedTables, layout: Layout) -> None:
+    def __init__(self, tables: ClosedTables, layout: BitLayout) -> None:
         self._exchanges, self._layout = tables.exchanges, layout
         self._values = tables.values
         self._parts = range(len(tables.names))
@@ -102,7 +107,7 @@ class Renaming:
         view[k.EXCHANGES], view[k.EXCHANGE_COUNT] = self._all.address, len(self._exchanges)
         view[k.EXCHANGE_WORDS] = self._words
 
-    def catch_up(self) -> None:
+    def add_new_values(self) -> None:
         """Extend the renaming tables with the values that were created since the last call."""
         counts, shift = [len(values) for values in self._values], self._layout.shift
         if counts == self._entered:
@@ -114,10 +119,10 @@ class Renaming:
                     ids.view[self._firsts[part] + own] = new << shift[target]
                     self._stays[part] &= (target, new) == (part, own)
         for number, exchange in enumerate(self._exchanges):
-            self._all.put(number * self._words, self._record(exchange, number))
+            self._all.put(number * self._words, self._pack_permutation(exchange, number))
         self._entered = counts
 
-    def _record(self, exchange: Exchange, number: int) -> list[int]:
+    def _pack_permutation(self, exchange: Permutation, number: int) -> list[int]:
         layout, stays = self._layout, self._stays
         fields: list[int] = []
         for target, source in enumerate(exchange.sources):

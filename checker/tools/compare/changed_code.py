@@ -81,7 +81,7 @@ def is_docstring(node: ast.AST) -> bool:
     return isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
 
 
-def bare(source: str, *, is_typed: bool) -> ast.Module:
+def parse_stripped(source: str, *, is_typed: bool) -> ast.Module:
     """Parse a module and remove its docstrings; also its type annotations, unless `is_typed`."""
     tree = ast.parse(source)
     for node in ast.walk(tree):
@@ -201,7 +201,7 @@ def conditions(node: ast.AST) -> Iterator[ast.expr]:
 Event = Literal["ran", "was false", "was true"]
 
 
-class Probing(ast.NodeTransformer):
+class ProbeInserter(ast.NodeTransformer):
     """Rewrites a syntax tree so that changed code reports when it runs.
 
     It inserts a call (a probe) before the given statements and expressions, and around the given
@@ -219,17 +219,20 @@ class Probing(ast.NodeTransformer):
         ran = self._numbers.get((position_of(node), "ran"))
         false = self._numbers.get((position_of(node), "was false"))
         if isinstance(node, ast.stmt):
-            return node if ran is None else [ast.Expr(self._call(node, ran)), node]
-        probed = node if false is None else self._call(node, false, node)
-        return probed if ran is None else ast.BoolOp(ast.Or(), [self._call(node, ran), probed])
+            return node if ran is None else [ast.Expr(self._probe_call(node, ran)), node]
+        probed = node if false is None else self._probe_call(node, false, node)
+        return (
+            probed if ran is None else ast.BoolOp(ast.Or(), [self._probe_call(node, ran), probed])
+        )
 
-    def _call(self, at: Branch, number: int, *value: ast.expr) -> ast.expr:
+    def _probe_call(self, at: Branch, number: int, *value: ast.expr) -> ast.expr:
+        """Return the syntax of a call that reports that the probe `number` ran."""
         call = ast.Call(ast.Name(PROBE, ast.Load()), [ast.Constant(number), *value], [])
         return ast.copy_location(call, at)
 
 
 @dataclass(frozen=True, slots=True)
-class Probe:
+class CodeProbe:
     """A piece of code that only one version has, watched to see whether it runs."""
 
     side: int
@@ -252,7 +255,7 @@ class Sources:
         before.update({path: before.pop(older) for path, older in self._older.items()})
         self.paths = sorted(each for each in before | after if before.get(each) != after.get(each))
         """The relative paths of the files that differ between the two versions."""
-        self.probes: list[Probe] = []
+        self.probes: list[CodeProbe] = []
         self.ran: set[int] = set()
         """The ids of the pieces of changed code that ran since this set was last cleared."""
         self.laws: set[str] = set()
@@ -261,18 +264,21 @@ class Sources:
         """The changed signatures, constants and defaults."""
         for path in self.paths:
             if path.endswith(".py") and path.startswith("spec/laws/"):
-                self.laws.update(name for name, _, _ in self._changed(path))
+                self.laws.update(name for name, _, _ in self._changed_definitions(path))
             elif path.endswith(".py") and role_of(path) == "code":
-                for name, one, other in self._changed(path):
-                    self.declarations += redeclared(path, name, one, other)
-                    self._probe(0, self._older.get(path, path), name, one, other)
-                    self._probe(1, path, name, other, one)
+                for name, one, other in self._changed_definitions(path):
+                    self.declarations += declaration_gaps(path, name, one, other)
+                    self._add_probes(0, self._older.get(path, path), name, one, other)
+                    self._add_probes(1, path, name, other, one)
 
-    def _defined(self, side: int, path: str) -> dict[str, Definition]:
+    def _definitions(self, side: int, path: str) -> dict[str, Definition]:
+        """Return the definitions in one version's file, by qualified name."""
         file = self.roots[side] / (path if side else self._older.get(path, path))
         try:
             # The types of its parameters decide what a law is shown.
-            tree = bare(source_of(file) if file.is_file() else "", is_typed="/laws/" in path)
+            tree = parse_stripped(
+                source_of(file) if file.is_file() else "", is_typed="/laws/" in path
+            )
         except (SyntaxError, ValueError) as error:
             where = f"{path}:{getattr(error, 'lineno', None) or 1}"
             said = f"{where}: {getattr(error, 'msg', error)}"
@@ -284,28 +290,32 @@ class Sources:
             found[name if times[name] == 1 else f"{name} ({times[name]})"] = each
         return found
 
-    def _changed(self, path: str) -> Iterator[tuple[str, Definition | None, Definition | None]]:
-        before, after = self._defined(0, path), self._defined(1, path)
+    def _changed_definitions(
+        self, path: str
+    ) -> Iterator[tuple[str, Definition | None, Definition | None]]:
+        """Yield the name, the old and the new form of each definition that differs."""
+        before, after = self._definitions(0, path), self._definitions(1, path)
         for name, either in (before | after).items():
             old, new = before.get(name), after.get(name)
             is_import = isinstance(either.node, ast.Import | ast.ImportFrom)
             if old.text != new.text if old and new else not is_import:
                 yield name, old, new
 
-    def _probe(
+    def _add_probes(
         self, side: int, path: str, name: str, own: Definition | None, other: Definition | None
     ) -> None:
+        """Watch the branches and conditions that a function has in only one version."""
         if own is not None and isinstance(own.node, ast.FunctionDef):
             shared = dict(branches(other.node)) if other else {}
             self.probes += (
-                Probe(side, path, name, position_of(node))
+                CodeProbe(side, path, name, position_of(node))
                 for text, node in branches(own.node)
                 if text not in shared or node in own.node.body[:1]
             )
             known = {ast.dump(each) for each in conditions(other.node)} if other else set()
             for node in dict.fromkeys(conditions(own.node)):
                 if ast.dump(node) not in known:
-                    probe = partial(Probe, side, path, name, position_of(node))
+                    probe = partial(CodeProbe, side, path, name, position_of(node))
                     self.probes += probe("was false"), probe("was true")
 
     def note(self, number: int, value: object = None) -> object:
@@ -317,7 +327,7 @@ class Sources:
         self.ran.add(number + bool(value))
         return value
 
-    def probed(self, side: int, path: str, source: str) -> ast.Module | str:
+    def instrumented(self, side: int, path: str, source: str) -> ast.Module | str:
         """Return a module's syntax tree, rewritten so that its changed code reports when it runs.
 
         If the module has no such code, return its source unchanged.
@@ -330,12 +340,12 @@ class Sources:
         if not numbers:
             return source
         tree = ast.parse(source)
-        Probing(numbers).visit(tree)
+        ProbeInserter(numbers).visit(tree)
         return ast.fix_missing_locations(tree)
 
     def gaps(self, ran: Collection[int], is_imported: Callable[[str], bool]) -> Iterator[Gap]:
         """Yield a "not compared" note for each change in the source that was never executed."""
-        missed: dict[tuple[str, str], dict[int, Probe]] = {}
+        missed: dict[tuple[str, str], dict[int, CodeProbe]] = {}
         for number, each in enumerate(self.probes):
             if number not in ran:
                 lines = missed.setdefault((path_today(each.path), each.function), {})
@@ -350,13 +360,13 @@ class Sources:
             role = role_of(path)
             is_used = path.endswith(".py") and (path.startswith("spec/") or is_imported(path))
             if role and role != "code" and is_used:
-                if names := [name for name, _, _ in self._changed(path)]:
+                if names := [name for name, _, _ in self._changed_definitions(path)]:
                     yield Gap(role, path, f"changes in {', '.join(names)}")
             elif path == "checker/conform/unobserved.toml":
                 yield Gap("suite", path, "changed")
 
 
-def redeclared(
+def declaration_gaps(
     path: str, name: str, old: Definition | None, new: Definition | None
 ) -> Iterator[Gap]:
     """Yield a "not compared" note for a changed signature, constant or default value.
@@ -367,12 +377,12 @@ def redeclared(
     if old is not None and new is not None:
         is_passed = isinstance(new.node, ast.FunctionDef) and not re.search("[=@]", old.declared)
         if old.declared != new.declared and (is_public or not is_passed):
-            yield Gap("declaration", name, f"{path}: {edited(old.declared, new.declared)}")
+            yield Gap("declaration", name, f"{path}: {format_edit(old.declared, new.declared)}")
     elif not re.fullmatch(r"[\w.]+", name) or (is_public and new is None):
         yield Gap("declaration", name, f"{path}: {'removed' if new is None else 'added'}")
 
 
-def edited(old: str, new: str) -> str:
+def format_edit(old: str, new: str) -> str:
     """Format a change as `old -> new`, omitting the leading items that both share."""
     before, after = old.split(", "), new.split(", ")
     pairs = enumerate(zip(before, after, strict=False))

@@ -5,21 +5,15 @@ from contextlib import suppress
 from typing import Any
 
 from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.cases.case_types import (
-    Breaks,
-    Heading,
-    World,
-    WorldCase,
-    WorldStep,
-)
-from malachi_model.checker.model.cases.scope_cases import Stage, lasting, run_world
+from malachi_model.checker.model.cases import case_types
+from malachi_model.checker.model.cases.scope_cases import CaseModel, as_broken, run_scope_case
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.changed_scopes import ONE_CORE, why_stopped
-from malachi_model.checker.tools.compare.results import SIDES, Change, Gap, Result
-from malachi_model.checker.tools.compare.versions import Pair, Version
+from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, ValueDiff
+from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 
 
 def findings_in(pair: Pair, scopes: Collection[str]) -> list[str]:
@@ -37,17 +31,19 @@ def findings_in(pair: Pair, scopes: Collection[str]) -> list[str]:
         for each in version["FINDINGS"]
         if not bases
         or (each.remedy and each.remedy.rule in rules)
-        or (each.scope.partition(":")[0] in bases and all(takes(each, x) for x in remedied))
+        or (
+            each.scope.partition(":")[0] in bases and all(accepts_remedy(each, x) for x in remedied)
+        )
     )
     return list(dict.fromkeys(chosen))
 
 
-def takes(finding: Any, remedied: Any) -> bool:  # noqa: ANN401 - of either version
+def accepts_remedy(finding: Any, remedied: Any) -> bool:  # noqa: ANN401 - of either version
     """Return whether the remedy of `remedied` can be applied to the model of `finding`."""
     return bool(remedied.remedy.functions and finding.mode == remedied.mode)
 
 
-def model_of(version: Version, finding: Any) -> Model:  # noqa: ANN401 - of that version
+def model_of(version: SpecVersion, finding: Any) -> Model:  # noqa: ANN401 - of that version
     """Return the model of a finding, with the version's defect or remedy applied."""
     model: Model
     if version.overlay is None:
@@ -61,7 +57,7 @@ def model_of(version: Version, finding: Any) -> Model:  # noqa: ANN401 - of that
     return model
 
 
-def plain_model(version: Version, finding: Any) -> Iterator[Model]:  # noqa: ANN401 - of either
+def unlisted_model(version: SpecVersion, finding: Any) -> Iterator[Model]:  # noqa: ANN401 - of either
     """Yield the model in which to search for a finding that this version does not list.
 
     A version that fixes a finding also removes it from its list. So the model is built from the
@@ -71,22 +67,22 @@ def plain_model(version: Version, finding: Any) -> Iterator[Model]:  # noqa: ANN
     if version.overlay is None and version["scope_named"](finding.scope) is not None:
         with suppress(CommandError):  # the first release cannot add a law to a scope
             model = version["world_with"](finding.scope, {}, tempting=finding.law)
-            if any(each.name == finding.law for each in lasting(model)):
+            if any(each.name == finding.law for each in as_broken(model)):
                 yield version["judged_by"](model, {finding.law})
 
 
-def compare_finding(pair: Pair, name: str, max_states: int) -> Result:
+def compare_finding(pair: Pair, name: str, max_states: int) -> Comparison:
     """Search both versions for a finding, and report if it occurs in only one of them."""
     old, new = (each["finding_named"](name) for each in pair)
     title = f"{name} {(new or old).title}"
     if old is None or new is None:
         said = f"only the {SIDES[old is None]} version lists it"
-        result = Result(gaps=[Gap("finding", title, said)])
-        models = [model for each in pair for model in plain_model(each, old or new)]
+        result = Comparison(gaps=[Gap("finding", title, said)])
+        models = [model for each in pair for model in unlisted_model(each, old or new)]
         if len(models) < len(SIDES):
             return result
     else:
-        result = Result(gaps=[*redefined(title, old, new)])
+        result = Comparison(gaps=[*redefinition_gaps(title, old, new)])
         models = [model_of(pair.old, old), model_of(pair.new, new)]
     traces: list[Trace | None] = []
     for model in models:
@@ -100,11 +96,11 @@ def compare_finding(pair: Pair, name: str, max_states: int) -> Result:
     before, after = ("open" if each else "closed" for each in (traces[0], traces[-1]))
     result.findings += [name] if (old and new) or any(traces) else []
     if before != after:
-        result.changed_findings.append(Change(title, before, after))
+        result.changed_findings.append(ValueDiff(title, before, after))
     return result
 
 
-def redefined(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa: ANN401 - of each version
+def redefinition_gaps(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa: ANN401 - of each version
     """Yield a "not compared" note for each way in which two versions define a finding differently.
 
     A changed remedy counts too, because the conformance suite accepts brokers that have a remedy.
@@ -129,9 +125,9 @@ def is_counterexample(trace: Trace, model: Model) -> bool:
 
     If so, that model need not be searched.
     """
-    steps = tuple(WorldStep(each.step, each.label) for each in trace.moves)
-    breaks = Breaks(trace.law.name, len(steps), trace.loop)
+    steps = tuple(case_types.ScopeStep(each.step, each.label) for each in trace.moves)
+    breaks = case_types.Breaks(trace.law.name, len(steps), trace.loop)
     with suppress(MalformedError):
-        case = WorldCase(Heading(""), World(""), steps, breaks)
-        return bool(run_world(case, Stage(model, lambda _: {})).broken)
+        case = case_types.ScopeCase(case_types.Heading(""), case_types.Setup(""), steps, breaks)
+        return bool(run_scope_case(case, CaseModel(model, lambda _: {})).broken)
     return False

@@ -13,20 +13,20 @@ from typing import Any
 
 from malachi_model.checker.conform.mismatches import brief
 from malachi_model.checker.support.wording import in_brief
-from malachi_model.checker.tools.compare.culprits import Call, cause_of, recording
+from malachi_model.checker.tools.compare.culprits import FunctionCall, cause_of, recording
 from malachi_model.checker.tools.compare.results import (
     SIDES,
-    Cause,
-    Change,
-    Difference,
-    Ending,
+    Comparison,
     Gap,
     Kind,
-    Result,
-    Verdicts,
+    Origin,
+    ScenarioVerdicts,
+    ValueDiff,
+    VersionDifference,
+    VersionEnding,
 )
-from malachi_model.checker.tools.compare.structural import Values
-from malachi_model.checker.tools.compare.versions import Pair, Version
+from malachi_model.checker.tools.compare.structural import ValueComparer
+from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 
 WALKS = 3
 """The number of random scenarios for each conformance profile, the same as in `conform run`."""
@@ -34,7 +34,7 @@ Steps = tuple[Any, ...]
 Message = dict[str, Any]
 
 
-def broker_of(version: Version) -> Callable[[], Any] | None:
+def broker_of(version: SpecVersion) -> Callable[[], Any] | None:
     """Return a factory for the broker that represents a version in conformance tests.
 
     Returns None if the version's defect or remedy cannot be put into a broker.
@@ -55,7 +55,9 @@ def broker_of(version: Version) -> Callable[[], Any] | None:
 class Suite:
     """The conformance scenarios of one version, with that version's test runner and broker."""
 
-    def __init__(self, version: Version, broker: Callable[[], Any], only: Sequence[str]) -> None:
+    def __init__(
+        self, version: SpecVersion, broker: Callable[[], Any], only: Sequence[str]
+    ) -> None:
         self.version, self.broker = version, broker
         self._bench, self._channel = version["Bench"], version["InProcess"]
         self._limits = version["Limits"]()
@@ -76,15 +78,15 @@ class Suite:
             return self._of_text(name, self.texts[name])
         return self._walk(*self._walks[name])
 
-    def play(self, scenario: Any, steps: Steps, broker: object) -> "Played":  # noqa: ANN401
+    def play(self, scenario: Any, steps: Steps, broker: object) -> "Conversation":  # noqa: ANN401
         """Play the given steps of a scenario against a broker, and return the conversation."""
         bench = self._bench(lambda: self._channel(broker), self._limits, keep_lines=True)
         played = bench.play(scenario, steps, "L3")
-        return Played(played.finding, steps, [message for _, message in played.lines])
+        return Conversation(played.finding, steps, [message for _, message in played.lines])
 
 
 @dataclass(frozen=True, slots=True)
-class Played:
+class Conversation:
     """The messages exchanged with a broker in a scenario, and the mismatch found, if any."""
 
     finding: Any
@@ -97,7 +99,7 @@ class Played:
         return "pass" if self.finding is None else str(self.finding.outcome)
 
 
-def parting(old: Played, new: Played) -> tuple[int, Message, Message] | None:
+def first_divergence(old: Conversation, new: Conversation) -> tuple[int, Message, Message] | None:
     """Find the first message in which two runs of a scenario differ; None if there is none.
 
     Returns its index, and the old and the new message. If one run has already ended, its message is
@@ -107,12 +109,12 @@ def parting(old: Played, new: Played) -> tuple[int, Message, Message] | None:
     return next(((at, one, other) for at, (one, other) in pairs if one != other), None)
 
 
-class Watched:
+class WatchedBroker:
     """Wraps a broker, and records the function calls that it makes for each message."""
 
     def __init__(self, suite: Suite) -> None:
         self._version, self._broker = suite.version, suite.broker()
-        self.calls: dict[object, list[Call]] = {}
+        self.calls: dict[object, list[FunctionCall]] = {}
         """The recorded function calls, by the id of the message that caused them."""
 
     def handle(self, message: Message, effect: object) -> object:
@@ -128,11 +130,11 @@ class Suites:
         self.pair, self.suites = pair, suites
         self.names = sorted({name for each in suites for name in each.names})
 
-    def compare(self, name: str) -> Result:
+    def compare(self, name: str) -> Comparison:
         """Run one conformance scenario in each version that has it, and return the differences."""
-        result, suites = Result(), self.suites
+        result, suites = Comparison(), self.suites
         scenarios: dict[int, Any] = {}
-        own: dict[int, Played] = {}
+        own: dict[int, Conversation] = {}
         ran, probes = self.pair.sources.ran, set[int]()
         for side, suite in ((at, each) for at, each in enumerate(suites) if name in each.names):
             try:
@@ -145,10 +147,10 @@ class Suites:
                 said = f"in the {SIDES[side]} version {suite.version.failure(error)}"
                 result.gaps.append(Gap("scenario", name, said))
         is_shared = len(own) == len(suites)
-        if not is_shared or parting(own[0], own[1]) or own[0].verdict != own[1].verdict:
-            self._cross(name, scenarios, result)
+        if not is_shared or first_divergence(own[0], own[1]) or own[0].verdict != own[1].verdict:
+            self._cross_play(name, scenarios, result)
             if is_shared and not result.differences:
-                result.add(self._around(name, scenarios, own))
+                result.add(self._environment_difference(name, scenarios, own))
         elif own[1].finding is not None:
             result.gaps.append(Gap("scenario", name, "the brokers of both versions fail it"))
         if suites[0].texts.get(name) != suites[1].texts.get(name):
@@ -159,7 +161,7 @@ class Suites:
         result.scenarios += [name] if own else []
         return result
 
-    def _cross(self, name: str, scenarios: dict[int, Any], result: Result) -> None:
+    def _cross_play(self, name: str, scenarios: dict[int, Any], result: Comparison) -> None:
         """Run a scenario of each version's suite against both brokers, and record differences.
 
         A version that only adds a defect or a remedy to the working copy has no suite of its own.
@@ -167,139 +169,149 @@ class Suites:
         sides = [at for at in scenarios if self.suites[at].version.overlay is None] or [*scenarios]
         found = []
         for side in sides:
-            old, new = self._both(side, scenarios[side], scenarios[side].steps)
+            old, new = self._play_both(side, scenarios[side], scenarios[side].steps)
             if old.verdict != new.verdict:
-                result.verdicts.append(Verdicts(name, SIDES[side], old.verdict, new.verdict))
-            if parting(old, new):
+                result.verdicts.append(
+                    ScenarioVerdicts(name, SIDES[side], old.verdict, new.verdict)
+                )
+            if first_divergence(old, new):
                 found.append((old.verdict != new.verdict, side))
         if found:
             is_judged, side = max(found)
             scenario = scenarios[side]
-            told = self._told(side, scenario, scenario.steps, "replaced" if is_judged else "free")
+            told = self._explain(
+                side, scenario, scenario.steps, "replaced" if is_judged else "free"
+            )
             result.differences.append(told)
 
-    def _both(self, side: int, scenario: object, steps: Steps) -> list[Played]:
+    def _play_both(self, side: int, scenario: object, steps: Steps) -> list[Conversation]:
+        """Play steps of one version's scenario against the brokers of both versions."""
         return [self.suites[side].play(scenario, steps, each.broker()) for each in self.suites]
 
-    def _around(self, name: str, scenarios: dict[int, Any], own: dict[int, Played]) -> Result:
+    def _environment_difference(
+        self, name: str, scenarios: dict[int, Any], own: dict[int, Conversation]
+    ) -> Comparison:
         """Explain why a scenario runs differently in two versions whose brokers behave alike.
 
         The cause is then a change in the scenario itself, or in the simulated control plane or
         stores.
         """
-        found = parting(own[0], own[1])
-        if found is None or Values().places(scenarios[0].steps, scenarios[1].steps):
-            return Result(gaps=[Gap("suite", name, "the versions play or judge it otherwise")])
+        found = first_divergence(own[0], own[1])
+        if found is None or ValueComparer().places(scenarios[0].steps, scenarios[1].steps):
+            return Comparison(gaps=[Gap("suite", name, "the versions play or judge it otherwise")])
         calls = []
         for suite in self.suites:
             with recording(suite.version) as made:
                 again = suite.scenario(name)
                 suite.play(again, again.steps, suite.broker())
             calls.append(made)
-        cause = cause_of(self.pair, calls[0], calls[1], Cause("the control plane or a store"))
+        cause = cause_of(self.pair, calls[0], calls[1], Origin("the control plane or a store"))
         cases = cases_of(self.pair, self.suites[1].version, scenarios[1], scenarios[1].steps)
-        return Result([difference("replaced", cause, name, (own[0], own[1]), cases)])
+        return Comparison([difference("replaced", cause, name, (own[0], own[1]), cases)])
 
-    def _told(self, side: int, scenario: Any, steps: Steps, kind: Kind) -> Difference:  # noqa: ANN401
-        suite, brokers = self.suites[side], [Watched(each) for each in self.suites]
+    def _explain(self, side: int, scenario: Any, steps: Steps, kind: Kind) -> VersionDifference:  # noqa: ANN401
+        """Play steps against both brokers, and return the difference with its cause."""
+        suite, brokers = self.suites[side], [WatchedBroker(each) for each in self.suites]
         old, new = (suite.play(scenario, steps, each) for each in brokers)
         last = calls_before(old, new)[-1]
         clauses = tuple(x.finding.clause for x in (old, new) if x.finding and x.finding.clause)
         before, after = (each.calls.get(last["id"], []) for each in brokers)
-        cause = cause_of(self.pair, before, after, Cause(last.get("op", "state"), "", clauses[:1]))
+        cause = cause_of(self.pair, before, after, Origin(last.get("op", "state"), "", clauses[:1]))
         cases = cases_of(self.pair, suite.version, scenario, steps)
         return difference(kind, cause, scenario.id, (old, new), cases)
 
-    def shortened(self, found: Difference) -> Difference:
+    def shrink(self, found: VersionDifference) -> VersionDifference:
         """Shrink a difference between brokers by removing the steps that it does not need."""
         name = found.scenarios[0]
         side = int(name not in self.suites[0].names)
         scenario = self.suites[side].scenario(name)
 
-        def shows(steps: Steps) -> bool:
-            if not parting(*self._both(side, scenario, steps)):
+        def still_differs(steps: Steps) -> bool:
+            """Return whether these steps still show a difference with the same cause."""
+            if not first_divergence(*self._play_both(side, scenario, steps)):
                 return False
-            return self._told(side, scenario, steps, found.kind).cause.is_like(found.cause)
+            return self._explain(side, scenario, steps, found.kind).cause.is_like(found.cause)
 
         steps = scenario.steps
-        if not shows(steps):
+        if not still_differs(steps):
             return found
-        steps = next(steps[:end] for end in range(1, len(steps) + 1) if shows(steps[:end]))
+        steps = next(steps[:end] for end in range(1, len(steps) + 1) if still_differs(steps[:end]))
         for at in reversed(range(len(steps) - 1)):
             fewer = steps[:at] + steps[at + 1 :]
-            if getattr(steps[at], "op", "") != "open" and shows(fewer):
+            if getattr(steps[at], "op", "") != "open" and still_differs(fewer):
                 steps = fewer
-        return replace(self._told(side, scenario, steps, found.kind), scenarios=found.scenarios)
+        return replace(self._explain(side, scenario, steps, found.kind), scenarios=found.scenarios)
 
 
-def calls_before(old: Played, new: Played) -> list[Message]:
+def calls_before(old: Conversation, new: Conversation) -> list[Message]:
     """Return the call messages of two runs of a scenario, up to the call in which they differ."""
-    found = parting(old, new)
+    found = first_divergence(old, new)
     assert found is not None, "they differ"
     shared = new.messages[: found[0] + 1]
     return [each for each in shared if each["type"] == "call"] or shared[-1:]
 
 
-def narrated(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
-    """Describe a scenario's run: yield one line per call, and per action between calls.
-
-    The actions are those of the control plane and the stores.
-    """
+def run_lines(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
+    """Yield a line for each call of a run, and each action of the control plane or a store."""
     coming = iter(steps)
     for call in calls:
         for step in takewhile(lambda each: not hasattr(each, "op"), coming):
             yield f"somebody else: {brief(getattr(step, 'command', step))}"
         args = {key: each for key, each in call.get("args", {}).items() if key != "view"}
-        said = in_brief(plain(args)) if args else ""
+        said = in_brief(without_tags(args)) if args else ""
         yield f"{call.get('broker')} calls {call.get('op')}({said})"
 
 
 def difference(
-    kind: Kind, cause: Cause, name: str, both: tuple[Played, Played], cases: Sequence[str | None]
-) -> Difference:
-    """Return the `Difference` for the first message at which two runs of a scenario differ."""
-    found = parting(*both)
+    kind: Kind,
+    cause: Origin,
+    name: str,
+    both: tuple[Conversation, Conversation],
+    cases: Sequence[str | None],
+) -> VersionDifference:
+    """Return the difference for the first message at which two runs of a scenario differ."""
+    found = first_divergence(*both)
     assert found is not None, "they differ"
-    *run, last = narrated(both[1].steps, calls_before(*both))
-    old, new = map(plain, found[1:])
+    *run, last = run_lines(both[1].steps, calls_before(*both))
+    old, new = map(without_tags, found[1:])
     if old.get("type") == new.get("type"):
         values = tuple(changes(old, new)) or tuple(changes(*found[1:]))
     else:
         sides = zip((old, new), both, strict=True)
         said = (in_brief(x) if x or not it.finding else it.finding.text for x, it in sides)
-        values = (Change("next message", *said),)
-    before, after = (Ending(last, (), each) for each in cases)
-    return Difference(kind, cause, tuple(run), before, after, values, scenarios=(name,))
+        values = (ValueDiff("next message", *said),)
+    before, after = (VersionEnding(last, (), each) for each in cases)
+    return VersionDifference(kind, cause, tuple(run), before, after, values, scenarios=(name,))
 
 
-def plain(term: object) -> Any:  # noqa: ANN401, PLR0911 - any term, and a case for each form
+def without_tags(term: object) -> Any:  # noqa: ANN401, PLR0911 - any term, and a case for each form
     """Simplify a value of the wire protocol for display: remove type tags such as `#map`."""
     match term:
         case {"#bytes": str(coded)}:
             return b64decode(coded).decode(errors="backslashreplace")
         case {"#map": list(rows)}:
-            return {in_brief(plain(key)): plain(value) for key, value in rows}
+            return {in_brief(without_tags(key)): without_tags(value) for key, value in rows}
         case {"#tup": inner} | {"#set": inner} | {"tag": "some", "value": inner}:
-            return plain(inner)
+            return without_tags(inner)
         case {"tag": "none"}:
             return None
         case {"tag": str(tag), "value": inner}:
-            return {tag: content} if (content := plain(inner)) not in ({}, []) else tag
+            return {tag: content} if (content := without_tags(inner)) not in ({}, []) else tag
         case dict():
-            return {key: plain(value) for key, value in term.items()}
+            return {key: without_tags(value) for key, value in term.items()}
         case list():
-            return [plain(each) for each in term]
+            return [without_tags(each) for each in term]
         case _:
             return term
 
 
-def changes(old: Message, new: Message) -> Iterator[Change]:
-    """Yield a `Change` for each path at which two messages of the same type differ."""
-    for path, before, after in Values().places(old, new, old["type"]):
-        yield Change(path.replace("[", ".").replace("]", ""), in_brief(before), in_brief(after))
+def changes(old: Message, new: Message) -> Iterator[ValueDiff]:
+    """Yield a `ValueDiff` for each path at which two messages of the same type differ."""
+    for path, before, after in ValueComparer().places(old, new, old["type"]):
+        yield ValueDiff(path.replace("[", ".").replace("]", ""), in_brief(before), in_brief(after))
 
 
-def cases_of(pair: Pair, writer: Version, scenario: object, steps: Steps) -> list[str | None]:
+def cases_of(pair: Pair, writer: SpecVersion, scenario: object, steps: Steps) -> list[str | None]:
     """Return, for each version, the text of a case file that repeats a scenario's steps.
 
     An entry is None if the case format cannot express the steps.
@@ -312,7 +324,7 @@ def cases_of(pair: Pair, writer: Version, scenario: object, steps: Steps) -> lis
     return [text if each.overlay else with_reply(each, text) for each in pair]
 
 
-def with_reply(version: Version, text: str) -> str:
+def with_reply(version: SpecVersion, text: str) -> str:
     """Return a case file's text, changed so that its last step expects this version's reply."""
     try:
         case = version["parse"](text)

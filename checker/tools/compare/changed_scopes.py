@@ -5,34 +5,19 @@ from dataclasses import replace
 
 from malachi_model.checker.conform.mismatches import brief
 from malachi_model.checker.conform.phrases import with_short_ids
+from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import written
-from malachi_model.checker.model.cases.case_types import (
-    Breaks,
-    Heading,
-    World,
-    WorldCase,
-    WorldStep,
-)
-from malachi_model.checker.model.cases.scope_cases import Run, Stage, changed, lasting
+from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, ScopeStep
+from malachi_model.checker.model.cases.scope_cases import CaseModel, ScopeRun, as_broken, new_values
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.tools.compare import results, structural
 from malachi_model.checker.tools.compare.culprits import cause_of, clauses_at_issue, recording
-from malachi_model.checker.tools.compare.product import Both, End, Parting, Product
-from malachi_model.checker.tools.compare.results import (
-    SIDES,
-    Cause,
-    Change,
-    Difference,
-    Ending,
-    Gap,
-    Kind,
-    Result,
-    Searched,
-)
-from malachi_model.checker.tools.compare.structural import Places, Values, narrowed, shape_of
-from malachi_model.checker.tools.compare.versions import Pair, Version
+from malachi_model.checker.tools.compare.product import Divergence, Product, SharedOutcome, StepEnd
+from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, Origin, ValueDiff
+from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 
 ONE_CORE = Options(workers=1)
 """Search options with one worker, because the other cores are busy with other scopes."""
@@ -41,19 +26,21 @@ BOOKKEEPING = ("Frontend", "History.holes")
 
 They differ by design, so only their effects on the rest of the state are compared.
 """
-Moves = Sequence[tuple[str, End]]
+Moves = Sequence[tuple[str, StepEnd]]
 
 
-def compare_scope(pair: Pair, name: str, max_states: int) -> Result:
+def compare_scope(pair: Pair, name: str, max_states: int) -> Comparison:
     """Compare the two versions in every state of a scope that both reach by the same steps."""
     pair.sources.ran.clear()
     old, new = (each.model(name) for each in pair)
-    result = Result(probes=[*pair.sources.ran], gaps=[*unshared(pair, name, old, new)])
-    shapes = {*map(shape_of, pair.old.classes())} & {*map(shape_of, pair.new.classes())}
-    values = Values(shapes, BOOKKEEPING if pair.is_repair else ())
+    result = Comparison(probes=[*pair.sources.ran], gaps=[*definition_gaps(pair, name, old, new)])
+    shapes = {*map(structural.shape_of, pair.old.classes())} & {
+        *map(structural.shape_of, pair.new.classes())
+    }
+    values = structural.ValueComparer(shapes, BOOKKEEPING if pair.is_repair else ())
     laws = {*pair.sources.laws, *(each.defect.caught_by for each in pair if each.defect)}
     laws |= {each.finding.law for each in pair if each.finding}
-    scope = Scope(pair, name, (old, new))
+    scope = ScopeComparison(pair, name, (old, new))
     answers = [each.answers() for each in pair if scope.has_clients]
     product = Product(old, new, values, pair.sources.ran, laws, answers)
     first = tuple(
@@ -62,15 +49,15 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Result:
         for place in values.places(old.initial[part], new.initial[part], part)
     )
     if first:
-        start = End("the initial state", {})
-        parting = Parting("replaced", None, start.label, (start, start), first)
-        cause = cause_of(pair, (), (), Cause(start.label))
+        start = StepEnd("the initial state", {})
+        parting = Divergence("replaced", None, start.label, (start, start), first)
+        cause = cause_of(pair, (), (), Origin(start.label))
         if old.bounds == new.bounds:  # another script or bound is no other behaviour
             result.differences.append(scope.told([], parting, cause))
         result.gaps.append(Gap("scope", name, "the versions begin in different states"))
         return result
     report = search(product.model, max_states=max_states, options=ONE_CORE)
-    result.scopes.append(Searched(name, report.states, report.stopped_by is None))
+    result.scopes.append(results.ComparedScope(name, report.states, report.stopped_by is None))
     if report.stopped_by is not None:
         result.stop("scope", name, why_stopped(report))
     for each in scope.differences(product) if report.stopped_by != "interrupt" else ():
@@ -91,7 +78,7 @@ def why_stopped(report: Report) -> str:
     return f"the search was stopped by {limit}"
 
 
-def unshared(pair: Pair, name: str, old: Model, new: Model) -> Iterator[Gap]:
+def definition_gaps(pair: Pair, name: str, old: Model, new: Model) -> Iterator[Gap]:
     """Yield a "not compared" note for each way in which a scope's definition changed.
 
     This covers its size limits, its state variables, its invariants, the findings that it
@@ -108,31 +95,31 @@ def unshared(pair: Pair, name: str, old: Model, new: Model) -> Iterator[Gap]:
             yield Gap("scope", name, f"{only} has the parts {', '.join(parts)}")
         if not pair.sources.paths:
             continue
-        laws = {law.name for law in lasting(own)} - {law.name for law in lasting(other)}
+        laws = {law.name for law in as_broken(own)} - {law.name for law in as_broken(other)}
         yield from (Gap("law", law, f"judged in some scopes by {only}") for law in sorted(laws))
         if fair := sorted(own.fair - other.fair):
             yield Gap("scope", name, f"{only} is fair to {', '.join(fair)}")
 
 
-class Scope:
+class ScopeComparison:
     """Turns the points where two versions diverge in one scope into differences for the report."""
 
     def __init__(self, pair: Pair, name: str, models: tuple[Model, Model]) -> None:
         self.pair, self.name = pair, name
         self.has_clients = all("surroundings" in each.initial for each in models)
         self.stages = [
-            Stage(model, version["scope_named"](name).show)
+            CaseModel(model, version["scope_named"](name).show)
             for version, model in zip(pair, models, strict=True)
         ]
 
-    def differences(self, product: Product) -> Iterator[Difference | Gap]:
+    def differences(self, product: Product) -> Iterator[results.VersionDifference | Gap]:
         """Yield one difference for each cause and kind of divergence between the versions.
 
         Sometimes only the label of an outcome changed. That counts as a difference only if a
         function of the reference returned another result. Otherwise a "not compared" note (a `Gap`)
         is yielded.
         """
-        known: list[tuple[Kind, Cause]] = []
+        known: list[tuple[results.Kind, Origin]] = []
         groups: dict[Hashable, int] = {}
         for signature, parting in product.partings.items():
             cause = self.cause(parting)
@@ -146,10 +133,10 @@ class Scope:
             groups[signature] = [*alike, True].index(True)
             if groups[signature] == len(known):
                 known.append((parting.kind, cause))
-        for _, run, parting in product.shortest(groups):
+        for _, run, parting in product.shortest_runs(groups):
             yield self.told(run, parting, self.cause(parting))
 
-    def cause(self, parting: Parting) -> Cause:
+    def cause(self, parting: Divergence) -> Origin:
         """Find the function that causes a divergence, by repeating the step in both versions."""
         calls = []
         for version, again in zip(self.pair, parting.again, strict=True):
@@ -158,44 +145,48 @@ class Scope:
             with recording(version) as made:
                 again()
             calls.append(made)
-        otherwise = Cause(f"the rule {parting.rule}", "", clauses_at_issue(*calls))
+        otherwise = Origin(f"the rule {parting.rule}", "", clauses_at_issue(*calls))
         return cause_of(self.pair, calls[0], calls[1], otherwise)
 
-    def told(self, run: list[Both], parting: Parting, cause: Cause) -> Difference:
+    def told(
+        self, run: list[SharedOutcome], parting: Divergence, cause: Origin
+    ) -> results.VersionDifference:
         """Build the report entry for a divergence, with its run and a case file per version."""
         moves = [[(each.step, each.ends[side]) for each in run] for side in (0, 1)]
         for own, end in zip(moves, parting.ends, strict=True):
             if parting.step and end and not end.has_raised:
                 own.append((parting.step, end))
-        shown = [shown_along(*each) for each in zip(self.stages, moves, strict=True)]
+        shown = [displayed_states(*each) for each in zip(self.stages, moves, strict=True)]
         old, new = shown[0][-1], shown[1][-1]
         apart = [key for key in new if key in old and brief(old[key]) != brief(new[key])]
-        values = tuple(Change(key, brief(old[key]), brief(new[key])) for key in apart)
+        values = tuple(ValueDiff(key, brief(old[key]), brief(new[key])) for key in apart)
         if parting.holds:
-            values = (Change(parting.rule, *parting.holds),)
+            values = (ValueDiff(parting.rule, *parting.holds),)
         endings = []
         for side, version in enumerate(self.pair):
             steps = tuple(steps_of(moves[side], shown[side], apart))
             about = f"A run in {version.name}; the other version differs in {cause.function}."
             heading = Heading(f"{self.name}, {SIDES[side]} version", about)
-            case, end = WorldCase(heading, World(self.name), steps), parting.ends[side]
-            ending = played(version, self.stages[side], case)
+            case, end = ScopeCase(heading, case_types.Setup(self.name), steps), parting.ends[side]
+            ending = run_case(version, self.stages[side], case)
             endings.append(replace(ending, outcome=end.label if end else None))
         labels = tuple(each.ends[1].label for each in run)
         values = values or changes_of(parting.places)
-        return Difference(parting.kind, cause, labels, endings[0], endings[1], values, (self.name,))
+        return results.VersionDifference(
+            parting.kind, cause, labels, endings[0], endings[1], values, (self.name,)
+        )
 
 
-def changes_of(places: Places) -> tuple[Change, ...]:
-    """Convert differing values to `Change` entries with short display strings."""
+def changes_of(places: structural.Places) -> tuple[ValueDiff, ...]:
+    """Convert differing values to `ValueDiff` entries with short display strings."""
     return tuple(
-        Change(with_short_ids(path), brief(old), brief(new))
+        ValueDiff(with_short_ids(path), brief(old), brief(new))
         for place in places
-        for path, old, new in narrowed(place)
+        for path, old, new in structural.split_by_field(place)
     )
 
 
-def shown_along(stage: Stage, moves: Moves) -> list[Parts]:
+def displayed_states(stage: CaseModel, moves: Moves) -> list[Parts]:
     """Return each state of a run, converted for display."""
     states = [stage.model.initial]
     for _, end in moves:
@@ -203,7 +194,7 @@ def shown_along(stage: Stage, moves: Moves) -> list[Parts]:
     return [stage.show(each) for each in states]
 
 
-def steps_of(moves: Moves, shown: Sequence[Parts], apart: Sequence[str]) -> Iterator[WorldStep]:
+def steps_of(moves: Moves, shown: Sequence[Parts], apart: Sequence[str]) -> Iterator[ScopeStep]:
     """Convert a run to the steps of a case file.
 
     The last step also expects this version's value wherever the two versions differ.
@@ -212,24 +203,24 @@ def steps_of(moves: Moves, shown: Sequence[Parts], apart: Sequence[str]) -> Iter
         before = {key: shown[at - 1].get(key) for key in shown[at]}
         if at == len(moves):
             before |= dict.fromkeys(apart, object())
-        yield WorldStep(step, end.label, changed(before, shown[at]))
+        yield ScopeStep(step, end.label, new_values(before, shown[at]))
 
 
-def played(version: Version, stage: Stage, case: WorldCase) -> Ending:
+def run_case(version: SpecVersion, stage: CaseModel, case: ScopeCase) -> results.VersionEnding:
     """Run a case in one version, and return the invariants that it breaks.
 
     The result also holds the text of a case file that expects this violation.
     """
     try:
-        broken = Run(case, stage).result().broken
+        broken = ScopeRun(case, stage).result().broken
     except ModelError as error:  # a law may raise on values that the change made possible
-        return Ending(None, (str(error),))
+        return results.VersionEnding(None, (str(error),))
     laws = tuple(each.law for each in broken)
     world = version.world(case.world.scope)
     if world is None or not case.steps:
-        return Ending(None, laws)
+        return results.VersionEnding(None, laws)
     if version.finding is not None:  # such a case is judged by the finding's law alone
         alone = version["closing"](version.finding) if world.remedy else version.finding.build()
-        broken = Run(case, Stage(alone, stage.show)).result().broken
+        broken = ScopeRun(case, CaseModel(alone, stage.show)).result().broken
     breaks = Breaks(broken[0].law, broken[0].step) if broken and broken[0].step else None
-    return Ending(None, laws, written(replace(case, world=world, breaks=breaks)))
+    return results.VersionEnding(None, laws, written(replace(case, world=world, breaks=breaks)))

@@ -14,14 +14,14 @@ from malachi_model.checker.model.scopes.scope_types import Scope, Size
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import LawReport, Limits, Report, Trace, collector_paused
-from malachi_model.checker.search.traces import first_move, trace_by
+from malachi_model.checker.search.traces import first_move, trace_of_moves
 from malachi_model.checker.support.checkouts import INSTALLED, working_copy
-from malachi_model.checker.support.differences import changes, shown
+from malachi_model.checker.support.differences import diff_lines, shown
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.compare.structural import Values
-from malachi_model.checker.tools.compare.versions import git, opened
+from malachi_model.checker.tools.compare.structural import ValueComparer
+from malachi_model.checker.tools.compare.versions import git, open_versions
 
 MOST_STATES = 200_000
 """New and lost states are shown only for scopes with at most this many states.
@@ -43,19 +43,16 @@ class Reachable:
         texts = [list(map(shown, values)) for values in run.tables.values]
         self.states = [tuple(map(getitem, texts, row)) for row in run.rows]
 
-    def beyond(self, other: "Reachable") -> tuple[int, Trace]:
+    def missing_from(self, other: "Reachable") -> tuple[int, Trace]:
         """Count the states that `other` lacks; return the count and the shortest run to one."""
         known = set(other.states)
         own = [at for at, state in enumerate(self.states) if state not in known]
-        rows = self.run.way_to(min(own, default=0))
+        rows = self.run.path_to(min(own, default=0))
         way = [first_move(self.run.tables, *pair) for pair in pairwise(rows)]
-        return len(own), trace_by(self.model, way, LawReport("", "", "", "holds"))
+        return len(own), trace_of_moves(self.model, way, LawReport("", "", "", "holds"))
 
     def lines(self, word: str, count: int, trace: Trace) -> Iterator[str]:
-        """Yield report lines on the states that a scope gained or lost.
-
-        They give the number of such states, and the run to the first one.
-        """
+        """Yield lines with the number of states gained or lost, and the run to the first."""
         if not count:
             yield f"No state is {word}."
             return
@@ -65,22 +62,23 @@ class Reachable:
         *_, before, after = map(
             self.scope.show, (trace.initial, *(each.parts for each in trace.moves))
         )
-        yield from (f"      {each}" for each in changes(before, after))
+        yield from (f"      {each}" for each in diff_lines(before, after))
 
 
-def _compared(old: Reachable, new: Reachable) -> Iterator[str]:
-    (gained, to_new), (lost, to_old) = new.beyond(old), old.beyond(new)
+def _difference_lines(old: Reachable, new: Reachable) -> Iterator[str]:
+    """Yield report lines on the states that a scope gained, and on those that it lost."""
+    (gained, to_new), (lost, to_old) = new.missing_from(old), old.missing_from(new)
     yield from new.lines("new", gained, to_new)
     if not lost or [each.step for each in to_old.moves] != [each.step for each in to_new.moves]:
         yield from old.lines("lost", lost, to_old)
         return
     yield f"{counted(lost, 'lost state')}, the first after the same steps:"
     for name, value in to_new.moves[-1].parts.items():
-        for path, was, now in Values().places(to_old.moves[-1].parts.get(name), value, name):
+        for path, was, now in ValueComparer().places(to_old.moves[-1].parts.get(name), value, name):
             yield f"      {path} was {shown(was)}, and is {shown(now)} now"
 
 
-def first_states(scope: Scope, report: Report) -> tuple[str, ...]:
+def state_change_lines(scope: Scope, report: Report) -> tuple[str, ...]:
     """Return report lines that show how a scope's states changed since its size was recorded.
 
     They show the first new state and the first that is no longer reached, or say why these cannot
@@ -90,8 +88,8 @@ def first_states(scope: Scope, report: Report) -> tuple[str, ...]:
     unshown = "New and lost states are not shown"
     if max(scope.size.states, report.states) > MOST_STATES:
         return (f"{unshown} above {MOST_STATES:,} states: try `malachi-model compare HEAD`.",)
-    for commit in _commits():
-        with suppress(CommandError, ModelError), opened(commit) as pair, collector_paused():
+    for commit in _baseline_commits():
+        with suppress(CommandError, ModelError), open_versions(commit) as pair, collector_paused():
             recorded = pair.old["scope_named"](scope.name)
             if recorded is None or (old := Reachable(recorded)).size != scope.size:
                 continue
@@ -101,11 +99,11 @@ def first_states(scope: Scope, report: Report) -> tuple[str, ...]:
             heading = f"{scope.name}, against the rules of commit {commit}:"
             if old.states[0] != new.states[0]:
                 return heading, f"The initial state differs: try `malachi-model compare {commit}`."
-            return heading, *_compared(old, new)
+            return heading, *_difference_lines(old, new)
     return (f"{unshown}: no commit with the recorded size was found in this checkout.",)
 
 
-def _commits() -> list[str]:
+def _baseline_commits() -> list[str]:
     """Return the latest commit, and the latest commit that changed the recorded sizes."""
     with suppress(CommandError):
         if working_copy() == INSTALLED:

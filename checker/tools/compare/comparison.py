@@ -10,24 +10,18 @@ from functools import partial
 from traceback import walk_tb
 from typing import NamedTuple
 
-from malachi_model.checker.model.scopes.naming import is_scripted, with_repairs, world_named
+from malachi_model.checker.model.scopes.naming import is_scripted, settings_named, with_repairs
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import watched
-from malachi_model.checker.support.processes import REQUEST, cores, side_by_side
+from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
+from malachi_model.checker.tools.compare import results
 from malachi_model.checker.tools.compare.changed_findings import compare_finding, findings_in
 from malachi_model.checker.tools.compare.changed_scenarios import Suite, Suites, broker_of
 from malachi_model.checker.tools.compare.changed_scopes import compare_scope
-from malachi_model.checker.tools.compare.results import (
-    SIDES,
-    Difference,
-    Gap,
-    Result,
-    Subject,
-    raised,
-)
-from malachi_model.checker.tools.compare.versions import Pair, Version
+from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, VersionDifference
+from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 
 PARTS = ("scopes", "findings", "scenarios")
 FEWER_ACTS = ":acts=1"
@@ -38,7 +32,7 @@ With more actions, searching both versions together is too slow.
 
 
 @dataclass(frozen=True, slots=True)
-class Selection:
+class CompareSelection:
     """What to compare, and the limits on the work. The fields mirror the command's options."""
 
     scopes: Sequence[str] = ()
@@ -48,12 +42,12 @@ class Selection:
     max_seconds: float = 300
 
 
-class Task(NamedTuple):
+class CompareTask(NamedTuple):
     """The comparison of one scope, finding or scenario."""
 
-    subject: Subject
+    subject: results.Subject
     name: str
-    work: Callable[[], Result]
+    work: Callable[[], Comparison]
 
 
 class Overdue(KeyboardInterrupt):
@@ -63,50 +57,54 @@ class Overdue(KeyboardInterrupt):
     """
 
 
-def compare(pair: Pair, selection: Selection) -> Result:
+def compare(pair: Pair, selection: CompareSelection) -> Comparison:
     """Compare two versions. Raises CommandError if one of them cannot be imported."""
-    refuse_unfit(pair, selection.scopes)
-    result = Result()
-    selection = completed(selection, pair)
+    check_applicable(pair, selection.scopes)
+    result = Comparison()
+    selection = adjust_selection(selection, pair)
     scopes = [*dict.fromkeys(selection.scopes)]
-    tasks: list[Task] = []
+    tasks: list[CompareTask] = []
     if "scopes" not in selection.skipped:
         tasks += (
-            Task("scope", name, partial(compare_scope, pair, name, selection.max_states))
+            CompareTask("scope", name, partial(compare_scope, pair, name, selection.max_states))
             for name in shared_scopes(pair, scopes, result)
         )
     if "findings" not in selection.skipped:
         tasks += (
-            Task("finding", name, partial(compare_finding, pair, name, selection.max_states))
+            CompareTask("finding", name, partial(compare_finding, pair, name, selection.max_states))
             for name in findings_in(pair, scopes)
         )
     suites = None if "scenarios" in selection.skipped else suites_of(pair, selection, result)
     if suites is not None:
-        tasks += (Task("scenario", name, partial(suites.compare, name)) for name in suites.names)
+        tasks += (
+            CompareTask("scenario", name, partial(suites.compare, name)) for name in suites.names
+        )
     if not tasks and not result.gaps:
         raise CommandError("nothing is left to compare: leave out a --skip", Exit.NOTHING)
     if pair.is_identical:
         return result
     result.gaps += [Gap("scope", "all", "left out by --skip")] * ("scopes" in selection.skipped)
     result.probes += pair.sources.ran  # what ran on import made the values that are compared
-    result.add(done(pair, tasks, selection.max_seconds))
-    result.differences = merged(result.differences)
+    result.add(run_tasks(pair, tasks, selection.max_seconds))
+    result.differences = merge_by_cause(result.differences)
     for at, each in enumerate(result.differences):
         if suites is not None and not each.scopes:
-            task = Task("scenario", each.scenarios[0], partial(shortened, suites, each))
-            shorter = attempt(pair, selection.max_seconds, task).differences
+            task = CompareTask(
+                "scenario", each.scenarios[0], partial(shrink_difference, suites, each)
+            )
+            shorter = run_task(pair, selection.max_seconds, task).differences
             result.differences[at] = next(iter(shorter), each)
     if result.verdict == "same":
-        result.gaps += unshown(pair, scopes)
+        result.gaps += omitted_scope_gaps(pair, scopes)
     is_imported = lambda path: any(each.has_imported(path) for each in pair)  # noqa: E731
-    gaps = [*result.gaps, *pair.sources.gaps({*result.probes}, is_imported), *reworded(pair)]
+    gaps = [*result.gaps, *pair.sources.gaps({*result.probes}, is_imported), *reworded_gaps(pair)]
     result.gaps = [*dict.fromkeys(gaps)]
     ran = {pair.sources.probes[number].function for number in result.probes}
     result.functions = sorted(ran - {each.cause.function for each in result.differences})
     return result
 
 
-def completed(selection: Selection, pair: Pair) -> Selection:
+def adjust_selection(selection: CompareSelection, pair: Pair) -> CompareSelection:
     """Adjust what to compare to the repairs, defects or remedies that the versions have.
 
     If no scope is named, the scope of a defect or remedy is used. With repairs, findings and
@@ -117,7 +115,7 @@ def completed(selection: Selection, pair: Pair) -> Selection:
     return replace(selection, scopes=selection.scopes or [each.scope for each in pair.overlays])
 
 
-def unshown(pair: Pair, scopes: Sequence[str]) -> Iterator[Gap]:
+def omitted_scope_gaps(pair: Pair, scopes: Sequence[str]) -> Iterator[Gap]:
     """Yield a "not compared" note for each defect or remedy whose own scope was left out.
 
     Its code may never have run in the compared scopes.
@@ -127,26 +125,26 @@ def unshown(pair: Pair, scopes: Sequence[str]) -> Iterator[Gap]:
             yield Gap("code", each.name, f"it shows in another scope: add --scope {each.scope}")
 
 
-def refuse_unfit(pair: Pair, scopes: Sequence[str]) -> None:
+def check_applicable(pair: Pair, scopes: Sequence[str]) -> None:
     """Raise CommandError if a defect, remedy or repair cannot be applied to a named scope."""
     for name in scopes if pair.new.repairs else ():
         if scope_named(name) is not None and not is_scripted(name):
             raise CommandError(no_such_scope(with_repairs(name, pair.new.repairs)))
     for overlay in pair.overlays:
         for name in scopes:
-            if scope_named(name) is not None and world_named(name) is None:
+            if scope_named(name) is not None and settings_named(name) is None:
                 raise CommandError(
                     f"{overlay.name} does not fit the scope {name!r}, which does not run the"
                     f" reference: try --scope {overlay.scope}"
                 )
 
 
-def shortened(suites: Suites, difference: Difference) -> Result:
-    """Remove needless steps from a difference that a scenario showed; return it as a `Result`."""
-    return Result([suites.shortened(difference)])
+def shrink_difference(suites: Suites, difference: VersionDifference) -> Comparison:
+    """Remove needless steps from a difference that a scenario showed; return it as a result."""
+    return Comparison([suites.shrink(difference)])
 
 
-def shared_scopes(pair: Pair, named: Sequence[str], result: Result) -> Iterator[str]:
+def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Iterator[str]:
     """Yield the scopes to compare: those of the named or default ones that both versions have.
 
     A scope that only one version has is noted in `result` as not compared.
@@ -165,7 +163,7 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Result) -> Iterator[
             raise unknown_name("scope", name, [x.name for x in listed], "malachi-model scopes")
 
 
-def suites_of(pair: Pair, selection: Selection, result: Result) -> Suites | None:
+def suites_of(pair: Pair, selection: CompareSelection, result: Comparison) -> Suites | None:
     """Return the conformance suites of both versions, or None if one has no broker to run."""
     found = []
     for version in pair:
@@ -181,17 +179,14 @@ def suites_of(pair: Pair, selection: Selection, result: Result) -> Suites | None
     return suites
 
 
-def done(pair: Pair, tasks: Sequence[Task], seconds: float) -> Result:
-    """Run the comparison tasks in parallel, and merge their results.
-
-    An interrupted task is noted as not compared.
-    """
+def run_tasks(pair: Pair, tasks: Sequence[CompareTask], seconds: float) -> Comparison:
+    """Run the tasks in parallel and merge their results; note interrupted ones as not compared."""
     gc.freeze()  # three copies of the program: the collector need not walk them again and again
     with REQUEST:
-        answers = side_by_side(partial(attempt, pair, seconds), tasks, cores())
+        answers = map_in_workers(partial(run_task, pair, seconds), tasks, cores())
         found = dict(watched(answers, [each.subject for each in tasks]))
     gc.unfreeze()
-    result = Result()
+    result = Comparison()
     for index, task in enumerate(tasks):
         if index in found:
             result.add(found[index])
@@ -200,20 +195,18 @@ def done(pair: Pair, tasks: Sequence[Task], seconds: float) -> Result:
     return result
 
 
-def attempt(pair: Pair, seconds: float, task: Task) -> Result:
-    """Run one comparison task with a time limit, and return its result.
+def run_task(pair: Pair, seconds: float, task: CompareTask) -> Comparison:
+    """Run one task with a time limit; if it raises or times out, note it as not compared."""
 
-    If it raises or times out, the result notes it as not compared.
-    """
-
-    def overdue(*_: object) -> None:
+    def raise_overdue(*_: object) -> None:
+        """Handle the timer's signal by raising `Overdue`."""
         raise Overdue
 
-    result = Result()
+    result = Comparison()
     if REQUEST.is_made:
         result.stop(task.subject, task.name, "interrupted")
         return result
-    before = signal.signal(signal.SIGALRM, overdue)
+    before = signal.signal(signal.SIGALRM, raise_overdue)
     try:
         signal.setitimer(signal.ITIMER_REAL, min(seconds, 1e8))
         return task.work()
@@ -224,14 +217,14 @@ def attempt(pair: Pair, seconds: float, task: Task) -> Result:
     except (Exception, SystemExit) as error:
         if os.environ.get("MALACHI_MODEL_DEBUG"):
             raise
-        result.gaps.append(Gap(task.subject, task.name, failure(pair, error)))
+        result.gaps.append(Gap(task.subject, task.name, describe_error(pair, error)))
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, before)
     return result
 
 
-def failure(pair: Pair, error: BaseException) -> str:
+def describe_error(pair: Pair, error: BaseException) -> str:
     """Describe an exception, with the version and the line that raised it."""
     while error.__cause__ is not None:
         error = error.__cause__
@@ -240,16 +233,16 @@ def failure(pair: Pair, error: BaseException) -> str:
             if frame.f_globals.get("__name__", "").startswith(version.package):
                 where = f"in the {side} version " if pair.sources.paths else ""
                 return where + version.failure(error)
-    return raised(error)
+    return results.error_line(error)
 
 
-def merged(differences: Iterable[Difference]) -> list[Difference]:
+def merge_by_cause(differences: Iterable[VersionDifference]) -> list[VersionDifference]:
     """Merge the differences between versions that have the same cause, and sort them by clause.
 
     Each merged difference keeps the shortest example run, preferring one from a scope to one from a
     scenario.
     """
-    found: list[Difference] = []
+    found: list[VersionDifference] = []
     for each in sorted(differences, key=lambda x: (not x.scopes, x.kind == "free", len(x.run))):
         for at, kept in enumerate(found):
             if kept.cause.is_like(each.cause) and (kept.kind == each.kind or not each.scopes):
@@ -268,7 +261,7 @@ def merged(differences: Iterable[Difference]) -> list[Difference]:
     return sorted(found, key=lambda each: (not each.cause.clauses, each.cause.clauses))
 
 
-def sentences(version: Version) -> dict[str, str]:
+def clause_sentences(version: SpecVersion) -> dict[str, str]:
     """Return the sentence of each clause of a version, by clause id."""
     try:
         return {each.id: each.sentence for each in version.module("spec.clauses").clauses()}
@@ -277,9 +270,9 @@ def sentences(version: Version) -> dict[str, str]:
         raise CommandError(said) from None
 
 
-def reworded(pair: Pair) -> Iterator[Gap]:
+def reworded_gaps(pair: Pair) -> Iterator[Gap]:
     """Yield a "not compared" note for each clause that was added, removed or reworded."""
-    old, new = map(sentences, pair)
+    old, new = map(clause_sentences, pair)
     for name in old | new:
         if old.get(name) != new.get(name):
             said = "added" if name not in old else "removed" if name not in new else "reworded"

@@ -5,9 +5,9 @@ from dataclasses import asdict, dataclass
 from itertools import groupby
 from typing import Literal
 
-from malachi_model.checker.conform.reports.markdown import escaped
+from malachi_model.checker.conform.reports.markdown import escape
 from malachi_model.checker.support.wording import counted, printable
-from malachi_model.checker.tools.compare.results import SIDES, Difference, Kind, Result, Subject
+from malachi_model.checker.tools.compare import results
 
 FEW = 5
 """The number of items that each list in the report shows without `--verbose`."""
@@ -15,7 +15,7 @@ FUNCTIONS = 20
 WIDTH = 200
 COMMENT = 65_000
 """The approximate number of characters that fit in a comment on a pull request."""
-KINDS: Mapping[Kind, str] = {
+KINDS: Mapping[results.Kind, str] = {
     "replaced": "a step ends otherwise",
     "added": "a step is newly allowed",
     "removed": "a step is no longer allowed",
@@ -30,7 +30,7 @@ DIRECTIONS = {
     "neither": "The new version is neither stricter nor looser: it forbids some runs and allows"
     " others.",
 }
-SUBJECTS: Mapping[Subject, str] = {
+SUBJECTS: Mapping[results.Subject, str] = {
     "code": "Changed code that the scopes and scenarios do not cover:",
     "declaration": "Signatures, fields and constants, beyond what the runs used of them:",
     "label": "Steps with the same effect and other labels (saved cases may quote them):",
@@ -46,12 +46,12 @@ Block = tuple[Literal["heading", "line", "list", "run"], Sequence[str]]
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class ComparisonReport:
     """The result of a comparison, with the names and clause texts needed to print it."""
 
     old: str
     new: str
-    result: Result
+    result: results.Comparison
     sentences: Mapping[str, str]
     """The sentence of each clause, by clause id."""
     is_identical: bool = False
@@ -86,20 +86,22 @@ class Report:
         before = {"heading": "### ", "line": "", "list": "- ", "run": "    "}
         page = ""
         for kind, lines in self._blocks():
-            plain = printable if kind == "run" else escaped
+            plain = printable if kind == "run" else escape
             block = "".join(f"{before[kind]}{plain(each)}\n" for each in lines)
             if len(page) + len(block) > COMMENT and not self.is_verbose:
                 return f"{page}The rest is left out: `--verbose` prints all of it."
             page += f"{block}\n" if block else ""
         return page.rstrip()
 
-    def _some(self, lines: Sequence[str]) -> list[str]:
+    def _first_lines(self, lines: Sequence[str]) -> list[str]:
+        """Return the first few lines, shortened; in a verbose report, all of them."""
         if self.is_verbose:
             return [*lines]
         shown = [x if len(x) <= WIDTH else f"{x[:WIDTH]}..." for x in lines[: FEW + 1]]
         return shown if len(shown) == len(lines) else [*shown[:FEW], f"and {len(lines) - FEW} more"]
 
     def _blocks(self) -> Iterator[Block]:
+        """Yield the report as blocks, such as headings and lists, for any format."""
         result = self.result
         for line in self._summary():
             yield "line", [line]
@@ -107,16 +109,16 @@ class Report:
         for clauses, group in groupby(numbered, lambda each: each[1].cause.clauses):
             yield "heading", [", ".join(clauses) or "Without a clause"]
             known = [each for each in clauses if each in self.sentences]
-            yield "list", self._some([f"{each}: {self.sentences[each]}" for each in known])
+            yield "list", self._first_lines([f"{each}: {self.sentences[each]}" for each in known])
             for number, each in group:
                 place = f" ({each.cause.place})" if each.cause.place else ""
                 said = f"Difference {number}, in {each.cause.function}{place}: {KINDS[each.kind]}"
                 yield "line", [said]
-                yield "run", [*self._run(each)]
+                yield "run", [*self._run_lines(each)]
         if result.verdicts:
             yield "heading", ["Scenarios whose verdict changes (old broker -> new broker)"]
             rows = [f"{x.name}, {x.suite} suite: {x.old} -> {x.new}" for x in result.verdicts]
-            yield "list", self._some(rows)
+            yield "list", self._first_lines(rows)
         if result.changed_findings:
             yield "heading", ["Findings that open or close"]
             yield "list", [f"{x.name}: {x.old} -> {x.new}" for x in result.changed_findings]
@@ -125,9 +127,10 @@ class Report:
         for subject, title in SUBJECTS.items():
             if rows := [f"{x.name}: {x.reason}" for x in result.gaps if x.subject == subject]:
                 yield "line", [title]
-                yield "list", self._some(rows)
+                yield "list", self._first_lines(rows)
 
     def _summary(self) -> Iterator[str]:
+        """Yield the first lines of the report: the verdict, and what was compared."""
         result, between = self.result, f"from {self.old} to {self.new}"
         if self.is_identical:
             yield f"Nothing changed {between}: spec, reference and checker have the same files."
@@ -142,7 +145,7 @@ class Report:
         if result.direction is not None:
             is_partial = result.gaps and result.direction != "neither"
             yield DIRECTIONS[result.direction] + " That is, as far as compared." * bool(is_partial)
-        for broker, suite in (SIDES, SIDES[::-1]):
+        for broker, suite in (results.SIDES, results.SIDES[::-1]):
             if failing := result.failing(broker):
                 said = f"{counted(len(failing), 'scenario')} of the {suite} suite"
                 yield f"A broker that behaves like the {broker} version fails {said}."
@@ -158,25 +161,26 @@ class Report:
         )
         if result.functions:
             many = len(result.functions) > FUNCTIONS
-            listed = ", ".join(self._some(result.functions) if many else result.functions)
+            listed = ", ".join(self._first_lines(result.functions) if many else result.functions)
             yield f"Edited and run, without a difference of their own: {listed}."
 
-    def _run(self, found: Difference) -> Iterator[str]:
+    def _run_lines(self, found: results.VersionDifference) -> Iterator[str]:
+        """Yield the steps that show a difference, and how each version goes on."""
         yield from (f"{at}. {label}" for at, label in enumerate(found.run, 1))
         last = len(found.run) + 1
         if found.old.outcome == found.new.outcome:
             yield from [f"{last}. {found.new.outcome}"] if found.new.outcome else []
         else:
-            words = SIDES if found.kind == "raises" else ALLOWED
+            words = results.SIDES if found.kind == "raises" else ALLOWED
             for word, ending in zip(words, (found.old, found.new), strict=True):
                 yield from [f"{last}. {word}: {ending.outcome}"] if ending.outcome else []
         values = [f"{each.name}: old {each.old} | new {each.new}" for each in found.values]
-        yield from (f"     {each}" for each in self._some(values))
-        for side, ending in zip(SIDES, (found.old, found.new), strict=True):
+        yield from (f"     {each}" for each in self._first_lines(values))
+        for side, ending in zip(results.SIDES, (found.old, found.new), strict=True):
             if ending.breaks:
                 yield f"In the {side} version this run breaks {', '.join(ending.breaks)}."
         for law, scope in found.also_breaks:
             yield f"Its run in {scope} breaks {law} in the new version."
         for noun, names in (("scope", found.scopes), ("scenario", found.scenarios)):
             if names:
-                yield f"Shows in {counted(len(names), noun)}: {', '.join(self._some(names))}"
+                yield f"Shows in {counted(len(names), noun)}: {', '.join(self._first_lines(names))}"

@@ -14,9 +14,9 @@ from types import CodeType, FrameType
 
 from malachi_model.checker.support.checkouts import MODELLED
 from malachi_model.checker.tools.compare.changed_code import path_today
-from malachi_model.checker.tools.compare.results import Cause
-from malachi_model.checker.tools.compare.structural import Values, field_names
-from malachi_model.checker.tools.compare.versions import Pair, Version
+from malachi_model.checker.tools.compare.results import Origin
+from malachi_model.checker.tools.compare.structural import ValueComparer, field_names
+from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 
 CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
 RECORDED = (*MODELLED, "checker/world")
@@ -30,7 +30,7 @@ They return a whole step of a client script, so they differ whenever anything in
 
 
 @dataclass(slots=True)
-class Call:
+class FunctionCall:
     """One recorded call of a function, with its arguments and its result."""
 
     path: str
@@ -48,13 +48,13 @@ class Call:
         """The file and the qualified name of the called function."""
         return path_today(self.path), self.code.co_qualname
 
-    def as_cause(self, fields: tuple[str, ...] = ()) -> Cause:
-        """Return a `Cause` that names the called function."""
+    def as_cause(self, fields: tuple[str, ...] = ()) -> Origin:
+        """Return a `Origin` that names the called function."""
         place = f"{self.path}:{self.code.co_firstlineno}"
-        return Cause(self.code.co_qualname, place, self.clauses, fields)
+        return Origin(self.code.co_qualname, place, self.clauses, fields)
 
 
-class Passed(Values):
+class CallValues(ValueComparer):
     """Compares the arguments and results of calls, skipping objects that define no equality."""
 
     def is_opaque(self, value: object) -> bool:
@@ -69,43 +69,46 @@ def clauses_of(code: CodeType) -> tuple[str, ...]:
 
 
 @contextmanager
-def recording(version: Version) -> Iterator[list[Call]]:
+def recording(version: SpecVersion) -> Iterator[list[FunctionCall]]:
     """Record the calls that a version makes in the `with` block, in the order they return."""
-    calls: list[Call] = []
-    stack: list[Call] = []
+    calls: list[FunctionCall] = []
+    stack: list[FunctionCall] = []
 
-    def note(frame: FrameType, event: str, answer: object) -> None:
+    def note_event(frame: FrameType, event: str, answer: object) -> None:
+        """Record the start or the return of one function call."""
         code = frame.f_code
         path = version.path_of(code.co_filename) or ""
         if not path.startswith(RECORDED) or code.co_flags & CO_GENERATOR or "<" in code.co_qualname:
             return
         if event == "call":
             clauses = clauses_of(code) or (stack[-1].clauses if stack else ())
-            stack.append(Call(path, code, clauses, dict(frame.f_locals)))
+            stack.append(FunctionCall(path, code, clauses, dict(frame.f_locals)))
         elif event == "return":
             stack[-1].answer = answer
             calls.append(stack.pop())
 
     before = sys.getprofile()
-    sys.setprofile(note)
+    sys.setprofile(note_event)
     try:
         yield calls
     finally:
         sys.setprofile(before)
 
 
-def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Cause) -> Cause:
+def cause_of(
+    pair: Pair, old: Sequence[FunctionCall], new: Sequence[FunctionCall], otherwise: Origin
+) -> Origin:
     """Return the cause of a difference, given the calls that each version made in its last step."""
     if len(pair.overlays) == 1 and not pair.sources.paths:
         return cause_of_overlay(pair.new if pair.new.overlay else pair.old)
-    values = Passed()
+    values = CallValues()
     edited = {(path_today(each.path), each.function) for each in pair.sources.probes}
     called = {each.function: each for each in (*old, *new)}
     suspects = edited & called.keys()
     suspect = called[min(suspects)].as_cause() if len(suspects) == 1 else None
     for call in (each for each in new if each.path != STEPS):
         # Twins may differ among themselves: their effects are functions, which are not compared.
-        twins = (each for each in old if is_twin(values, each, call))
+        twins = (each for each in old if is_same_call(values, each, call))
         if places := min(
             (values.places(x.answer, call.answer) for x in twins), key=len, default=()
         ):
@@ -115,7 +118,7 @@ def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Ca
     return suspect or otherwise
 
 
-def clauses_at_issue(old: Sequence[Call], new: Sequence[Call]) -> tuple[str, ...]:
+def clauses_at_issue(old: Sequence[FunctionCall], new: Sequence[FunctionCall]) -> tuple[str, ...]:
     """Return the clauses to cite for a difference when its causing function is unknown.
 
     `old` and `new` are the function calls of each version. If some repair functions ran in only one
@@ -130,7 +133,7 @@ def clauses_at_issue(old: Sequence[Call], new: Sequence[Call]) -> tuple[str, ...
     return repairs or next((x.clauses for made in (old, new) for x in made[::-1] if x.clauses), ())
 
 
-def is_twin(values: Values, old: Call, new: Call) -> bool:
+def is_same_call(values: ValueComparer, old: FunctionCall, new: FunctionCall) -> bool:
     """Return whether an old and a new call are to the same function with equal arguments.
 
     Arguments that only one version has are ignored.
@@ -141,9 +144,11 @@ def is_twin(values: Values, old: Call, new: Call) -> bool:
     )
 
 
-def cause_of_overlay(version: Version) -> Cause:
-    """Return a `Cause` that names the seeded defect or the remedy applied to a version."""
+def cause_of_overlay(version: SpecVersion) -> Origin:
+    """Return a `Origin` that names the seeded defect or the remedy applied to a version."""
     if version.defect is None:
-        return Cause(version.name, FINDINGS, version.finding.remedy.amends)
+        return Origin(version.name, FINDINGS, version.finding.remedy.amends)
     code = unwrap(version.defect.function).__code__
-    return Call(version.path_of(code.co_filename) or "", code, clauses_of(code), {}).as_cause()
+    return FunctionCall(
+        version.path_of(code.co_filename) or "", code, clauses_of(code), {}
+    ).as_cause()

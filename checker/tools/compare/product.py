@@ -2,7 +2,7 @@
 
 Each state variable holds a pair of values, the old version's and the new one's. A step runs the
 rule of that name in both versions. Outcomes that agree lead to a next state. Any other outcome is a
-divergence (a `Parting`), and has no successor. So each version sees only values that it made
+divergence (a `Divergence`), and has no successor. So each version sees only values that it made
 itself. If there is no divergence, both versions have the same runs.
 """
 
@@ -13,10 +13,10 @@ from functools import partial
 from typing import NamedTuple
 
 from malachi_model.checker.search.model import Guard, Law, Model, Outcome, Parts, Step, StepLaw
-from malachi_model.checker.search.tables import Row, Successors, judges_step, run_rule
+from malachi_model.checker.search.tables import Row, Successors, applies_to_step, run_rule
 from malachi_model.checker.support.differences import ABSENT
-from malachi_model.checker.tools.compare.results import Kind, raised
-from malachi_model.checker.tools.compare.structural import Places, Values, field_names
+from malachi_model.checker.tools.compare.results import Kind, error_line
+from malachi_model.checker.tools.compare.structural import Places, ValueComparer, field_names
 
 Answers = Callable[[Step, Parts, Parts], Parts]
 """A function that returns the answers that clients get in a step; no state holds them.
@@ -25,7 +25,7 @@ It takes the step, and the state variables before and after it.
 """
 
 
-class End(NamedTuple):
+class StepEnd(NamedTuple):
     """One outcome of a step in one version."""
 
     label: str
@@ -33,17 +33,17 @@ class End(NamedTuple):
     has_raised: bool = False
 
 
-class Both(NamedTuple):
+class SharedOutcome(NamedTuple):
     """An outcome of a step that is the same in the old and the new version."""
 
     step: str
-    ends: tuple[End, End]
+    ends: tuple[StepEnd, StepEnd]
     numbers: Row
     """For each state variable that the step writes, the id of its (old, new) pair of values."""
 
 
 @dataclass(frozen=True, slots=True)
-class Parting:
+class Divergence:
     """A divergence: the two versions differ in a step's outcome, or in an invariant's verdict."""
 
     kind: Kind
@@ -51,7 +51,7 @@ class Parting:
     """The name of the step; None for a state invariant."""
     rule: str
     """The name of the step's rule, or of the invariant."""
-    ends: tuple[End | None, End | None]
+    ends: tuple[StepEnd | None, StepEnd | None]
     places: Places = ()
     again: tuple[Callable[[], object], ...] = ()
     """For each version, a function that repeats the call that diverged."""
@@ -59,20 +59,24 @@ class Parting:
     """The invariant's verdict in each version: `holds` or `is broken`."""
 
 
-def ends_of(step: Step | None, state: Parts) -> list[End]:
+def ends_of(step: Step | None, state: Parts) -> list[StepEnd]:
     """Return the outcomes of a step in a state. An exception counts as an outcome."""
-    if step is None or not is_open(step, state):
+    if step is None or not passes_guard(step, state):
         return []
     try:
         outcomes = run_rule(step, [state[name] for name in step.reads])
     except MemoryError:
         raise
     except Exception as error:  # noqa: BLE001 - whatever its author got wrong
-        return [End(f"{step.name}: {raised(error.__cause__ or error)}", {}, has_raised=True)]
-    return [End(label, dict(zip(step.writes, values, strict=True))) for label, values in outcomes]
+        return [
+            StepEnd(f"{step.name}: {error_line(error.__cause__ or error)}", {}, has_raised=True)
+        ]
+    return [
+        StepEnd(label, dict(zip(step.writes, values, strict=True))) for label, values in outcomes
+    ]
 
 
-def is_open(step: Step, state: Parts) -> bool:
+def passes_guard(step: Step, state: Parts) -> bool:
     """Return whether a step's guard (a cheap pre-test) allows the step in this state."""
     return step.guard is None or step.guard.holds(*(state[name] for name in step.guard.reads))
 
@@ -89,14 +93,14 @@ class Product:
         self,
         old: Model,
         new: Model,
-        values: Values,
+        values: ValueComparer,
         ran: set[int],
         laws: Collection[str] = (),
         answers: Sequence[Answers] = (),
     ) -> None:
         self.values, self.ran, self.answers = values, ran, answers
         self.probes: set[int] = set()
-        self.partings: dict[Hashable, Parting] = {}
+        self.partings: dict[Hashable, Divergence] = {}
         """One example of each distinct way in which the two versions diverge.
 
         The key is the divergence's kind, its rule, the changed code that ran, and the fields that
@@ -107,7 +111,7 @@ class Product:
         self._numbers: dict[tuple[Hashable, Hashable], int] = {}
         self._by_identity: dict[tuple[int, int], int] = {}
         self.initial = {
-            name: self.number(old.initial.get(name, ABSENT), new.initial.get(name, ABSENT))
+            name: self.pair_id(old.initial.get(name, ABSENT), new.initial.get(name, ABSENT))
             for name in {**new.initial, **old.initial}
         }
         self.step_laws = [
@@ -121,14 +125,14 @@ class Product:
             JointStep(self, before.get(name), after.get(name)) for name in after | before
         ]
         self.joints += (
-            JointLaw(self, one, other)
+            JointInvariant(self, one, other)
             for one in old.laws
             for other in new.laws
             if one.name == other.name and one.name in laws
         )
         self.model = Model(new.name, self.initial, tuple(each.step() for each in self.joints))
 
-    def number(self, old: Hashable, new: Hashable) -> int:
+    def pair_id(self, old: Hashable, new: Hashable) -> int:
         """Return the integer id of a pair of old and new values; a new pair gets a new id."""
         number = self._by_identity.get((id(old), id(new)))
         if number is None:
@@ -143,7 +147,9 @@ class Product:
         pairs = [(name, self.pairs[number]) for name, number in zip(names, numbers, strict=True)]
         return [{name: pair[side] for name, pair in pairs} for side in (0, 1)]
 
-    def shortest(self, groups: dict[Hashable, int]) -> Iterator[tuple[int, list[Both], Parting]]:
+    def shortest_runs(
+        self, groups: dict[Hashable, int]
+    ) -> Iterator[tuple[int, list[SharedOutcome], Divergence]]:
         """Search breadth first, and yield the shortest run to each group of divergences.
 
         A divergence is a point where the two versions differ. `groups` maps the key of each one to
@@ -154,7 +160,7 @@ class Product:
         writes = [[at[name] for name in each.writes] for each in self.joints]
         successors = Successors(reads, writes, lambda step, read: self.joints[step].answer(read))
         first, wanted = tuple(self.initial.values()), {*groups.values()}
-        parents: dict[Row, tuple[Row, Both] | None] = {first: None}
+        parents: dict[Row, tuple[Row, SharedOutcome] | None] = {first: None}
         queue = deque([(first, *successors.nothing)])
         while wanted:
             row, inherited, moved = queue.popleft()
@@ -173,7 +179,7 @@ class Product:
                         queue.append((after, answers, step))
 
 
-def run_to(row: Row, parents: dict[Row, tuple[Row, Both] | None]) -> list[Both]:
+def run_to(row: Row, parents: dict[Row, tuple[Row, SharedOutcome] | None]) -> list[SharedOutcome]:
     """Return the steps that lead from the initial state to the state `row`."""
     run = []
     while (parent := parents[row]) is not None:
@@ -182,11 +188,11 @@ def run_to(row: Row, parents: dict[Row, tuple[Row, Both] | None]) -> list[Both]:
     return run[::-1]
 
 
-class Answer(NamedTuple):
+class JointResult(NamedTuple):
     """The result of one step in both versions: the agreed outcomes, and the divergences."""
 
-    agreed: list[Both]
-    partings: dict[Hashable, Parting]
+    agreed: list[SharedOutcome]
+    partings: dict[Hashable, Divergence]
 
 
 class Joint:
@@ -199,26 +205,27 @@ class Joint:
 
     def __init__(self, product: Product) -> None:
         self.product = product
-        self._answers: dict[Row, Answer | None] = {}
+        self._answers: dict[Row, JointResult | None] = {}
 
     def step(self) -> Step:
         """Wrap this step of both versions as one ordinary `Step` that the search can run."""
         return Step(self.name, self.name, self.reads, self.writes, self._rule, self.guard)
 
     def _rule(self, *numbers: int) -> list[Outcome]:
+        """Return the outcomes that both versions agree on, as the rule of a `Step`."""
         answer = self.answer(numbers)
         return [Outcome(each.ends[1].label, each.numbers) for each in answer[0]] if answer else []
 
-    def answer(self, numbers: Row) -> Answer | None:
+    def answer(self, numbers: Row) -> JointResult | None:
         """Run this step in both versions on the inputs with these ids, and cache the result.
 
         Returns the outcomes that agree and those that differ, or None if there are none.
         """
         if numbers not in self._answers:
-            product, answer = self.product, Answer([], {})
+            product, answer = self.product, JointResult([], {})
             product.ran.clear()
-            for each in [*self.compared(product.states(self.reads, numbers))]:
-                if isinstance(each, Both):
+            for each in [*self.compare(product.states(self.reads, numbers))]:
+                if isinstance(each, SharedOutcome):
                     answer.agreed.append(each)
                 else:
                     key = each.kind, each.rule, frozenset(product.ran), field_names(each.places)
@@ -227,19 +234,21 @@ class Joint:
             self._answers[numbers] = answer if any(answer) else None
         return self._answers[numbers]
 
-    def compared(self, states: list[Parts]) -> Iterator[Both | Parting]:
+    def compare(self, states: list[Parts]) -> Iterator[SharedOutcome | Divergence]:
         """Yield the outcomes that the versions agree on in a state, and their divergences."""
         raise NotImplementedError
 
 
-def judged(parting: Parting, asks: Sequence[Callable[[], bool]]) -> Iterator[Parting]:
+def compare_verdicts(
+    parting: Divergence, asks: Sequence[Callable[[], bool]]
+) -> Iterator[Divergence]:
     """Evaluate an invariant in both versions, and yield a divergence if the results differ."""
     said = tuple("holds" if ask() else "is broken" for ask in asks)
     if said[0] != said[1]:
         yield replace(parting, again=tuple(asks), holds=said)
 
 
-class JointLaw(Joint):
+class JointInvariant(Joint):
     """Evaluates a state invariant in both versions, to find states where the verdicts differ.
 
     This also compares those query functions of the frontend that only invariants call.
@@ -249,13 +258,13 @@ class JointLaw(Joint):
         super().__init__(product)
         self.laws, self.name, self.reads = laws, laws[0].name, union(law.reads for law in laws)
 
-    def compared(self, states: list[Parts]) -> Iterator[Both | Parting]:
+    def compare(self, states: list[Parts]) -> Iterator[SharedOutcome | Divergence]:
         """Yield a divergence if the invariant holds in only one version."""
         asks = [
             partial(law.holds, *(state[name] for name in law.reads))
             for law, state in zip(self.laws, states, strict=True)
         ]
-        return judged(Parting("law", None, self.name, (None, None)), asks)
+        return compare_verdicts(Divergence("law", None, self.name, (None, None)), asks)
 
 
 class JointStep(Joint):
@@ -274,16 +283,17 @@ class JointStep(Joint):
         self.reads = union((*each.reads, *kept) for each in there)
         if all(each.guard for each in there):
             guarded = union(each.guard.reads for each in there if each.guard)
-            self.guard = Guard(guarded, partial(self._is_open, guarded))
+            self.guard = Guard(guarded, partial(self._passes_guard, guarded))
 
-    def _is_open(self, names: Sequence[str], *numbers: int) -> bool:
+    def _passes_guard(self, names: Sequence[str], *numbers: int) -> bool:
+        """Return whether the step's guard allows it in at least one version."""
         self.product.ran.clear()
         sides = zip(self.steps, self.product.states(names, numbers), strict=True)
-        found = any(step is not None and is_open(step, state) for step, state in sides)
+        found = any(step is not None and passes_guard(step, state) for step, state in sides)
         self.product.probes |= self.product.ran
         return found
 
-    def compared(self, states: list[Parts]) -> Iterator[Both | Parting]:
+    def compare(self, states: list[Parts]) -> Iterator[SharedOutcome | Divergence]:
         """Run the step in both versions, and yield each shared outcome and each divergence.
 
         Equal outcomes are paired first, then the remaining ones.
@@ -291,32 +301,35 @@ class JointStep(Joint):
         again = tuple(partial(ends_of, *each) for each in zip(self.steps, states, strict=True))
         old, new = (call() for call in again)
         self.product.probes |= self.product.ran
-        parting = partial(Parting, step=self.name, rule=self.rule, again=again)
+        parting = partial(Divergence, step=self.name, rule=self.rule, again=again)
         if any(each.has_raised for each in (*old, *new)):
             yield parting("raises", ends=(next(iter(old), None), next(iter(new), None)))
             return
         paired: set[int] = set()
-        for ends, is_loose in candidates(old, new):
+        for ends, is_loose in possible_pairings(old, new):
             fresh = sum(id(each) not in paired for each in ends)
             if fresh <= is_loose:
                 continue
-            numbers, places = self._written(states, ends)
+            numbers, places = self._compare_writes(states, ends)
             if places and not is_loose:
                 continue
             paired.update(map(id, ends))
-            apart = places or self._answered(states, ends)
+            apart = places or self._compare_answers(states, ends)
             if apart or ends[0].label != ends[1].label:
                 yield parting("replaced" if places else "reply", ends=ends, places=apart)
             if not places:
-                yield Both(self.name, ends, numbers)
-                yield from self._judged(states, ends)
+                yield SharedOutcome(self.name, ends, numbers)
+                yield from self._compare_invariants(states, ends)
         yield from (parting("removed", ends=(x, None)) for x in old if id(x) not in paired)
         yield from (parting("added", ends=(None, x)) for x in new if id(x) not in paired)
 
-    def _written(self, states: list[Parts], ends: tuple[End, End]) -> tuple[Row, Places]:
+    def _compare_writes(
+        self, states: list[Parts], ends: tuple[StepEnd, StepEnd]
+    ) -> tuple[Row, Places]:
+        """Return the ids of the values that both versions wrote, and where they differ."""
         product = self.product
         old, new = {**states[0], **ends[0].written}, {**states[1], **ends[1].written}
-        numbers = tuple([product.number(old[name], new[name]) for name in self.writes])
+        numbers = tuple([product.pair_id(old[name], new[name]) for name in self.writes])
         return numbers, tuple(
             place
             for name, number in zip(self.writes, numbers, strict=True)
@@ -324,20 +337,28 @@ class JointStep(Joint):
             for place in product.values.places(*product.pairs[number], name)
         )
 
-    def _answered(self, states: list[Parts], ends: tuple[End, End]) -> Places:
+    def _compare_answers(self, states: list[Parts], ends: tuple[StepEnd, StepEnd]) -> Places:
+        """Return where the versions' answers to clients differ in this step."""
         if not self.product.answers:
             return ()
         sides = zip(self.product.answers, self.steps, states, ends, strict=True)
         old, new = (ask(step, state, end.written) for ask, step, state, end in sides if step)
         return self.product.values.places(old, new, "answers")
 
-    def _judged(self, states: list[Parts], ends: tuple[End, End]) -> Iterator[Parting]:
+    def _compare_invariants(
+        self, states: list[Parts], ends: tuple[StepEnd, StepEnd]
+    ) -> Iterator[Divergence]:
+        """Yield a divergence for each step invariant that holds in only one version."""
         for laws in self.product.step_laws:
-            asks = [partial(keeps, *x) for x in zip(laws, self.steps, states, ends, strict=True)]
-            yield from judged(Parting("law", self.name, laws[0].name, ends), asks)
+            asks = [
+                partial(satisfies, *x) for x in zip(laws, self.steps, states, ends, strict=True)
+            ]
+            yield from compare_verdicts(Divergence("law", self.name, laws[0].name, ends), asks)
 
 
-def candidates(old: list[End], new: list[End]) -> Iterator[tuple[tuple[End, End], bool]]:
+def possible_pairings(
+    old: list[StepEnd], new: list[StepEnd]
+) -> Iterator[tuple[tuple[StepEnd, StepEnd], bool]]:
     """Yield the possible pairings of a step's old and new outcomes, in the order to try them.
 
     Every pair comes twice. The first round, with the flag False, is for matching equal outcomes.
@@ -349,8 +370,8 @@ def candidates(old: list[End], new: list[End]) -> Iterator[tuple[tuple[End, End]
     return ((ends, is_loose) for is_loose in (False, True) for ends in pairs)
 
 
-def keeps(law: StepLaw, step: Step | None, state: Parts, end: End) -> bool:
+def satisfies(law: StepLaw, step: Step | None, state: Parts, end: StepEnd) -> bool:
     """Return whether an outcome of a step satisfies a step invariant."""
     assert step is not None, "it has an outcome"
     before = {name: state[name] for name in step.reads}
-    return not judges_step(law, step) or law.holds(step, before, {**before, **end.written})
+    return not applies_to_step(law, step) or law.holds(step, before, {**before, **end.written})

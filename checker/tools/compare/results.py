@@ -18,7 +18,7 @@ Subject = Literal[
 
 
 @dataclass(frozen=True, slots=True)
-class Cause:
+class Origin:
     """The innermost function whose result differs between the versions for the same arguments."""
 
     function: str
@@ -28,7 +28,7 @@ class Cause:
     fields: tuple[str, ...] = ()
     """The fields of the function's result that differ; empty if they are unknown."""
 
-    def is_like(self, other: "Cause") -> bool:
+    def is_like(self, other: "Origin") -> bool:
         """Return whether two causes count as one change: same function, and overlapping fields."""
         overlap = not self.fields or not other.fields or {*self.fields} & {*other.fields}
         files = {each.place.partition(":")[0] for each in (self, other)}
@@ -36,7 +36,7 @@ class Cause:
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class ValueDiff:
     """A named value, with its text in the old and in the new version."""
 
     name: str
@@ -45,7 +45,7 @@ class Change:
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class VersionEnding:
     """How a run that shows a difference ends in one version: last step and broken invariants."""
 
     outcome: str | None
@@ -57,15 +57,15 @@ class Ending:
 
 
 @dataclass(frozen=True, slots=True)
-class Difference:
+class VersionDifference:
     """A run on which both versions agree, and the step at which they then diverge."""
 
     kind: Kind
-    cause: Cause
+    cause: Origin
     run: tuple[str, ...]
-    old: Ending
-    new: Ending
-    values: tuple[Change, ...] = ()
+    old: VersionEnding
+    new: VersionEnding
+    values: tuple[ValueDiff, ...] = ()
     scopes: tuple[str, ...] = ()
     """The scopes that show the difference.
 
@@ -78,7 +78,7 @@ class Difference:
 
 
 @dataclass(frozen=True, slots=True)
-class Searched:
+class ComparedScope:
     """A scope that was searched in both versions, with the number of states compared."""
 
     name: str
@@ -87,7 +87,7 @@ class Searched:
 
 
 @dataclass(frozen=True, slots=True)
-class Verdicts:
+class ScenarioVerdicts:
     """A conformance scenario in which the old and the new version get different verdicts."""
 
     name: str
@@ -107,14 +107,14 @@ class Gap:
 
 
 @dataclass(slots=True)
-class Result:
+class Comparison:
     """The result of a comparison, or of one part of it."""
 
-    differences: list[Difference] = field(default_factory=list)
-    verdicts: list[Verdicts] = field(default_factory=list)
-    changed_findings: list[Change] = field(default_factory=list)
+    differences: list[VersionDifference] = field(default_factory=list)
+    verdicts: list[ScenarioVerdicts] = field(default_factory=list)
+    changed_findings: list[ValueDiff] = field(default_factory=list)
     gaps: list[Gap] = field(default_factory=list)
-    scopes: list[Searched] = field(default_factory=list)
+    scopes: list[ComparedScope] = field(default_factory=list)
     scenarios: list[str] = field(default_factory=list)
     findings: list[str] = field(default_factory=list)
     functions: list[str] = field(default_factory=list)
@@ -127,7 +127,7 @@ class Result:
     stopped: list[str] = field(default_factory=list)
     """The names of the scopes, findings and scenarios that a limit or an interrupt stopped."""
 
-    def add(self, other: "Result") -> None:
+    def add(self, other: "Comparison") -> None:
         """Merge another partial result into this one."""
         for each in fields(self):
             getattr(self, each.name).extend(getattr(other, each.name))
@@ -139,19 +139,13 @@ class Result:
 
     @property
     def verdict(self) -> Literal["different", "undetermined", "same"]:
-        """The overall verdict.
-
-        It is `same` only if nothing differs and every change was compared.
-        """
+        """The overall verdict: `same` only if nothing differs and every change was compared."""
         if self.differences or self.verdicts or self.changed_findings:
             return "different"
         return "undetermined" if self.gaps else "same"
 
-    def failing(self, broker: str) -> list[Verdicts]:
-        """Return the scenarios that one version's broker fails in the other version's suite.
-
-        `broker` is `old` or `new`.
-        """
+    def failing(self, broker: str) -> list[ScenarioVerdicts]:
+        """Return the scenarios of the other version that the `old` or `new` broker fails."""
         others = (each for each in self.verdicts if each.suite != broker)
         return [each for each in others if getattr(each, broker) != "pass"]
 
@@ -170,6 +164,6 @@ class Result:
         return "looser" if allows else None
 
 
-def raised(error: BaseException) -> str:
+def error_line(error: BaseException) -> str:
     """Describe an exception in one line."""
     return " ".join(f"raises {type(error).__name__}: {error}".split()).removesuffix(":")

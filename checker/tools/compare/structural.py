@@ -8,12 +8,12 @@ from enum import Enum
 from functools import cache
 from typing import Any
 
-from malachi_model.checker.conform.mismatches import worded
-from malachi_model.checker.support.differences import ABSENT, Difference
+from malachi_model.checker.conform.mismatches import format_value
+from malachi_model.checker.support.differences import ABSENT, PathChange
 from malachi_model.checker.tools.compare.results import SIDES, Gap
 
 PLAIN = frozenset({int, str, bytes, bool, float, type(None)})
-Places = tuple[Difference, ...]
+Places = tuple[PathChange, ...]
 
 
 @cache
@@ -29,12 +29,12 @@ def shape_of(kind: type) -> tuple[str, ...]:
     return kind.__name__, *(fields_of(kind) or ())
 
 
-def field_names(places: Iterable[Difference]) -> tuple[str, ...]:
+def field_names(places: Iterable[PathChange]) -> tuple[str, ...]:
     """Return the distinct field paths at which values differ, without map keys and indices."""
     return tuple(sorted({re.sub(r"\[.*?\]", "", each.path) for each in places}))
 
 
-def narrowed(place: Difference) -> Places:
+def split_by_field(place: PathChange) -> Places:
     """Break a difference down into fields, if one value's class is a subclass of the other's.
 
     Any other difference is returned unchanged.
@@ -45,11 +45,13 @@ def narrowed(place: Difference) -> Places:
         return (place,)
     names = dict.fromkeys(name for kind in kinds for name in fields_of(kind) or ())
     pairs = ((name, *(getattr(each, name, ABSENT) for each in place[1:])) for name in names)
-    found = (Values().places(one, other, f"{place.path}.{name}") for name, one, other in pairs)
+    found = (
+        ValueComparer().places(one, other, f"{place.path}.{name}") for name, one, other in pairs
+    )
     return tuple(each for some in found for each in some) or (place,)
 
 
-class Values:
+class ValueComparer:
     """Compares values of two versions on the fields that both have.
 
     A field that only one version has is noted as not compared. It is still part of that version's
@@ -87,37 +89,43 @@ class Values:
         """Return whether a value cannot be compared, such as a function."""
         return callable(value)
 
-    def _walk(self, old: Any, new: Any) -> Iterator[Difference]:  # noqa: ANN401 - any values
+    def _walk(self, old: Any, new: Any) -> Iterator[PathChange]:  # noqa: ANN401 - any values
+        """Yield the differences between two values, by descending into their structure."""
         kinds = type(old), type(new)
         if kinds not in self._fields:
-            self._fields[kinds] = self._common(*kinds)
+            self._fields[kinds] = self._common_fields(*kinds)
         if (names := self._fields[kinds]) is not None:
             for name in names:
                 yield from self.places(getattr(old, name), getattr(new, name), f".{name}")
         elif isinstance(old, Mapping) and isinstance(new, Mapping):
-            yield from self._entries(old, new)
+            yield from self._map_differences(old, new)
         elif isinstance(old, AbstractSet) and isinstance(new, AbstractSet):
-            yield from self._entries({each: each for each in old}, {each: each for each in new})
+            yield from self._map_differences(
+                {each: each for each in old}, {each: each for each in new}
+            )
         elif {*kinds} <= {tuple, list} and len(old) == len(new):
             for at, pair in enumerate(zip(old, new, strict=True)):
                 yield from self.places(*pair, f"[{at}]")
         elif isinstance(old, Enum) and isinstance(new, Enum):
             yield from self.places(old.value, new.value)
         elif (kinds[0], old) != (kinds[1], new) and not all(map(self.is_opaque, (old, new))):
-            yield Difference("", old, new)
+            yield PathChange("", old, new)
 
-    def _entries(self, old: Mapping[Any, Any], new: Mapping[Any, Any]) -> list[Difference]:
+    def _map_differences(self, old: Mapping[Any, Any], new: Mapping[Any, Any]) -> list[PathChange]:
+        """Return the differences between two maps, sorted by path."""
         left = dict(new.items())
-        found: list[Difference] = []
+        found: list[PathChange] = []
         for key, value in old.items():
             alike = (each for each in left if not self.places(key, each))
             other = left.pop(key if key in left else next(alike, ABSENT), ABSENT)
             if self.places(value, other):
-                found.extend(self.places(value, other, f"[{worded(key)}]"))
-        found += (Difference(f"[{worded(key)}]", ABSENT, value) for key, value in left.items())
+                found.extend(self.places(value, other, f"[{format_value(key)}]"))
+        found += (
+            PathChange(f"[{format_value(key)}]", ABSENT, value) for key, value in left.items()
+        )
         return sorted(found, key=lambda each: each.path)
 
-    def _common(self, old: type, new: type) -> tuple[str, ...] | None:
+    def _common_fields(self, old: type, new: type) -> tuple[str, ...] | None:
         """Return the fields to compare, or None if the types are not two versions of one class."""
         before, after = fields_of(old), fields_of(new)
         if before is None or after is None:

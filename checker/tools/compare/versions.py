@@ -22,13 +22,13 @@ from types import ModuleType
 from typing import Any
 from zipfile import ZipFile
 
-from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.search import model as contract
 from malachi_model.checker.search.model import Model, Parts, Step
-from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, is_version, working_copy
+from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, holds_sources, working_copy
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.changed_code import PACKAGE, PROBE, Sources, source_of
-from malachi_model.checker.tools.compare.results import raised
+from malachi_model.checker.tools.compare.results import error_line
 from malachi_model.old_names import MOVED
 
 PACKAGES = ("malachi_older", "malachi_newer")
@@ -62,7 +62,7 @@ Their former names, which `moved.txt` lists, are tried too.
 
 
 @dataclass(frozen=True, slots=True)
-class Version:
+class SpecVersion:
     """One of the two versions of the specification in a comparison.
 
     It is imported as a separate package with its own classes, so its values are typed `Any` here.
@@ -116,7 +116,7 @@ class Version:
         """Describe an exception, with the file and line of this version where it arose."""
         frames = ((self.path_of(at.filename), at.lineno) for at in extract_tb(error.__traceback__))
         places = [f"{path}:{line}" for path, line in frames if path]
-        said = raised(error).replace(self.package, PACKAGE).replace(f"{self.root}/", "")
+        said = error_line(error).replace(self.package, PACKAGE).replace(f"{self.root}/", "")
         return " ".join([*places[-1:], said])
 
     def has_imported(self, path: str) -> bool:
@@ -133,7 +133,7 @@ class Version:
         """The defect applied to this version, or the finding whose remedy is applied, or None."""
         return self.finding if self.is_remedied else self.defect
 
-    def repaired(self, scope: str) -> str:
+    def repaired_scope(self, scope: str) -> str:
         """Return the name of the variant of a scope that has this version's repairs."""
         if not self.repairs:
             return scope
@@ -143,7 +143,7 @@ class Version:
     def model(self, scope: str) -> Model:
         """Build the model of a scope, with this version's defect, remedy or repairs applied."""
         built: Model
-        scope = self.repaired(scope)
+        scope = self.repaired_scope(scope)
         if self.defect is not None:
             built = self.defect.put_into(scope)
         elif self.finding is not None:
@@ -160,7 +160,8 @@ class Version:
         """
         owner_of = self["owner_of"]
 
-        def answered(step: Step, before: Parts, after: Parts) -> Parts:
+        def step_answers(step: Step, before: Parts, after: Parts) -> Parts:
+            """Return the answers of one step, keyed by their kind and number."""
             found, counts = {}, Counter[str]()
             for each in owner_of(step.rule).answers(step, before, after):
                 kind = type(each).__name__.lower()
@@ -168,19 +169,19 @@ class Version:
                 found[f"{kind} {counts[kind]}"] = each
             return found
 
-        return answered
+        return step_answers
 
-    def world(self, scope: str) -> World | None:
+    def world(self, scope: str) -> Setup | None:
         """Return the `[world]` table that a case file needs to run a scope as this version does.
 
         Returns None for a defect or a remedy outside its own scope, because a case file cannot
         express that.
         """
-        pinned, scope = self.defect or self.finding, self.repaired(scope)
+        pinned, scope = self.defect or self.finding, self.repaired_scope(scope)
         if pinned is None:
-            return World(scope)
+            return Setup(scope)
         key = "defect" if self.defect else "remedy" if self.is_remedied else "finding"
-        return World(scope, **{key: pinned.name}) if pinned.scope == scope else None
+        return Setup(scope, **{key: pinned.name}) if pinned.scope == scope else None
 
 
 class Importer:
@@ -232,7 +233,7 @@ class Loader(SourceFileLoader):
         """Execute the module's source, rewritten so that its changed code reports when it runs."""
         importer, sources = self._importer, self._importer.sources
         path = self._file.relative_to(importer.root).as_posix()
-        code = sources.probed(importer.side, path, source_of(self._file, importer.package))
+        code = sources.instrumented(importer.side, path, source_of(self._file, importer.package))
         vars(module)[PROBE] = sources.note
         exec(compile(code, self._file, "exec"), vars(module))  # noqa: S102 - what an import does
 
@@ -257,7 +258,7 @@ def root_of(name: str | None, stack: ExitStack) -> Path | None:
         return working_copy()
     if not name or NUMBERED.fullmatch(name):
         return None
-    if is_version(Path(name)):
+    if holds_sources(Path(name)):
         return Path(name).resolve()
     commit = git("rev-parse", "--quiet", "--verify", "--end-of-options", f"{name}^{{commit}}")
     if commit.returncode == 1:
@@ -273,7 +274,7 @@ def root_of(name: str | None, stack: ExitStack) -> Path | None:
     return folder
 
 
-def overlaid(version: Version, name: str) -> Version:
+def with_overlay(version: SpecVersion, name: str) -> SpecVersion:
     """Return the version with the named defect, or the named finding's remedy, applied."""
     if (defect := version["defect_named"](name)) is not None:
         return replace(version, name=f"the defect {defect.name}", defect=defect)
@@ -288,7 +289,7 @@ def overlaid(version: Version, name: str) -> Version:
     return replace(version, name=f"the remedy of {finding.name}", finding=finding, is_remedied=True)
 
 
-def facing(version: Version, other: Version) -> Version:
+def as_baseline(version: SpecVersion, other: SpecVersion) -> SpecVersion:
     """Prepare `version` as the baseline for `other`, if `other` has a remedy applied.
 
     Both then build their models as the remedy's finding does, which may select another mode.
@@ -303,11 +304,11 @@ def facing(version: Version, other: Version) -> Version:
 class Pair:
     """The two versions of a comparison."""
 
-    old: Version
-    new: Version
+    old: SpecVersion
+    new: SpecVersion
     sources: Sources
 
-    def __iter__(self) -> Iterator[Version]:
+    def __iter__(self) -> Iterator[SpecVersion]:
         return iter((self.old, self.new))
 
     @property
@@ -327,7 +328,7 @@ class Pair:
 
 
 @contextmanager
-def opened(
+def open_versions(
     old: str | None, new: str | None = None, repairs: tuple[str, ...] = ()
 ) -> Iterator[Pair]:
     """Load the two named versions, and yield them as a `Pair`.
@@ -345,11 +346,11 @@ def opened(
             is_loaded = sources.roots == (INSTALLED, INSTALLED)
             package = PACKAGE if is_loaded else stack.enter_context(Importer(sources, side))
             title = name if name and root else "the working copy"
-            version = Version(title, sources.roots[side], package)
-            versions.append(version if root else overlaid(version, name or ""))
+            version = SpecVersion(title, sources.roots[side], package)
+            versions.append(version if root else with_overlay(version, name or ""))
         before, after = (replace(each, repairs=repairs) for each in versions)
         if old is None:
             before, after = versions[0], replace(after, name="the same with repairs")
         if repairs and (before.is_remedied or after.is_remedied):
             raise CommandError("a remedy is for the documented protocol: leave out the repairs")
-        yield Pair(facing(before, after), facing(after, before), sources)
+        yield Pair(as_baseline(before, after), as_baseline(after, before), sources)

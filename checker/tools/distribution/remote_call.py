@@ -16,7 +16,7 @@ from queue import Empty, SimpleQueue
 from threading import Thread
 
 from malachi_model.checker.support.checkouts import INSTALLED
-from malachi_model.checker.support.exits import CommandError, explained
+from malachi_model.checker.support.exits import CommandError, error_line
 
 SECONDS_BETWEEN_MESSAGES = 1.0
 
@@ -27,7 +27,7 @@ def main() -> None:
     if not INSTALLED.is_relative_to(Path(sys.argv[1]).resolve()):
         sys.exit(f"its Python imports the rules in {INSTALLED}, not those that were sent")
     news: SimpleQueue[str | bytes] = SimpleQueue()
-    sender = Thread(target=_send, args=(os.dup(1), news), daemon=True)
+    sender = Thread(target=_send_progress, args=(os.dup(1), news), daemon=True)
     os.dup2(2, 1)  # a rule may print
     sender.start()
     try:
@@ -36,13 +36,13 @@ def main() -> None:
     except ModuleNotFoundError:
         raise
     except Exception as error:  # noqa: BLE001 - the caller reports it
-        outcome = pickle.dumps(CommandError(*explained(error)))
+        outcome = pickle.dumps(CommandError(*error_line(error)))
     sys.stdout.flush()
     news.put(outcome)
     sender.join()
 
 
-def _send(pipe: int, news: "SimpleQueue[str | bytes]") -> None:
+def _send_progress(pipe: int, news: "SimpleQueue[str | bytes]") -> None:
     """Write the latest progress every second until the outcome comes, then end the process."""
     try:
         with os.fdopen(pipe, "wb") as stream:

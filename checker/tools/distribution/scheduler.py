@@ -45,11 +45,8 @@ PATIENCE = "distributed.comm.timeouts.connect"
 """The name of the Dask setting for how long to wait for a scheduler's answer, or for a worker."""
 
 
-def packed_sources() -> bytes:
-    """Return the source code of the running package as a zip file, to send to workers.
-
-    The same files give the same bytes.
-    """
+def zip_package() -> bytes:
+    """Return the running package's source code as a reproducible zip file, to send to workers."""
     files = {each.name: each for each in Path(malachi_model.__file__).parent.iterdir()}
     for path in (path for each in FOLDERS for path in (INSTALLED / each).rglob("[!.]*")):
         if "__pycache__" not in path.parts[len(INSTALLED.parts) :]:
@@ -74,26 +71,26 @@ def connected(address: str) -> Iterator["Scheduler"]:
     except ImportError:
         raise CommandError("--scheduler needs Dask: pip install 'malachi-model[dask]'") from None
     patience = dask.utils.parse_timedelta(dask.config.get(PATIENCE))
-    sources = packed_sources()
-    with _quiet():
+    sources = zip_package()
+    with _silence_dask():
         try:
             timeout = min(patience, CONNECT_SECONDS)
             connect = partial(distributed.Client, timeout=timeout, set_as_default=False)
-            client = _within(timeout + LEAVING_SECONDS, connect, address.strip())
+            client = _call_within(timeout + LEAVING_SECONDS, connect, address.strip())
         except Exception as error:  # noqa: BLE001 - each transport has errors of its own
             said = f"no Dask scheduler answers at {address} ({_one_line(error)})"
             raise CommandError(f"{said}: give the address that `dask scheduler` prints") from None
         try:
             yield Scheduler(client, sources, patience)
         finally:
-            _leave(client.close, LEAVING_SECONDS)
+            _clean_up(client.close, LEAVING_SECONDS)
 
 
 class NoAnswerError(Exception):
     """Dask did not answer in time, or a signal ended the wait."""
 
 
-def _within(
+def _call_within(
     seconds: float, function: Callable[..., Any], *given: object, is_last: bool = False
 ) -> Any:  # noqa: ANN401 - Dask has few types
     """Call a function of Dask, which may block for ever. Raises NoAnswerError after `seconds`.
@@ -103,6 +100,7 @@ def _within(
     result: Future[Any] = Future()
 
     def call() -> None:
+        """Call the function, and put its result or its exception into the future."""
         try:
             result.set_result(function(*given))
         except BaseException as error:  # noqa: BLE001 - the waiting thread raises it
@@ -118,10 +116,10 @@ def _within(
     return result.result()
 
 
-def _leave(function: Callable[..., Any], *given: object) -> None:
+def _clean_up(function: Callable[..., Any], *given: object) -> None:
     """Call a function of Dask that cleans up. The scheduler may be gone, so failure is ignored."""
     with suppress(Exception):
-        _within(LEAVING_SECONDS, function, *given, is_last=True)
+        _call_within(LEAVING_SECONDS, function, *given, is_last=True)
 
 
 def _refuse_other_python(name: str, version: str) -> None:
@@ -132,7 +130,7 @@ def _refuse_other_python(name: str, version: str) -> None:
 
 
 @contextmanager
-def _quiet() -> Iterator[None]:
+def _silence_dask() -> Iterator[None]:
     """Silence the logs and warnings of Dask; this program reports errors itself, in one line."""
     before = logging.root.manager.disable
     logging.disable()
@@ -145,6 +143,7 @@ def _quiet() -> Iterator[None]:
 
 
 def _one_line(error: BaseException) -> str:
+    """Return an error's message on one line, or else the name of its type."""
     return " ".join(str(error).split())[:200] or type(error).__name__
 
 
@@ -163,9 +162,9 @@ class Scheduler:
         """When the scheduler was last seen to have a worker."""
         self.threads = 0
         """The total number of worker threads when the scheduler first had a worker."""
-        while self._look() and not self.threads:
+        while self._check_workers() and not self.threads:
             sleep(BREATH)
-        self._ask(client.subscribe_topic, self._topic, self._hear)
+        self._ask(client.subscribe_topic, self._topic, self._on_progress)
         # Dask computes the result of a task again if it is lost, but not data that is scattered.
         self._sources = self._ask(
             partial(client.submit, key=f"sources-{self._topic}"), bytes, sources
@@ -176,12 +175,12 @@ class Scheduler:
     def _ask(self, function: Callable[..., Any], *given: object) -> Any:  # noqa: ANN401 - Dask has few types
         """Call a function of the client. Return None if it fails, or if an earlier one did."""
         try:
-            return None if self._trouble else _within(self._patience, function, *given)
+            return None if self._trouble else _call_within(self._patience, function, *given)
         except Exception as error:  # noqa: BLE001 - Dask raises a bare Exception for a closed client
             self._trouble = "interrupted" if REQUEST.is_made else f"{GONE} ({_one_line(error)})"
             return None
 
-    def _look(self) -> bool:
+    def _check_workers(self) -> bool:
         """Return whether to go on waiting. Raises CommandError for a machine of another Python."""
         threads = self._ask(self._client.nthreads) or {}
         if threads.keys() - self._known and (versions := self._ask(self._client.get_versions)):
@@ -199,10 +198,11 @@ class Scheduler:
             self._trouble = f"{said}: start `dask worker`"
         return not self._trouble
 
-    def _hear(self, event: tuple[float, str]) -> None:
+    def _on_progress(self, event: tuple[float, str]) -> None:
+        """Remember the latest progress that a worker has published."""
         self._progress = event[1]
 
-    def answers(
+    def run_all(
         self, work: Callable[[Task, Show], Answer], tasks: Sequence[Task], tell: Show | None
     ) -> Generator[tuple[int, Answer], None, None]:
         """Run `work` on each task on the workers, and yield (index, result) as each finishes.
@@ -211,20 +211,20 @@ class Scheduler:
         as a CommandError. `tell` is called with the latest progress that the workers have reported.
         """
         calls = [pickle.dumps((work, task)) for task in tasks]
-        waiting = dict(enumerate(self._ask(self._submitted, calls) or ()))
+        waiting = dict(enumerate(self._ask(self._submit, calls) or ()))
         try:
-            for at in self._ended(waiting, tell):
+            for at in self._as_completed(waiting, tell):
                 with suppress(TimeoutError):  # the answer died with its worker: Dask makes it again
-                    found = self._answer(waiting[at], tasks[at])
+                    found = self._result_of(waiting[at], tasks[at])
                     del waiting[at]
                     yield from ((at, each) for each in found)
         finally:
             self._progress = ""
-            _leave(self._client.cancel, list(waiting.values()))
+            _clean_up(self._client.cancel, list(waiting.values()))
         if self._trouble and not REQUEST.is_made:
-            self._say(f"work is missing: {self._trouble}")
+            self._warn_once(f"work is missing: {self._trouble}")
 
-    def _submitted(self, calls: Sequence[bytes]) -> list[Any]:
+    def _submit(self, calls: Sequence[bytes]) -> list[Any]:
         """Submit pickled calls to the scheduler, the first to run first, and return the futures."""
         names = {"text": Path(worker.__file__).read_text("utf-8"), "sources": self._sources}
         return [
@@ -238,7 +238,7 @@ class Scheduler:
             for at, call in enumerate(calls)
         ]
 
-    def _ended(self, waiting: dict[int, Any], tell: Show | None) -> Iterator[int]:
+    def _as_completed(self, waiting: dict[int, Any], tell: Show | None) -> Iterator[int]:
         """Wait for the futures in `waiting`, and yield the index of each as it finishes.
 
         Stops early on an interrupt, or if the scheduler or all its workers are gone.
@@ -250,25 +250,25 @@ class Scheduler:
             sleep(0 if ended else BREATH)
             if waiting and monotonic() - looked >= SECONDS_BETWEEN_LOOKS:
                 looked = monotonic()
-                if not self._look():
+                if not self._check_workers():
                     return
                 if tell is not None:
                     tell(self._progress)
 
-    def _answer(self, future: Any, task: object) -> list[Any]:  # noqa: ANN401 - Dask has few types
+    def _result_of(self, future: Any, task: object) -> list[Any]:  # noqa: ANN401 - Dask has few types
         """Return a finished future's result as a list of one item, or an empty list if it has none.
 
         Raises the CommandError with which the call failed, if any.
         """
         try:
             seconds = self._patience
-            address, python, outcome, errors = _within(2 * seconds, future.result, seconds)
+            address, python, outcome, errors = _call_within(2 * seconds, future.result, seconds)
         except Exception as error:  # noqa: BLE001 - whatever Dask or a worker's machine raises
             if isinstance(error, TimeoutError | NoAnswerError) and future.status != "error":
                 raise TimeoutError from None
             is_gone = future.cancelled()
             said = GONE if is_gone else f"{task}: {_one_line(error)}"
-            self._say(f"work is missing: {said}")
+            self._warn_once(f"work is missing: {said}")
             return []
         _refuse_other_python(address, python)
         if outcome is None:
@@ -276,13 +276,14 @@ class Scheduler:
             said = f"the worker {address} cannot run these sources ({reason})"
             raise CommandError(f"{said}: install this release of malachi-model there")
         for line in errors.splitlines():
-            self._say(line.removeprefix(f"{PROGRAM}: "))
+            self._warn_once(line.removeprefix(f"{PROGRAM}: "))
         answer = pickle.loads(outcome)  # noqa: S301 - a client of Dask trusts its workers
         if isinstance(answer, CommandError):
             raise answer
         return [answer]
 
-    def _say(self, line: str) -> None:
+    def _warn_once(self, line: str) -> None:
+        """Print a warning, unless it was printed before."""
         if line not in self._said:
             self._said.add(line)
             complain(line)

@@ -17,7 +17,7 @@ from malachi_model.checker.model.cluster.open_search import OpenSpace
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import LawReport, Report, Trace
 from malachi_model.checker.search.tables import run_rule
-from malachi_model.checker.search.traces import trace_by
+from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.errors import InternalError
 
 MISSING = "a missing part"
@@ -36,20 +36,17 @@ class Part(NamedTuple):
     def __str__(self) -> str:
         return f"part {self.number} of {self.total}"
 
-    def has(self, first_acts: tuple[str, ...]) -> bool:
+    def owns(self, first_acts: tuple[str, ...]) -> bool:
         """Return whether the runs that begin with these acts belong to this part."""
         digest = sha256("\n".join(first_acts).encode()).digest()
         return int.from_bytes(digest[:8]) % self.total == self.number - 1
 
     def narrow(self, model: Model) -> Model:
-        """Restrict a model to the runs of this part, and return it.
-
-        The model must not have been searched yet.
-        """
+        """Restrict a model that was not searched yet to the runs of this part, and return it."""
         rule = model.steps[0].rule
         assert isinstance(rule, JudgedRule), f"{model.name} is a model of the cluster"
         assert isinstance(rule.space, OpenSpace), f"{model.name} is an open search"
-        rule.space.narrow(self.acts, self.has)
+        rule.space.narrow(self.acts, self.owns)
         return model
 
 
@@ -61,7 +58,7 @@ def parts_of(acts: int, total: int) -> list[Part]:
     return [Part(number, total, acts - 1) for number in range(1, total + 1)]
 
 
-def joined(reports: Sequence[Report], *, is_missing: bool) -> Report:
+def merge_reports(reports: Sequence[Report], *, is_missing: bool) -> Report:
     """Merge the reports of a search that was split into parts and found no violation.
 
     The counts are added up. `is_missing` says that some part sent no report; the result is then
@@ -80,7 +77,7 @@ def joined(reports: Sequence[Report], *, is_missing: bool) -> Report:
         depth=max(each.depth for each in reports),
         seconds=sum(each.seconds for each in reports),
         rule_calls=sum(each.rule_calls for each in reports),
-        laws=tuple(_joined_law(each, is_whole=not stops) for each in laws),
+        laws=tuple(_merge_invariant(each, is_whole=not stops) for each in laws),
         dead_rules=() if stops else tuple(dead),
         layers=(),
         known=tuple(
@@ -89,7 +86,8 @@ def joined(reports: Sequence[Report], *, is_missing: bool) -> Report:
     )
 
 
-def _joined_law(laws: Sequence[LawReport], *, is_whole: bool) -> LawReport:
+def _merge_invariant(laws: Sequence[LawReport], *, is_whole: bool) -> LawReport:
+    """Merge the reports of one invariant from all parts."""
     cases = [each.cases for each in laws if each.cases is not None]
     met = [each.met for each in laws if each.met is not None]
     return replace(
@@ -112,7 +110,7 @@ def first_broken(whole: Model, reports: Sequence[Report]) -> Report:
     shortest = (each for found, _, each in traced if len(found) == len(moves))
     broken = {law.name: law for each in shortest for law in each.laws if law.verdict == "broken"}
     laws = tuple(broken.get(law.name, law) for law in report.laws)
-    return replace(report, laws=laws, trace=trace_by(whole, moves, trace.law))
+    return replace(report, laws=laws, trace=trace_of_moves(whole, moves, trace.law))
 
 
 def _moves_of(whole: Model, trace: Trace) -> list[tuple[int, int]]:

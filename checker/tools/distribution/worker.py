@@ -32,7 +32,7 @@ def run(sources: bytes, call: bytes, topic: str, python: str) -> tuple[str, str,
     worker = import_module("distributed").get_worker()
     if python != PYTHON:
         return worker.address, PYTHON, None, ""
-    folder = _unpacked(sources, Path(worker.local_directory))
+    folder = _unpack(sources, Path(worker.local_directory))
     path = os.pathsep.join(filter(None, (str(folder), os.environ.get("PYTHONPATH"))))
     with (
         TemporaryFile() as errors,
@@ -44,7 +44,7 @@ def run(sources: bytes, call: bytes, topic: str, python: str) -> tuple[str, str,
             stderr=errors,
         ) as process,
     ):
-        outcome = _outcome(process, call, worker, topic)
+        outcome = _call_child(process, call, worker, topic)
         if outcome is None and process.wait() < 0:
             raise ChildProcessError(
                 f"signal {-process.returncode} ended its process on {worker.address}"
@@ -53,7 +53,7 @@ def run(sources: bytes, call: bytes, topic: str, python: str) -> tuple[str, str,
         return worker.address, PYTHON, outcome, errors.read().decode(errors="replace")
 
 
-def _outcome(process: Any, call: bytes, worker: Any, topic: str) -> bytes | None:  # noqa: ANN401 - Dask has few types
+def _call_child(process: Any, call: bytes, worker: Any, topic: str) -> bytes | None:  # noqa: ANN401 - Dask has few types
     """Send a pickled call to the child process, and return its pickled outcome.
 
     Progress messages are forwarded as Dask events under `topic`. Returns None if the process ends
@@ -73,7 +73,7 @@ def _outcome(process: Any, call: bytes, worker: Any, topic: str) -> bytes | None
     return None
 
 
-def _unpacked(sources: bytes, parent: Path) -> Path:
+def _unpack(sources: bytes, parent: Path) -> Path:
     """Unzip `sources` into a folder under `parent` unless that is done, and return the folder.
 
     The folder is created atomically, since other tasks may look for it at the same time.

@@ -4,19 +4,12 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
-from malachi_model.checker.model.defects.harms import HARMS, witness_for
+from malachi_model.checker.model.defects.harms import HARMS, witness_defects
 from malachi_model.checker.model.findings.findings import FINDINGS, finding_named
 from malachi_model.checker.model.scopes.vacuity import why_idle
+from malachi_model.checker.report import explanations
 from malachi_model.checker.report.citations import laws_written
-from malachi_model.checker.report.explanations import (
-    Explanation,
-    KnownLaw,
-    changes_of,
-    laws,
-    of_defect,
-    of_finding,
-    titled,
-)
+from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
 from malachi_model.spec.clauses import clauses
 from malachi_model.spec.premises import in_words, premises
 
@@ -24,16 +17,16 @@ FIRST = 5
 """The most scopes that an explanation lists by name; the rest are only counted."""
 
 
-def explanation_of(name: str) -> Explanation | None:
+def explanation_of(name: str) -> explanations.Explanation | None:
     """Return the explanation of the named invariant, defect or finding; None if unknown."""
     defect, finding = defect_named(name), finding_named(name)
     if defect is not None:
-        return of_defect(defect)
+        return explanations.explain_defect(defect)
     if finding is not None:
-        return of_finding(finding)
-    if name in laws():
-        return of_law(laws()[name])
-    return of_proved_law(proved_alone()[name]) if name in proved_alone() else None
+        return explanations.explain_finding(finding)
+    if name in searched_invariants():
+        return explain_invariant(searched_invariants()[name])
+    return explain_proved_invariant(only_proved()[name]) if name in only_proved() else None
 
 
 def known_names() -> Iterator[str]:
@@ -41,11 +34,11 @@ def known_names() -> Iterator[str]:
     for each in DEFECTS + FINDINGS:
         yield each.name
         yield each.title
-    yield from laws()
-    yield from proved_alone()
+    yield from searched_invariants()
+    yield from only_proved()
 
 
-def laws_about(name: str) -> tuple[str, ...]:
+def invariants_of_clause(name: str) -> tuple[str, ...]:
     """Return the names of the invariants that check a clause, given the clause's id.
 
     Given the id of a property in `spec/properties.md`, such as `S6`, return those of all clauses
@@ -55,55 +48,58 @@ def laws_about(name: str) -> tuple[str, ...]:
     ids = {each.id for each in clauses() if wanted == each.id or wanted in each.properties}
     if not ids:
         return ()
-    judged = tuple(law.name for law in laws().values() if law.clause in ids)
+    judged = tuple(law.name for law in searched_invariants().values() if law.clause in ids)
     own = tuple(each for each in judged if each not in HARMS)  # a harm is about many clauses
-    return own or tuple(law.name for law in proved_alone().values() if law.clause in ids) or judged
+    return own or tuple(law.name for law in only_proved().values() if law.clause in ids) or judged
 
 
-def of_law(law: KnownLaw) -> Explanation:
+def explain_invariant(law: KnownInvariant) -> explanations.Explanation:
     """Return the explanation of an invariant.
 
     Its example is the defect or finding that breaks the invariant in the fewest steps.
     """
     defects = sorted((d for d in DEFECTS if d.caught_by == law.name), key=lambda d: d.steps)
     if law.name in HARMS and not defects:
-        defects = list(witness_for(law.name))
+        defects = list(witness_defects(law.name))
     breakers = defects + [each for each in FINDINGS if each.law == law.name]
-    facts = [*speaking_facts(law), ("searched in", some_of(law.scopes) or "findings alone")]
-    facts += [proof_of(law.name)]
-    facts += [("broken by", titled(each.name, each.title)) for each in breakers]
-    return Explanation(
+    facts = [
+        *precondition_facts(law),
+        ("searched in", first_scopes(law.scopes) or "findings alone"),
+    ]
+    facts += [proof_fact(law.name)]
+    facts += [("broken by", explanations.heading_of(each.name, each.title)) for each in breakers]
+    return explanations.Explanation(
         kind="law",
         name=law.name,
         title="",
         words=law.sentence,
         law=law,
         facts=tuple(facts),
-        changed=tuple(changes_of(defects[0])) if defects else (),
+        changed=tuple(explanations.replaced_functions(defects[0])) if defects else (),
         shown_by=next(iter(breakers), None),
     )
 
 
-def of_proved_law(law: KnownLaw) -> Explanation:
+def explain_proved_invariant(law: KnownInvariant) -> explanations.Explanation:
     """Return the explanation of an invariant that is only proved, and checked in no scope."""
     facts = (("searched in", "no scope: only `malachi-model prove` checks it"),)
-    return Explanation(
+    return explanations.Explanation(
         kind="law",
         name=law.name,
         title="",
         words=law.sentence,
         law=law,
-        facts=(*facts, proof_of(law.name)),
+        facts=(*facts, proof_fact(law.name)),
     )
 
 
-def some_of(scopes: tuple[str, ...]) -> str:
+def first_scopes(scopes: tuple[str, ...]) -> str:
     """Return the first few scope names as a string, with a count of the rest."""
     more = len(scopes) - FIRST
     return ", ".join(scopes) if more <= 1 else f"{', '.join(scopes[:FIRST])} and {more} more scopes"
 
 
-def speaking_facts(law: KnownLaw) -> Iterator[tuple[str, str]]:
+def precondition_facts(law: KnownInvariant) -> Iterator[tuple[str, str]]:
     """Yield an invariant's precondition, and the default scopes in which that never holds."""
     premise = premises().get(law.name)
     if premise is not None:
@@ -116,19 +112,23 @@ def speaking_facts(law: KnownLaw) -> Iterator[tuple[str, str]]:
     yield from (("but not in", f"{', '.join(scopes)}: {said}") for said, scopes in idle.items())
 
 
-def proof_of(law: str) -> tuple[str, str]:
+def proof_fact(law: str) -> tuple[str, str]:
     """Return a (label, text) pair that says whether an invariant is proved, or only searched."""
-    from malachi_model.checker.prove.obligations import law_names  # noqa: PLC0415 - the solver is slow to import
+    from malachi_model.checker.prove.obligations import invariant_names  # noqa: PLC0415 - the solver is slow to import
 
-    if law in law_names():
+    if law in invariant_names():
         return "proved", f"for every integer: malachi-model prove {law}"
     return "not proved", "it is only searched, within the limits of these scopes"
 
 
 @cache
-def proved_alone() -> Mapping[str, KnownLaw]:
+def only_proved() -> Mapping[str, KnownInvariant]:
     """Return the invariants that the prover checks but no search does, by name."""
-    from malachi_model.checker.prove.obligations import clause_of_law, law_names  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.prove.obligations import invariant_clause, invariant_names  # noqa: PLC0415 - slow to import
 
-    names = (name for name in laws_written() if name in law_names() and name not in laws())
-    return {name: KnownLaw(name, clause_of_law(name), in_words(name)) for name in names}
+    names = (
+        name
+        for name in laws_written()
+        if name in invariant_names() and name not in searched_invariants()
+    )
+    return {name: KnownInvariant(name, invariant_clause(name), in_words(name)) for name in names}

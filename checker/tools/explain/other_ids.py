@@ -27,13 +27,13 @@ from malachi_model.checker.observe.histories.anomalies import MEANINGS
 from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.log_report import LAWS
 from malachi_model.checker.report import glossary
-from malachi_model.checker.report.citations import CITED, first_words, keeping
-from malachi_model.checker.report.explanations import closing_facts
-from malachi_model.checker.report.hole_overview import facts_of_hole, variants_of
+from malachi_model.checker.report.citations import CITED, first_paragraph, implementers
+from malachi_model.checker.report.explanations import remedy_facts
+from malachi_model.checker.report.hole_overview import facts_of_hole, finding_lines
 from malachi_model.checker.report.modes import mode_in_words
 from malachi_model.checker.report.spec_lookup import PAGES, find, properties
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.explain.by_name import laws_about
+from malachi_model.checker.tools.explain.by_name import invariants_of_clause
 from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.spec.clauses import Clause, clauses, page, sentence_of
 from malachi_model.spec.freedoms import FREEDOMS
@@ -53,7 +53,7 @@ COMPARED = {
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class IdEntry:
     """The description of one meaning of an id, for example of `read` as a scope."""
 
     kind: str
@@ -76,7 +76,7 @@ class Catalogue:
     is_generated: Callable[[str], object] = lambda _: False
     """A function that recognises unlisted ids of this kind, such as a scope with other bounds."""
 
-    def entry(self, wanted: str) -> Entry | None:
+    def entry(self, wanted: str) -> IdEntry | None:
         """Return the entry for a name in any letter case, or None if it is not of this kind."""
         plain = wanted.lower()
         name = next((each for each in self.names() if each.lower() == plain), None)
@@ -84,86 +84,86 @@ class Catalogue:
         if name is None:
             return None
         facts = dict.fromkeys(each for each in self.facts(name) if each[1])
-        return Entry(self.kind, name, tuple(facts))
+        return IdEntry(self.kind, name, tuple(facts))
 
 
-def cited(ids: Iterable[str]) -> Facts:
+def clause_sentences(ids: Iterable[str]) -> Facts:
     """Yield each clause with its sentence."""
     return (("clause", f"{each}: {sentence_of(each)}") for each in ids)
 
 
-def titles(found: Iterable[Clause]) -> Facts:
+def clause_titles(found: Iterable[Clause]) -> Facts:
     """Yield each clause with its title."""
     return ((each.id, each.title) for each in found)
 
 
-def of_clause(name: str) -> Facts:
+def describe_clause(name: str) -> Facts:
     """Describe a clause of the specification."""
     (clause,) = find(name).clauses
     yield "rule", f"{clause.title}: {clause.sentence}"
     yield "why", clause.why
     yield from (("property", f"{each}: {properties()[each]}") for each in clause.properties)
-    yield from (("code", f"{each.text()}: {each.said}") for each in keeping(name))
-    yield "invariants", ", ".join(laws_about(name)) or "none; tests check this clause"
+    yield from (("code", f"{each.text()}: {each.said}") for each in implementers(name))
+    yield "invariants", ", ".join(invariants_of_clause(name)) or "none; tests check this clause"
     yield "more", f"malachi-model spec {clause.chapter}"
 
 
-def of_property(name: str) -> Facts:
+def describe_property(name: str) -> Facts:
     """Describe a high-level property, which several clauses guarantee together."""
     yield "property", properties()[name]
-    yield from titles(find(name).clauses)
-    yield "invariants", ", ".join(laws_about(name))
+    yield from clause_titles(find(name).clauses)
+    yield "invariants", ", ".join(invariants_of_clause(name))
     yield "more", f"malachi-model spec {name}"
 
 
-def of_chapter(name: str) -> Facts:
+def describe_chapter(name: str) -> Facts:
     """Describe a chapter by its first paragraph and its clauses."""
     paragraphs = (each for each in page(name).split("\n\n") if not each.startswith(("#", "|")))
     yield "about", next(paragraphs, "")
-    yield from titles(find(name).clauses)
+    yield from clause_titles(find(name).clauses)
     yield "read it", f"malachi-model spec {name}"
 
 
-def of_hole(name: str) -> Facts:
+def describe_hole(name: str) -> Facts:
     """Describe a hole of the protocol, with its findings."""
     hole = next(each for each in HOLES if each.name == name)
     yield "the hole", hole.title
     yield from ((what[0].lower() + what[1:], said) for what, said in facts_of_hole(hole).items())
-    yield from variants_of(hole).items()
-    yield "shortest run", f"malachi-model explain {next(iter(variants_of(hole)))}"
+    yield from finding_lines(hole).items()
+    yield "shortest run", f"malachi-model explain {next(iter(finding_lines(hole)))}"
 
 
-def of_repair(name: str) -> Facts:
+def describe_repair(name: str) -> Facts:
     """Describe a repair, with the holes that it helps to close."""
-    yield from cited([REPAIRS[name].clause])
+    yield from clause_sentences([REPAIRS[name].clause])
     yield "why", find(REPAIRS[name].clause).clauses[0].why
     yield "needs", ", ".join(each for each in with_needs([name]) if each != name)
     yield from (("closes", f"{it.name}: {it.title}") for it in HOLES if name in it.repairs)
     yield "try it", f"malachi-model check --repairs {name}"
 
 
-def of_remedy(name: str) -> Facts:
+def describe_remedy(name: str) -> Facts:
     """Describe the remedy of a finding."""
     finding = next(each for each in FINDINGS if each.name + REMEDY == name)
     assert finding.remedy is not None
     yield "finding", f"{finding.name} {finding.title}: {finding.meaning}"
-    yield from closing_facts(finding.remedy)
+    yield from remedy_facts(finding.remedy)
     yield "caution", "A remedy is an experiment, and may conflict with others. Adopt the repairs."
     yield "try it", f"malachi-model findings --remedies {finding.name}"
 
 
-def of_assumption(name: str) -> Facts:
+def describe_assumption(name: str) -> Facts:
     """Describe an assumption, given its id or its title."""
     found = next(each for each in ASSUMPTIONS if name in {each.name, each.title})
     yield "assumption", f"{found.name} {found.title}: {found.sentence}"
-    yield from cited([found.clause])
+    yield from clause_sentences([found.clause])
     yield "without it", found.without
     yield "clients see", found.clients_see
     yield "it breaks", found.law or f"no invariant in the scope {found.scope}"
     yield "search it", f"malachi-model assumptions {found.name}"
 
 
-def of_scope(name: str) -> Facts:
+def describe_scope(name: str) -> Facts:
     """Describe a scope, with its bounds and its recorded size."""
     scope = scope_named(name)
     assert scope is not None
@@ -176,14 +176,14 @@ def of_scope(name: str) -> Facts:
     yield "search it", scope.command
 
 
-def of_lesson(name: str) -> Facts:
+def describe_lesson(name: str) -> Facts:
     """Describe a lesson without giving away its answer."""
     lesson = lessons()[name]
     yield from (("title", lesson.title), ("story", lesson.story), ("question", lesson.question))
     yield "take it", f"malachi-model explore {name}"
 
 
-def of_scenario(name: str) -> Facts:
+def describe_scenario(name: str) -> Facts:
     """Describe a conformance scenario: handwritten, random, or generated by `--exhaustive`."""
     options = f"--only {name}"
     if walk := WALK.fullmatch(name):
@@ -196,11 +196,11 @@ def of_scenario(name: str) -> Facts:
         yield "about", scenario.about
         yield "profiles", ", ".join(scenario.spoken_for)
         yield "calls", ", ".join(sorted(scenario.ops))
-        yield from cited(scenario.clauses)
+        yield from clause_sentences(scenario.clauses)
     yield "run it", f"malachi-model conform run {options}"
 
 
-def of_profile(name: str) -> Facts:
+def describe_profile(name: str) -> Facts:
     """Describe a profile: a group of calls, with the scenarios that test them."""
     if name == DEFENSIVE:
         yield "about", "the scenarios with inputs that no real caller or control plane produces"
@@ -209,19 +209,19 @@ def of_profile(name: str) -> Facts:
     yield "run it", f"malachi-model conform run --profile {name}"
 
 
-def of_level(name: str) -> Facts:
+def describe_level(name: str) -> Facts:
     """Describe a conformance level."""
     yield "it means", COMPARED[name]
     yield "run it", f"malachi-model conform run --level {name}"
 
 
-def brokers() -> Iterator[str]:
+def broker_names() -> Iterator[str]:
     """Yield the ids and titles of the defective brokers, except those that also name a defect."""
     names = (name for each in (*FAULTY_BROKERS, *ACCEPTED) for name in (each.name, each.title))
     return (name for name in names if defect_named(name) is None)
 
 
-def of_broker(name: str) -> Facts:
+def describe_broker(name: str) -> Facts:
     """Describe a defective broker, given its id or its title."""
     broker = next(it for it in (*FAULTY_BROKERS, *ACCEPTED) if name in {it.name, it.title})
     said = broker.sentence or f"the reference itself, with its finding {broker.hole}"
@@ -231,7 +231,7 @@ def of_broker(name: str) -> Facts:
     yield "test it", f"malachi-model conform run -- {served}"
 
 
-def of_freedom(name: str) -> Facts:
+def describe_freedom(name: str) -> Facts:
     """Describe a way in which an implementation may differ from the reference."""
     freedom = next(each for each in FREEDOMS if each.name == name)
     yield "allowed", freedom.sentence
@@ -239,45 +239,45 @@ def of_freedom(name: str) -> Facts:
     yield "clauses", ", ".join(freedom.clauses)
 
 
-def of_deviation(name: str) -> Facts:
+def describe_deviation(name: str) -> Facts:
     """Describe a known way in which recordings of Malachi differ from the reference."""
     deviation = next(each for each in known_deviations().kinds if each.name == name)
     yield "in the call", deviation.call
     yield "reason", deviation.reason
-    yield from cited([deviation.clause])
+    yield from clause_sentences([deviation.clause])
 
 
-def of_check(name: str) -> Facts:
+def describe_check(name: str) -> Facts:
     """Describe a check that `judge` applies to event logs."""
     yield "it checks", LAWS[name].sentence
     yield "kinds to log", ", ".join(LAWS[name].kinds) or "any kind of a frontend's calls"
     yield "require it", f"malachi-model judge --require {name} FILE..."
 
 
-def of_event(name: str) -> Facts:
+def describe_event(name: str) -> Facts:
     """Describe an event of a store or of the control plane in an event log."""
     yield "logged by", "the control plane" if KIND_OF[name] == "command" else "a store"
     yield "checks", ", ".join(law for law, each in LAWS.items() if KIND_OF[name] in each.kinds)
     yield "its fields", "malachi-model schema events"
 
 
-def of_anomaly(name: str) -> Facts:
+def describe_anomaly(name: str) -> Facts:
     """Describe an anomaly that `judge` looks for in client histories."""
     yield "it means", MEANINGS[name]
 
 
-def documented(function: Callable[..., object]) -> Facts:
+def docstring_facts(function: Callable[..., object]) -> Facts:
     """Yield the first paragraph of a function's docstring, and the clauses that it cites."""
     doc = function.__doc__ or ""
-    yield "about", first_words(doc)
+    yield "about", first_paragraph(doc)
     ids = re.findall(r"[A-Z]{3}-\d+", found[0]) if (found := CITED.search(doc)) else []
-    yield from cited(ids)
+    yield from clause_sentences(ids)
 
 
-def of_call(name: str) -> Facts:
+def describe_call(name: str) -> Facts:
     """Describe a call of the wire protocol, of a recording or of a case."""
     call, recorded = CALLS.get(name), RECORDED_CALLS.get(name)
-    yield from documented(call.function if call else RECORDED_CALLS[name].function)
+    yield from docstring_facts(call.function if call else RECORDED_CALLS[name].function)
     if call:
         yield "arguments", ", ".join(call.arguments) or "none"
         yield "effects", ", ".join(call.effects) or "none"
@@ -287,85 +287,91 @@ def of_call(name: str) -> Facts:
         yield "used in", "cases and recordings, not on the wire"
 
 
-def mentioned(field: str) -> Catalogue:
+def mention_catalogue(field: str) -> Catalogue:
     """Return the `Catalogue` of the functions, commands or replies that clauses mention."""
 
     def names() -> Iterator[str]:
+        """Yield the names that clauses mention, except the calls, which have their own entries."""
         found = (name for each in clauses() for name in getattr(each, field))
         return (name for name in found if field != "functions" or name not in CALLS)
 
     def facts(name: str) -> Facts:
+        """Yield the clauses that mention a name, and the command that prints them."""
         found = [each for each in clauses() if name in getattr(each, field)]
-        yield from titles(found)
+        yield from clause_titles(found)
         yield f"read {counted(len(found), 'clause')}", f"malachi-model spec {name}"
 
     kind = {"functions": "function", "commands": "control plane command", "replies": "reply"}
     return Catalogue(kind[field], names, facts)
 
 
-def defined(kind: str, definitions: Callable[[], glossary.Definitions]) -> Catalogue:
+def word_catalogue(kind: str, definitions: Callable[[], glossary.Definitions]) -> Catalogue:
     """Return the `Catalogue` of words that the manual or the specification defines."""
     return Catalogue(kind, definitions, lambda name: iter(definitions()[name]))
 
 
 @cache
-def proof_parts() -> Mapping[str, Callable[..., object]]:
+def proof_invariants() -> Mapping[str, Callable[..., object]]:
     """Return by name the invariants of the proof for the repaired protocol."""
     from malachi_model.checker.prove.durability.invariant import PARTS  # noqa: PLC0415 - the solver is slow to import
 
     return {each.__name__: each for each in PARTS}
 
 
-def of_proof_part(name: str) -> Facts:
+def describe_proof_invariant(name: str) -> Facts:
     """Describe an invariant of the proof for the repaired protocol."""
-    yield from documented(proof_parts()[name])
+    yield from docstring_facts(proof_invariants()[name])
     yield "prove it", "malachi-model prove --repaired -v"
 
 
 CLAUSES = (
-    Catalogue("clause", lambda: (each.id for each in clauses()), of_clause),
-    Catalogue("property", properties, of_property),
+    Catalogue("clause", lambda: (each.id for each in clauses()), describe_clause),
+    Catalogue("property", properties, describe_property),
 )
 """The catalogues of clauses and properties.
 
 If such an id has exactly one invariant, `explain` describes that invariant.
 """
 OTHERS = (
-    Catalogue("hole", lambda: (each.name for each in HOLES), of_hole),
-    Catalogue("repair", REPAIRS.keys, of_repair),
-    Catalogue("remedy", lambda: (it.name + REMEDY for it in FINDINGS if it.remedy), of_remedy),
+    Catalogue("hole", lambda: (each.name for each in HOLES), describe_hole),
+    Catalogue("repair", REPAIRS.keys, describe_repair),
     Catalogue(
-        "assumption", lambda: (n for it in ASSUMPTIONS for n in (it.name, it.title)), of_assumption
+        "remedy", lambda: (it.name + REMEDY for it in FINDINGS if it.remedy), describe_remedy
     ),
-    Catalogue("scope", lambda: (each.name for each in SCOPES), of_scope, scope_named),
-    Catalogue("chapter", lambda: PAGES, of_chapter),
-    Catalogue("lesson", lessons, of_lesson),
-    Catalogue("call", lambda: {**CALLS, **RECORDED_CALLS}, of_call),
-    *map(mentioned, ("functions", "commands", "replies")),
+    Catalogue(
+        "assumption",
+        lambda: (n for it in ASSUMPTIONS for n in (it.name, it.title)),
+        describe_assumption,
+    ),
+    Catalogue("scope", lambda: (each.name for each in SCOPES), describe_scope, scope_named),
+    Catalogue("chapter", lambda: PAGES, describe_chapter),
+    Catalogue("lesson", lessons, describe_lesson),
+    Catalogue("call", lambda: {**CALLS, **RECORDED_CALLS}, describe_call),
+    *map(mention_catalogue, ("functions", "commands", "replies")),
     Catalogue(
         "conformance scenario",
         shipped_names,
-        of_scenario,
+        describe_scenario,
         lambda name: WALK.fullmatch(name) or LOCAL.fullmatch(name),
     ),
-    Catalogue("conformance profile", lambda: (*PROFILES, DEFENSIVE), of_profile),
-    Catalogue("conformance level", lambda: LEVELS, of_level),
-    Catalogue("defective broker", brokers, of_broker),
-    Catalogue("freedom", lambda: (each.name for each in FREEDOMS), of_freedom),
+    Catalogue("conformance profile", lambda: (*PROFILES, DEFENSIVE), describe_profile),
+    Catalogue("conformance level", lambda: LEVELS, describe_level),
+    Catalogue("defective broker", broker_names, describe_broker),
+    Catalogue("freedom", lambda: (each.name for each in FREEDOMS), describe_freedom),
     Catalogue(
-        "known deviation", lambda: (it.name for it in known_deviations().kinds), of_deviation
+        "known deviation", lambda: (it.name for it in known_deviations().kinds), describe_deviation
     ),
-    Catalogue("check of event logs", LAWS.keys, of_check),
-    Catalogue("event", lambda: (each for each in KIND_OF if each not in CALLS), of_event),
-    Catalogue("anomaly in a client history", MEANINGS.keys, of_anomaly),
-    defined("mode", glossary.modes),
-    defined("protocol generation", glossary.generations),
-    defined("word", glossary.words),
+    Catalogue("check of event logs", LAWS.keys, describe_check),
+    Catalogue("event", lambda: (each for each in KIND_OF if each not in CALLS), describe_event),
+    Catalogue("anomaly in a client history", MEANINGS.keys, describe_anomaly),
+    word_catalogue("mode", glossary.modes),
+    word_catalogue("protocol generation", glossary.generations),
+    word_catalogue("word", glossary.words),
 )
-PROOF = Catalogue("invariant of the proof", proof_parts, of_proof_part)
+PROOF = Catalogue("invariant of the proof", proof_invariants, describe_proof_invariant)
 """The catalogue of the proof's invariants. It is searched last, because it imports the solver."""
 
 
-def entries_of(name: str, catalogues: Iterable[Catalogue]) -> list[Entry]:
+def entries_of(name: str, catalogues: Iterable[Catalogue]) -> list[IdEntry]:
     """Return a description of each meaning that a name has in these catalogues."""
     return [found for each in catalogues if (found := each.entry(name))]

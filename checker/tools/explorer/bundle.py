@@ -21,7 +21,7 @@ from zipfile import ZipFile, ZipInfo
 
 from malachi_model.checker.search import cache
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.tools.explorer.subjects import RECORDED, counterexample, evidence_named
+from malachi_model.checker.tools.explorer import subjects
 
 VERSION = "314.0.8"
 INTEGRITY = (
@@ -58,13 +58,13 @@ class NoPyodideError(Exception):
     """Raised when Pyodide cannot be obtained; the message says why."""
 
 
-def pyodide() -> dict[str, bytes]:
+def pyodide_files() -> dict[str, bytes]:
     """Return the files of Pyodide from the cache, or else from npm. Raises NoPyodideError."""
     name, archive = f"pyodide-{VERSION}.base64", b""
     with suppress(ValueError):
         archive = b64decode(cache.read_file(name) or "")
     if not is_genuine(archive):
-        archive = fetched()
+        archive = download_pyodide()
         if not is_genuine(archive):
             raise NoPyodideError(f"what npm fetched as Pyodide {VERSION} has the wrong checksum")
         with suppress(OSError):
@@ -79,7 +79,7 @@ def is_genuine(archive: bytes) -> bool:
     return sha512(archive).digest() == b64decode(INTEGRITY)
 
 
-def fetched() -> bytes:
+def download_pyodide() -> bytes:
     """Download the Pyodide package with npm and return the archive."""
     npm, package = which("npm"), f"pyodide@{VERSION}"
     if npm is None:
@@ -93,7 +93,7 @@ def fetched() -> bytes:
             raise NoPyodideError(f"`npm pack {package}` failed (is there a network?)") from None
 
 
-def sources(traces: Mapping[str, Trace]) -> bytes:
+def zip_sources(traces: Mapping[str, Trace]) -> bytes:
     """Return a zip archive of this package's sources and the recorded counterexamples."""
     content = dict(STAND_INS)
     for package in ("spec", "reference", "checker"):
@@ -103,10 +103,10 @@ def sources(traces: Mapping[str, Trace]) -> bytes:
             if path.suffix in {".py", ".md", ".toml", ".json"} and "suites" not in below.parts:
                 content[f"malachi_model/{package}/{below.as_posix()}"] = path.read_text("utf-8")
     for name, trace in traces.items():
-        found = evidence_named(name)
+        found = subjects.evidence_named(name)
         assert found is not None, f"{name} was searched"
-        file = f"malachi_model/checker/tools/explorer/{RECORDED}/{name}.toml"
-        content[file] = counterexample(found, trace)
+        file = f"malachi_model/checker/tools/explorer/{subjects.RECORDED}/{name}.toml"
+        content[file] = subjects.counterexample_case(found, trace)
     made = BytesIO()
     with ZipFile(made, "w") as archive:
         for name, text in sorted(content.items()):
@@ -129,7 +129,7 @@ def write_explorer(
     if runtime is not None:
         packed = {
             name: b64encode(gzip.compress(content, 6, mtime=0)).decode()
-            for name, content in {**runtime, "model.zip": sources(traces)}.items()
+            for name, content in {**runtime, "model.zip": zip_sources(traces)}.items()
         }
         notice = (WEB / "LICENSE-pyodide.txt").read_text("utf-8").replace("{version}", VERSION)
         (folder / "LICENSE-pyodide.txt").write_text(notice, "utf-8")

@@ -8,30 +8,18 @@ from dataclasses import dataclass, replace
 from typing import Any, cast
 
 from malachi_model.checker.model.calls.terms import MalformedError, Term
-from malachi_model.checker.model.cases.call_cases import STAGES, Message, Run
-from malachi_model.checker.model.cases.case_files import inline
-from malachi_model.checker.model.cases.case_judge import judging_invariants, moment
-from malachi_model.checker.model.cases.case_types import (
-    AnyStep,
-    CallCase,
-    CallStep,
-    MessageStep,
-    ReplicaStep,
-)
-from malachi_model.checker.model.cases.machine import Called
+from malachi_model.checker.model.cases import case_types
+from malachi_model.checker.model.cases.call_cases import STAGES, CallCaseRun, SavedMessage
+from malachi_model.checker.model.cases.case_files import toml_value
+from malachi_model.checker.model.cases.case_judge import checked_invariants, snapshot
+from malachi_model.checker.model.cases.case_types import AnyStep, CallCase, CallStep, MessageStep
+from malachi_model.checker.model.cases.machine import MadeCall
 from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.support.wording import in_brief
-from malachi_model.checker.tools.explorer.call_lines import brief, call_in_words
+from malachi_model.checker.tools.explorer import snapshots
+from malachi_model.checker.tools.explorer.call_lines import call_in_words, format_briefly
 from malachi_model.checker.tools.explorer.links import ExplorerError
-from malachi_model.checker.tools.explorer.snapshots import (
-    CONSUMERS,
-    PRIMARY,
-    Cluster,
-    message_of,
-    page_in_words,
-    span,
-    values_of,
-)
+from malachi_model.checker.tools.explorer.snapshots import CONSUMERS, PRIMARY, DrawnCluster
 from malachi_model.checker.tools.explorer.stages import BROKERS, FAULTS, Choice, Path, Visit, slug
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Latch
@@ -53,11 +41,11 @@ Offer = tuple[Choice, AnyStep]
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot:
+class CaseSnapshot:
     """A snapshot of the case runner's state after a step."""
 
     step: AnyStep | None
-    cluster: Cluster
+    cluster: DrawnCluster
     shown: dict[str, Term]
     messages: list[Offer]
     heard: Heard
@@ -67,7 +55,7 @@ class Snapshot:
     """
 
 
-class CallStage:
+class CallStepper:
     """Executes a case file of frontend calls step by step, as `malachi-model run` does.
 
     To go back, it replays the case from the start.
@@ -79,9 +67,9 @@ class CallStage:
         self.case = case
         every = all_invariants()
         self.laws: Mapping[str, str] = {
-            name: clause_cited(every[name]) for name in judging_invariants()
+            name: clause_cited(every[name]) for name in checked_invariants()
         }
-        self._run = Run(case)
+        self._run = CallCaseRun(case)
         self.first = Visit(cast("Any", self._run.state()))
         self._at: Visit | None = self.first
         """The visited state that the case runner is currently in."""
@@ -112,7 +100,7 @@ class CallStage:
         if step is None:
             return None
         if self._at is not path[-1]:
-            self._run = Run(self.case)
+            self._run = CallCaseRun(self.case)
             for number, earlier in enumerate(self.steps(path), 1):
                 self._run.play(number, earlier)
         run, number, self._at = self._run, len(path), None
@@ -124,23 +112,25 @@ class CallStage:
         notes = tuple(
             f"Not as the case says: {each.text()}" for each in run.departures if each.step == number
         )
-        visit = Visit(cast("Any", run.state()), token, "", phrase(step, made), broken, notes)
-        self._kept[visit] = self._snapshot(step, self._heard(path[-1], step, made))
+        visit = Visit(
+            cast("Any", run.state()), token, "", describe_taken(step, made), broken, notes
+        )
+        self._kept[visit] = self._snapshot(step, self._handled_replies(path[-1], step, made))
         if made is not None:
             self._kept[visit].shown.update({"last call": made.terms, "its answer": made.shown})
-        self._done[visit] = self._due(path) + 1 if token == NEXT else self._done[path[-1]]
+        self._done[visit] = self._next_index(path) + 1 if token == NEXT else self._done[path[-1]]
         self._at = path[-1].following[token] = visit
         return visit
 
-    def cluster(self, visit: Visit) -> Cluster:
-        """Return a visited state as a `Cluster`, for drawing."""
+    def cluster(self, visit: Visit) -> DrawnCluster:
+        """Return a visited state as a `DrawnCluster`, for drawing."""
         return self._kept[visit].cluster
 
     def values(self, visit: Visit) -> dict[str, str]:
         """Return the fields of a visited state as strings, in the format of a recording."""
         return {name: in_brief(term, 4000) for name, term in self._kept[visit].shown.items()}
 
-    def _due(self, path: Path) -> int:
+    def _next_index(self, path: Path) -> int:
         """Return the index of the case file's next step.
 
         If the user has inserted other steps, skip the file's steps that handle messages which no
@@ -150,18 +140,19 @@ class CallStage:
         possible = {choice.label for choice, _ in self._kept[path[-1]].messages}
         while not is_recorded(path) and due < len(steps):
             step = steps[due]
-            if not isinstance(step, MessageStep) or step.again or announced(step) in possible:
+            if not isinstance(step, MessageStep) or step.again or describe_next(step) in possible:
                 break
             due += 1
         return due
 
     def _offers(self, path: Path) -> Iterator[Offer]:
-        kept, due = self._kept[path[-1]], self._due(path)
+        """Yield each step that the user can take next: the case's own, a message or a call."""
+        kept, due = self._kept[path[-1]], self._next_index(path)
         messages = kept.messages
         for step in self.case.steps[due : due + 1]:
             taken = step if is_recorded(path) else replace(step, expected={})
-            yield Choice(NEXT, announced(step), CASE), taken
-            messages = [each for each in messages if each[0].label != announced(step)]
+            yield Choice(NEXT, describe_next(step), CASE), taken
+            messages = [each for each in messages if each[0].label != describe_next(step)]
         yield from messages
         for name, front in kept.cluster.frontends.items():
             for words, call in calls_of(name, front, f"x{len(path)}"):
@@ -169,32 +160,31 @@ class CallStage:
                 if call.call != "refresh" or self.case.plane.mode != "memory":
                     yield Choice(slug(f"{name} {words}"), f"{name} {words}", group), call
 
-    def _heard(self, before: Visit, step: AnyStep, made: Called | None) -> Heard:
-        """Return the replies that frontends have handled through explicit calls, up to `step`.
-
-        `step` itself is included.
-        """
+    def _handled_replies(self, before: Visit, step: AnyStep, made: MadeCall | None) -> Heard:
+        """Return the replies that frontends handled by explicit calls, through `step` itself."""
         heard = self._kept[before].heard
         if made is None or not isinstance(step, CallStep) or step.call not in HEARING:
             return heard
         kind, argument = HEARING[step.call]
         told = step.frontend, made.args["segment"], kind(made.args[argument])
-        for name, item, one in self._on_their_way(heard):
+        for name, item, one in self._in_flight(heard):
             if (one.frontend, one.body.segment_id, one.answer) == told:
                 return {**heard, (name, item): one.answer}
         return heard
 
-    def _on_their_way(self, heard: Heard) -> Iterator[tuple[str, int, Message]]:
+    def _in_flight(self, heard: Heard) -> Iterator[tuple[str, int, SavedMessage]]:
+        """Yield each message that has been sent, but whose reply is not handled yet."""
         for name, several in self._run.messages.kept.items():
             for item, one in enumerate(several):
                 if STAGES[one.stage] and ((name, item), one.answer) not in heard.items():
                     yield name, item, one
 
-    def _snapshot(self, step: AnyStep | None, heard: Heard) -> Snapshot:
+    def _snapshot(self, step: AnyStep | None, heard: Heard) -> CaseSnapshot:
+        """Return the case runner's current state, as it is after `step`."""
         run = self._run
         machine, caller = run.caller.machine, "" if step is None else run.caller_of(step)
-        now, topics = moment(machine, caller), run.judge.of(caller).history.topics.values()
-        cluster, offers = Cluster(now.plane, frontends=dict(machine.frontends)), list[Offer]()
+        now, topics = snapshot(machine, caller), run.judge.of(caller).history.topics.values()
+        cluster, offers = DrawnCluster(now.plane, frontends=dict(machine.frontends)), list[Offer]()
         for each, log in now.logs.items():
             cluster.copies[each] = {PRIMARY: log}
         for each, held in now.copies.items():
@@ -206,16 +196,16 @@ class CallStage:
             for range_id, cursors in sorted(topic.cursors.items()):
                 cluster.cursors += [("consumer", range_id, cursor) for cursor in sorted(cursors)]
         if given := [it.record for one in topics for some in one.delivered.values() for it in some]:
-            cluster.facts[CONSUMERS]["was given"] = values_of(given)
-        for name, item, one in self._on_their_way(heard):
+            cluster.facts[CONSUMERS]["was given"] = snapshots.format_records(given)
+        for name, item, one in self._in_flight(heard):
             title = f"{name}[{item}]" if item else name
-            cluster.messages.append(message_of(one.frontend, title, one.body, one.answer))
+            cluster.messages.append(snapshots.message_of(one.frontend, title, one.body, one.answer))
             groups = {"deliver": BROKERS, "hear": f"Frontend {one.frontend}", "lose": FAULTS}
             for verb in STAGES[one.stage]:
                 fate = MessageStep(verb, name, item)
                 token = slug(f"{verb} {title}")
-                offers.append((Choice(token, announced(fate), groups[verb]), fate))
-        return Snapshot(step, cluster, run.shown(), offers, heard)
+                offers.append((Choice(token, describe_next(fate), groups[verb]), fate))
+        return CaseSnapshot(step, cluster, run.shown(), offers, heard)
 
 
 def is_recorded(path: Path) -> bool:
@@ -243,56 +233,56 @@ def calls_of(name: str, front: Frontend, fresh: str) -> Iterator[tuple[str, Call
     yield "restarts", CallStep(name, "restart")
 
 
-def phrase(step: AnyStep, made: Called | None) -> str:
+def describe_taken(step: AnyStep, made: MadeCall | None) -> str:
     """Describe a step that was taken, with a summary of its reply."""
     if made is None:
-        return announced(step)
+        return describe_next(step)
     match made.reply:
         case Planned():
-            said = f"sends {values_of(made.args['records'])}"
+            said = f"sends {snapshots.format_records(made.args['records'])}"
         case Produced():
-            said = f"stores {values_of(made.args['records'])}"
+            said = f"stores {snapshots.format_records(made.args['records'])}"
         case Page() as page:
-            said = f"gets {page_in_words(page)}"
+            said = f"gets {snapshots.page_in_words(page)}"
         case Appended(last):
-            said = f"stored at {span(last - len(made.args['records']) + 1, last)}"
+            said = f"stored at {snapshots.format_span(last - len(made.args['records']) + 1, last)}"
         case Latch(end):
             said = f"the log is closed at {end}"
         case Roll(_, segment_id) | (Roll(_, segment_id),):
             said = f"a fence for s{segment_id.seq}"
         case _:
-            said = brief(made.shown)
+            said = format_briefly(made.shown)
     if not isinstance(step, CallStep):
-        return f"{announced(step)}: {said}"
+        return f"{describe_next(step)}: {said}"
     is_told = isinstance(made.reply, Planned | Produced)
     is_silent = step.call in {"snapshot", "refresh"} and said in {"ok", "empty"}
-    return called(step, {} if is_told else made.terms) + f": {said}" * (not is_silent)
+    return describe_call(step, {} if is_told else made.terms) + f": {said}" * (not is_silent)
 
 
-def called(step: CallStep, args: Mapping[str, Term]) -> str:
+def describe_call(step: CallStep, args: Mapping[str, Term]) -> str:
     """Describe a call and its caller in one line.
 
     A case file writes the actions of stores and operators as calls of a frontend too; those are
     described with their real actor.
     """
     if step.call == "authority_command":
-        return f"somebody commands {brief(args.get('command'))}"
+        return f"somebody commands {format_briefly(args.get('command'))}"
     if step.call == "snapshot":
-        return f"the control plane is read, as snapshot {brief(args.get('name'))}"
+        return f"the control plane is read, as snapshot {format_briefly(args.get('name'))}"
     caller = "somebody" if step.call.startswith("store_") else step.frontend
     return call_in_words(caller, step.call, dict(args))
 
 
-def announced(step: AnyStep) -> str:
+def describe_next(step: AnyStep) -> str:
     """Describe a step that has not been taken yet, and so has no reply."""
     match step:
         case CallStep():
-            answers = f", answered by {inline(dict(step.answers))}" if step.answers else ""
-            return called(step, step.args) + answers
+            answers = f", answered by {toml_value(dict(step.answers))}" if step.answers else ""
+            return describe_call(step, step.args) + answers
         case MessageStep():
             fate = {"deliver": "reaches its store", "hear": "is answered", "lose": "is lost"}
             return (
                 f"the message {step.message}{f'[{step.item}]' * bool(step.item)} {fate[step.verb]}"
             )
-        case ReplicaStep():
+        case case_types.ReplicaStep():
             return f"the copy of {step.replica} {'is fenced' if step.fenced else 'changes'}"

@@ -51,27 +51,27 @@ class Excerpt:
 hints_of = lru_cache(get_type_hints)
 
 
-def read(kind: Any, term: Any) -> Any:  # noqa: ANN401 - by the annotation
+def decode_as(kind: Any, term: Any) -> Any:  # noqa: ANN401 - by the annotation
     """Decode a JSON value as a value of the type `kind`. Raises ValueError."""
     if type(term) is kind:
         return term
     if type(term) is list is get_origin(kind):
-        return [read(get_args(kind)[0], each) for each in term]
+        return [decode_as(get_args(kind)[0], each) for each in term]
     if type(term) is dict is get_origin(kind):
-        return {name: read(str, each) for name, each in term.items()}
+        return {name: decode_as(str, each) for name, each in term.items()}
     if type(term) is list and kind in {Excerpt, Frame, Box}:
-        made = kind(*(read(*pair) for pair in zip(hints_of(kind).values(), term, strict=True)))
+        made = kind(*(decode_as(*pair) for pair in zip(hints_of(kind).values(), term, strict=True)))
         if kind is not Box or re.fullmatch("[a-z]+", made.kind + made.style):
             return made
     raise ValueError(kind)
 
 
 @lru_cache(maxsize=4)
-def excerpt_in(word: str) -> Excerpt:
+def unpack_excerpt(word: str) -> Excerpt:
     """Decode an excerpt from its packed form in a link. Raises ExplorerError."""
     damaged = ExplorerError(DAMAGED.format("its events cannot be read"))
     try:
-        found: Excerpt = read(Excerpt, json.loads(unpacked(word)))
+        found: Excerpt = decode_as(Excerpt, json.loads(unpacked(word)))
     except (ValueError, RecursionError):
         raise damaged from None
     if not all(0 <= each < len(found.frames) for each in (found.at, *found.contradicts)):

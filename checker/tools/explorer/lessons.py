@@ -11,7 +11,7 @@ from malachi_model.checker.support.inputs import shipped_toml
 
 
 @dataclass(frozen=True, slots=True)
-class Task:
+class LessonTask:
     """One step of a lesson."""
 
     text: str
@@ -21,7 +21,7 @@ class Task:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class LessonAnswer:
     """One of the answers that the user can choose for a lesson's question."""
 
     text: str
@@ -39,9 +39,9 @@ class Lesson:
     scope: str
     given: list[str]
     """The labels of the steps that are taken before the lesson begins."""
-    tasks: list[Task]
+    tasks: list[LessonTask]
     ending: str
-    answers: list[Answer]
+    answers: list[LessonAnswer]
     beside: str = ""
     """The name of a defect with which the user is invited to replay the lesson's run."""
     what_if: str = ""
@@ -55,8 +55,8 @@ def lessons() -> Mapping[str, Lesson]:
         f"lesson-{number}": Lesson(
             **{
                 **entry,
-                "tasks": [Task(**each) for each in entry["tasks"]],
-                "answers": [Answer(**each) for each in entry["answers"]],
+                "tasks": [LessonTask(**each) for each in entry["tasks"]],
+                "answers": [LessonAnswer(**each) for each in entry["answers"]],
             }
         )
         for number, entry in enumerate(entries, 1)

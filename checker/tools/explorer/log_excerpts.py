@@ -19,20 +19,20 @@ from malachi_model.checker.observe.logs.lines import events_in
 from malachi_model.checker.observe.logs.log_format import (
     FRONTEND_KINDS,
     KIND_OF,
-    Event,
-    Place,
+    EventPlace,
+    LogEvent,
     ids_in,
-    named_by,
+    ids_named_by,
     range_of,
 )
-from malachi_model.checker.observe.logs.log_judge import WAITING, Judge, judge_events
-from malachi_model.checker.observe.logs.log_report import Report, Violation
-from malachi_model.checker.observe.logs.stamps import ranges_due, view_of
+from malachi_model.checker.observe.logs.log_judge import WAITING, EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
+from malachi_model.checker.observe.logs.stamps import required_ranges, view_of
 from malachi_model.checker.support.wording import counted, in_brief
 from malachi_model.checker.tools.explorer.call_lines import event_in_words
 from malachi_model.checker.tools.explorer.excerpts import Excerpt, Frame
 from malachi_model.checker.tools.explorer.links import ExplorerError
-from malachi_model.checker.tools.explorer.logged_state import Logged, stamps_of
+from malachi_model.checker.tools.explorer.logged_state import LoggedState, stamps_of
 from malachi_model.checker.tools.explorer.picture import mark_changes
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
@@ -50,7 +50,7 @@ If `judge` rejects an older event, the log is read again to find it.
 """
 UNREAD = (MalformedError, RecursionError)
 """The exceptions raised for an event that `judge` reports as unreadable."""
-Reading = Callable[[Report], Iterable[Event]]
+Reading = Callable[[LogReport], Iterable[LogEvent]]
 """A function that reads the log from its beginning."""
 
 
@@ -59,13 +59,13 @@ def excerpt_of(name: str, read: Reading) -> Excerpt:
 
     If there is none, the excerpt leads to the first harm to clients, or else to the end of the log.
     """
-    report, found, event = judged(read)
+    report, found, event = judge_log(read)
     ranges = ranges_of(event, found)
     named = sorted(each for each in (found.about if found else ()) if isinstance(each, SegmentId))
-    logged = Logged(ranges, named[-NAMED:], report.kinds)
+    logged = LoggedState(ranges, named[-NAMED:], report.kinds)
     others = found.contradicts if found else ()
     drawn = Frames(logged, event.place, others)
-    drawn.follow(read(Report()))
+    drawn.follow(read(LogReport()))
     word = "impossible" if report.impossible else "harm" if found else ""
     goal = f"the first {word}{' event' * bool(report.impossible)}" if found else "the last one"
     of = f" of {', '.join(map(key_text, sorted(ranges)))}" * bool(ranges)
@@ -89,14 +89,15 @@ def excerpt_of_text(name: str, text: str) -> Excerpt:
     return excerpt_of(name, lambda report: events_in(lines, report, name))
 
 
-def judged(read: Reading) -> tuple[Report, Violation | None, Event]:
+def judge_log(read: Reading) -> tuple[LogReport, LogViolation | None, LogEvent]:
     """Judge a log, and return the report, the first violation and its event.
 
     Without a violation, the event is the last one that concerns a range.
     """
-    report, recent, refused = Report(), deque[Event](maxlen=RECENT), list[Event]()
+    report, recent, refused = LogReport(), deque[LogEvent](maxlen=RECENT), list[LogEvent]()
 
-    def watched() -> Iterator[Event]:
+    def remembering_events() -> Iterator[LogEvent]:
+        """Yield the log's events, and keep those that lead up to the first violation."""
         first = None
         for event in read(report):
             recent.append(event)
@@ -105,30 +106,30 @@ def judged(read: Reading) -> tuple[Report, Violation | None, Event]:
                 first = report.impossible[0]
                 refused[:] = recent
 
-    judge_events(watched(), Judge(report), WAITING)
+    judge_events(remembering_events(), EventLogJudge(report), WAITING)
     if not recent:
         raise ExplorerError("; ".join(["this log has no event", *report.notes()[-1:]]))
     found = next(iter(report.impossible or report.harm), None)
     if found is None:
         return report, None, next((e for e in reversed(recent) if ranges_of(e, None)), recent[-1])
-    for some in (refused, recent, read(Report())):
+    for some in (refused, recent, read(LogReport())):
         for event in some:
             if event.place == found.place:
                 return report, found, event
-    raise changed(found.place)
+    raise log_changed_error(found.place)
 
 
-def changed(place: Place) -> ExplorerError:
+def log_changed_error(place: EventPlace) -> ExplorerError:
     """Return the error for an event that is missing when the log is read again."""
     return ExplorerError(f"{place.file} changed while it was read: open a copy of it")
 
 
-def ranges_of(event: Event, found: Violation | None) -> set[RangeId]:
+def ranges_of(event: LogEvent, found: LogViolation | None) -> set[RangeId]:
     """Return the ranges that a violation concerns, or else those that the event shows."""
     ranges = sorted(set(map(range_of, found.about))) if found else []
     with suppress(*UNREAD):
         before, after = stamps_of(event.fields)
-        ranges += sorted(ranges_due(event.fields, named_by(event.fields), view_of(before)))
+        ranges += sorted(required_ranges(event.fields, ids_named_by(event.fields), view_of(before)))
         told = [
             each
             for each in sorted({*after.ranges, *ranges})
@@ -144,22 +145,24 @@ class Frames:
     It also draws the events at some other given positions.
     """
 
-    def __init__(self, logged: Logged, place: Place, others: Iterable[Place]) -> None:
+    def __init__(
+        self, logged: LoggedState, place: EventPlace, others: Iterable[EventPlace]
+    ) -> None:
         self._logged, self._place, self._pinned = logged, place, {place, *others}
         self._topics = [each.topic for each in logged.ranges]
         self._frontends = {each.node for each in self._pinned if is_call(each)}
         self._skipped = 0
         self.frames: list[Frame] = []
-        self.numbers: dict[Place, int] = {}
+        self.numbers: dict[EventPlace, int] = {}
 
-    def follow(self, events: Iterable[Event]) -> None:
+    def follow(self, events: Iterable[LogEvent]) -> None:
         """Read and draw events until all wanted positions in the log have been reached."""
-        due, waiting = set(self._pinned), deque[Event]()
-        for event in filter(self._is_concerned, events):
+        due, waiting = set(self._pinned), deque[LogEvent]()
+        for event in filter(self._is_relevant, events):
             waiting.append(event)
             due.discard(event.place)
             if len(waiting) > EVENTS + 1:
-                self._pass(waiting.popleft())
+                self._draw_or_skip(waiting.popleft())
             if event.place == self._place or not due:
                 for each in reversed(waiting):
                     if is_call(each.place) and len(self._frontends) < FRONTENDS:
@@ -168,9 +171,9 @@ class Frames:
                     self._draw(waiting.popleft())
             if not due:
                 return
-        raise changed(min(due))
+        raise log_changed_error(min(due))
 
-    def _is_concerned(self, event: Event) -> bool:
+    def _is_relevant(self, event: LogEvent) -> bool:
         """Return whether an event may read or change one of the tracked ranges."""
         place, line, ranges = event.place, event.fields, self._logged.ranges
         if place in self._pinned or place.name in {"open", "snapshot"} or not ranges:
@@ -181,7 +184,7 @@ class Frames:
             case [_, str(topic), *_] if topic in self._topics:
                 return True
         try:
-            named = named_by(line)
+            named = ids_named_by(line)
         except UNREAD:
             return False
         is_own = not named and place.node == self._place.node and is_call(place)
@@ -189,15 +192,17 @@ class Frames:
             return True
         return any(range_of(e) in ranges for ids in (named, ids_in(line.get("after"))) for e in ids)
 
-    def _pass(self, event: Event) -> None:
+    def _draw_or_skip(self, event: LogEvent) -> None:
+        """Draw an event if it is wanted; otherwise only update the known state."""
         if event.place in self._pinned:
             self._draw(event)
             return
         self._skipped += 1
         with suppress(*UNREAD):
-            self._logged.take(event)
+            self._logged.apply_event(event)
 
-    def _draw(self, event: Event) -> None:
+    def _draw(self, event: LogEvent) -> None:
+        """Add the frame that shows the state after an event."""
         logged, place, nodes = self._logged, event.place, sorted(self._frontends)
         notes = [f"Left out here, but in the picture: {counted(self._skipped, 'earlier event')}."]
         notes, self._skipped = notes * bool(self._skipped), 0
@@ -208,11 +213,11 @@ class Frames:
         notes += [f"Events of {place.node} may be lost before this one."] * event.is_behind_gap
         if is_call(place) and place.name != "open":
             with suppress(*UNREAD):  # both stamps of a call show the same segments
-                logged.hold(event, stamps_of(event.fields)[0])
+                logged.record_frontend(event, stamps_of(event.fields)[0])
         shown = logged.segments()
         before = logged.picture(nodes, shown)
         try:
-            logged.take(event)
+            logged.apply_event(event)
         except UNREAD as error:
             notes.append(f"This event cannot be read: {error}")
         picture = logged.picture(nodes, shown | logged.segments())
@@ -224,6 +229,6 @@ class Frames:
         self.frames.append(Frame(f"{label} ({where})", picture, values, notes))
 
 
-def is_call(place: Place) -> bool:
+def is_call(place: EventPlace) -> bool:
     """Return whether the event at a position in the log comes from a frontend."""
     return KIND_OF[place.name] in FRONTEND_KINDS

@@ -11,18 +11,11 @@ from itertools import groupby
 from malachi_model.checker.model.calls.terms import Term, count
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_format import (
-    KIND_OF,
-    STORE_KINDS,
-    Event,
-    Line,
-    Unshown,
-    Withheld,
-)
+from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, LogEvent, Unshown, Withheld
 from malachi_model.checker.observe.logs.stamps import RangeStamp, Stamp, frontend_of, read_stamp
 from malachi_model.checker.observe.logs.stores import copy_after
-from malachi_model.checker.tools.explorer.picture import Box, Detail, Drawing
-from malachi_model.checker.tools.explorer.snapshots import Cluster, value_of
+from malachi_model.checker.tools.explorer.picture import Box, ClusterDrawing, Detail
+from malachi_model.checker.tools.explorer.snapshots import DrawnCluster, format_bytes
 from malachi_model.spec import commands
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import RangeId, Record, Segment, SegmentId, State
@@ -50,7 +43,7 @@ NAMES = LogNames(has_topics=False, has_ranges=True, has_replicas=True)
 
 
 @dataclass(slots=True)
-class Stored:
+class LoggedCopy:
     """The state of one copy of a segment, as its store's events report it."""
 
     first: int
@@ -69,13 +62,13 @@ def stamps_of(line: Line) -> tuple[Stamp, Stamp]:
     return before, read_stamp(line["after"], "after", before) if "after" in line else before
 
 
-def latest(ids: Iterable[SegmentId]) -> Iterator[SegmentId]:
+def latest_segments(ids: Iterable[SegmentId]) -> Iterator[SegmentId]:
     """Yield the ids of the last few segments of each range."""
     for _, some in groupby(sorted(ids), lambda each: each.range_id):
         yield from list(some)[-SEGMENTS:]
 
 
-class Logged:
+class LoggedState:
     """Builds up the state of some ranges from the events of a log, given in log order.
 
     The segments in `named` are always drawn, however old they are.
@@ -94,24 +87,24 @@ class Logged:
         logged.
         """
         self._retired: set[RangeId] = set()
-        self._copies: dict[SegmentId, dict[str, Stored | None]] = {}
+        self._copies: dict[SegmentId, dict[str, LoggedCopy | None]] = {}
         self._held: dict[str, dict[RangeId, RangeStamp]] = {}
         self._incarnations: dict[str, Term] = {}
 
-    def take(self, event: Event) -> None:
+    def apply_event(self, event: LogEvent) -> None:
         """Update the known state from an event. Raises MalformedError."""
         line, kind = event.fields, KIND_OF[event.place.name]
         if kind == "command":
-            self._take_entry(event)
-        elif kind in STORE_KINDS:
-            self._take_stored(event)
+            self._update_plane(event)
+        elif kind in log_format.STORE_KINDS:
+            self._update_copy(event)
         else:
-            self.hold(event, stamps_of(line)[1])
+            self.record_frontend(event, stamps_of(line)[1])
             for each in () if self._has_commands else log_format.effects_in(line):
                 if each.get("kind") == "command":
                     self._apply(each.get("request"), each.get("reply"))
 
-    def hold(self, event: Event, stamp: Stamp) -> None:
+    def record_frontend(self, event: LogEvent, stamp: Stamp) -> None:
         """Record the state of the frontend that logged an event."""
         node, incarnation = event.place.node, event.fields.get("incarnation")
         if event.place.name == "open" or self._incarnations.get(node) != incarnation:
@@ -120,7 +113,8 @@ class Logged:
         own = {each: one for each, one in stamp.ranges.items() if each in self.ranges}
         self._held.setdefault(node, {}).update(own)
 
-    def _take_entry(self, event: Event) -> None:
+    def _update_plane(self, event: LogEvent) -> None:
+        """Update the listed segments from a command or a snapshot of the control plane."""
         line = event.fields
         vnode, index = str(line.get("vnode")), count(line.get("index"), "index")
         last = self._indexes.get(vnode, 0)
@@ -135,6 +129,7 @@ class Logged:
                     self._retired.update([range_id] * is_retired(one))
 
     def _apply(self, command: Term, reply: Term) -> None:  # noqa: C901 - a case a command
+        """Apply a logged command to the listed segments, unless it was refused."""
         if reply != "ok" and not (isinstance(reply, dict) and "ok" in reply):
             return
         listed = self._listed
@@ -163,14 +158,15 @@ class Logged:
             case _:
                 pass
 
-    def _take_stored(self, event: Event) -> None:
+    def _update_copy(self, event: LogEvent) -> None:
+        """Update the state of a segment's copy from an event of its store."""
         line, node = event.fields, event.place.node
         segment_id = log_format.segment_of(line.get("segment"), "segment")
         if event.place.name == "drop":
             self._copies.setdefault(segment_id, {})[node] = None
         elif said := copy_after(event, segment_id):
             held = self._copies.setdefault(segment_id, {})
-            copy = held[node] = held.get(node) or Stored(said.end)
+            copy = held[node] = held.get(node) or LoggedCopy(said.end)
             copy.end, copy.latch = said.end, said.end if said.is_fenced else copy.latch
             if event.place.name == "append" and not said.is_fenced:
                 first = said.end - count(line.get("count"), "count")
@@ -184,44 +180,50 @@ class Logged:
         """Return the segments to draw: those in `named`, and the latest ones of each range."""
         views = (dict(one.segments[-1:]) for held in self._held.values() for one in held.values())
         known: list[Iterable[SegmentId]] = [self._listed, self._copies, *views]
-        return {*self.named, *(each for some in known for each in latest(some))}
+        return {*self.named, *(each for some in known for each in latest_segments(some))}
 
     def picture(self, frontends: Iterable[str], shown: set[SegmentId]) -> list[Box]:
         """Return the picture of the given frontends and segments."""
         plane = [
-            listing(each, self._listed, shown, "no segment is known", each in self._retired)
+            range_box(each, self._listed, shown, "no segment is known", each in self._retired)
             for each in sorted(self.ranges)
         ]
-        stored = [self._segment(each) for each in sorted(shown & self._copies.keys())]
+        stored = [self._segment_box(each) for each in sorted(shown & self._copies.keys())]
         source = "its logged commands" if self._has_commands else "what frontends were answered"
         nothing = [Box("nothing", text="no store has logged anything of this")]
         return [
             Box("plane", "Control plane", f"by {source}", plane),
-            Box("lanes", boxes=[self._lane(each, shown) for each in frontends]),
+            Box("lanes", boxes=[self._frontend_box(each, shown) for each in frontends]),
             Box("brokers", "Brokers", "by their last answers", stored or nothing),
         ]
 
-    def _lane(self, node: str, shown: set[SegmentId]) -> Box:
+    def _frontend_box(self, node: str, shown: set[SegmentId]) -> Box:
+        """Return a frontend's column in the picture."""
         boxes = [Box("nothing", text="its state is not logged up to here")]
         if held := dict(sorted(self._held.get(node, {}).items())):
             view = [
-                listing(each, dict(one.segments), shown, "no segment", is_retired(one))
+                range_box(each, dict(one.segments), shown, "no segment", is_retired(one))
                 for each, one in held.items()
             ]
             front = frontend_of(Stamp(held, {}, None))
             ids = ", ".join(map(key_text, sorted(front.sequences.items())))
             boxes = [
                 Box("view", "view", "", view, note=PARTIAL),
-                *Drawing(Cluster(), NAMES).memory(front),
+                *ClusterDrawing(DrawnCluster(), NAMES).memory(front),
             ]
             boxes.append(Box("fact", "next segment", ids or "none"))
         own = Box("frontend", f"Frontend {node}", "by its last stamps", boxes)
         return Box("lane", boxes=[Box("wire"), own, Box("wire")])
 
-    def _segment(self, segment_id: SegmentId) -> Box:
+    def _segment_box(self, segment_id: SegmentId) -> Box:
+        """Return the box that shows the copies of a segment."""
         listed = self._listed.get(segment_id)
         rows = [
-            Box("copy", node, boxes=row(copy, listed if isinstance(listed, Segment) else None))
+            Box(
+                "copy",
+                node,
+                boxes=copy_boxes(copy, listed if isinstance(listed, Segment) else None),
+            )
             for node, copy in sorted(self._copies[segment_id].items())
         ]
         return Box("segment", f"segment {key_text(segment_id)}", boxes=rows)
@@ -232,7 +234,7 @@ def is_retired(stamp: RangeStamp) -> bool:
     return stamp.block is not None and stamp.block.state is State.SEALED
 
 
-def listing(
+def range_box(
     range_id: RangeId,
     listed: dict[SegmentId, Segment | str],
     shown: set[SegmentId],
@@ -247,14 +249,16 @@ def listing(
         for each in some if is_shown else ():
             one = listed[each]
             text, state = (
-                (one, State.SEALED) if isinstance(one, str) else (NAMES.listed(one), one.state)
+                (one, State.SEALED)
+                if isinstance(one, str)
+                else (NAMES.describe_segment(one), one.state)
             )
             boxes.append(Box("listed", key_text(each), text, style=state.value))
     boxes = boxes or [Box("nothing", text=nothing)]
     return Box("range", key_text(range_id), "retired" * is_over, boxes)
 
 
-def row(copy: Stored | None, listed: Segment | None) -> list[Box]:
+def copy_boxes(copy: LoggedCopy | None, listed: Segment | None) -> list[Box]:
     """Return the picture elements for a segment copy: its last records, its fence and its end."""
     if copy is None:
         return [Box("nothing", text="removed or cut")]
@@ -267,7 +271,7 @@ def row(copy: Stored | None, listed: Segment | None) -> list[Box]:
         if record is not None and not isinstance(record.value.decode(errors="replace"), Unshown):
             value = record.value
             shown = value.decode().encode() if isinstance(value, Withheld) else value
-            cell.text = f"“{value_of(shown)}”" if shown else cell.text
+            cell.text = f"“{format_bytes(shown)}”" if shown else cell.text
         if edge is not None and offset >= edge:
             cell.style, cell.note = "beyond", "cut off"
         placed.append((offset, cell))

@@ -8,24 +8,24 @@ from difflib import SequenceMatcher
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_files import written
-from malachi_model.checker.model.cases.case_types import Breaks, Broken, Heading, WorldCase
+from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, Violated
 from malachi_model.checker.model.cases.old_labels import as_released
 from malachi_model.checker.model.defects.seeding import judged_by
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.explorer.case_stepping import CallStage
+from malachi_model.checker.tools.explorer.case_stepping import CallStepper
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, checksum, version
-from malachi_model.checker.tools.explorer.stages import FAULTS, TWIN, Path, WorldStage, alike
-from malachi_model.checker.tools.explorer.subjects import refuse_long, subject_of, world_of
+from malachi_model.checker.tools.explorer.stages import FAULTS, TWIN, ModelStepper, Path, matching
+from malachi_model.checker.tools.explorer.subjects import check_length, subject_of, world_of
 
 SECONDS, MOST_SECONDS = 5, 80
 """The time limit of the first search, and the highest limit of repeated searches, in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
-class Searched:
+class ViolationSearch:
     """The result of searching for a violation from the current state."""
 
     words: str
@@ -36,24 +36,24 @@ class Searched:
     """The time limit in seconds to offer next, if the search did not finish."""
 
 
-def broken_on(path: Path) -> dict[str, Broken]:
+def broken_on(path: Path) -> dict[str, Violated]:
     """Return the invariants that a run breaks, each with the first step that breaks it."""
-    found: dict[str, Broken] = {}
+    found: dict[str, Violated] = {}
     for number, visit in enumerate(path):
         for each in visit.broken:
             found.setdefault(each.law, replace(each, step=number))
     return found
 
 
-def is_played_alike(case: WorldCase, trace: Trace) -> bool:
+def is_played_alike(case: ScopeCase, trace: Trace) -> bool:
     """Return whether `malachi-model run` takes the same steps for a case as the trace has."""
-    run = scope_cases.run_of(case)
+    run = scope_cases.new_scope_run(case)
     with suppress(MalformedError):
         run.result()
     return tuple(run.moves) == trace.moves
 
 
-def of_another_version(link: Link) -> str:
+def version_warning(link: Link) -> str:
     """Return a warning if a link comes from another version of the rules, else an empty string."""
     if link.version in {"", version()}:
         return ""
@@ -88,7 +88,7 @@ class Walk:
             notices.append(f"The link leads to step {wanted}, and the run ends at step {self.at}.")
         elif link.state not in {"", self.link.state}:
             notices.append("The state here is not the one that the link was made in.")
-        if other := of_another_version(link):
+        if other := version_warning(link):
             same = ", and lead to the same state" * bool(link.state)
             fits = "It no longer fits." if notices else f"Its steps can all be taken{same}."
             notices.insert(0, f"{other} {fits}")
@@ -121,7 +121,7 @@ class Walk:
 
     def extend(self, tokens: tuple[str, ...]) -> None:
         """Append steps to the run; stop with a notice at the first one that cannot be taken."""
-        refuse_long(len(self.path) - 1 + len(tokens))
+        check_length(len(self.path) - 1 + len(tokens))
         for token in tokens:
             step = f"Step {len(self.path)}, “{token.partition('~')[0].replace('-', ' ')}”,"
             try:
@@ -129,7 +129,7 @@ class Walk:
             except ExplorerError as error:
                 self.notices.append(f"The run stops before {error}")
                 return
-            if visit is None and len(same := alike(self.stage.choices(self.path), token)) == 1:
+            if visit is None and len(same := matching(self.stage.choices(self.path), token)) == 1:
                 visit = self.stage.take(self.path, same[0].token)
                 self.notices += [f"{step} has another outcome here: {same[0].label}."] * (
                     "~" in token
@@ -140,16 +140,13 @@ class Walk:
             self.path.append(visit)
 
     def take(self, tokens: tuple[str, ...]) -> None:
-        """Take steps from the current position.
-
-        If the run went on differently, drop its old steps.
-        """
+        """Take steps from the current position; drop the old steps if the run went otherwise."""
         if self.tokens[self.at : self.at + len(tokens)] != tokens:
             del self.path[self.at + 1 :]
             self.extend(tokens)
         self.at = min(self.at + len(tokens), len(self.path) - 1)
 
-    def under(self, rule: str) -> tuple[Path, list[str]]:
+    def replay_under(self, rule: str) -> tuple[Path, list[str]]:
         """Replay the run so far under other rules; return its states and notes on differences.
 
         A step that cannot be taken under those rules is skipped, and the state before it is
@@ -158,14 +155,16 @@ class Walk:
         stage = self.subject.stage(rule)
         taken, aligned, notes = [stage.first], [stage.first], []
         for number, own in enumerate(self.past[1:], 1):
-            is_fault = alike(self.stage.choices(self.path[:number]), own.token)[0].group == FAULTS
+            is_fault = (
+                matching(self.stage.choices(self.path[:number]), own.token)[0].group == FAULTS
+            )
             ranked = [
                 (
                     each.token == own.token,
                     SequenceMatcher(None, each.label, own.label).ratio(),
                     each,
                 )
-                for each in alike(stage.choices(taken), own.token)
+                for each in matching(stage.choices(taken), own.token)
                 if (each.group == FAULTS) == is_fault
             ]
             try:
@@ -182,13 +181,13 @@ class Walk:
 
     def swap(self) -> None:
         """Swap the current rules with the rules that they are being compared to."""
-        self.path = list(dict.fromkeys(self.under(self.beside)[0]))
+        self.path = list(dict.fromkeys(self.replay_under(self.beside)[0]))
         self.rule, self.beside = self.beside, self.rule
         self.stage, self.at = self.subject.stage(self.rule), len(self.path) - 1
 
-    def search(self, seconds: float) -> Searched:
+    def search(self, seconds: float) -> ViolationSearch:
         """Search for the shortest path from here that breaks an invariant not yet broken."""
-        if not isinstance(self.stage, WorldStage):
+        if not isinstance(self.stage, ModelStepper):
             return self._look_ahead()
         broken = broken_on(self.past)
         model = judged_by(self.stage.model, self.stage.laws.keys() - broken.keys())
@@ -199,7 +198,7 @@ class Walk:
         )
         if report.trace is not None:
             moves, law = report.trace.moves, report.trace.law
-            return Searched(
+            return ViolationSearch(
                 f"Yes, in {counted(len(moves), 'step')}. Broken: {law.sentence} ({law.clause})",
                 tuple(each.token for each in self.stage.follow(self.path[self.at], moves)[1:]),
                 tuple(each.label for each in moves),
@@ -207,43 +206,45 @@ class Walk:
         states, other = counted(report.states, "state"), " other" * bool(broken)
         if report.stopped_by is not None:
             said = f"Not known. The search stopped after {states}, and no{other} invariant broke."
-            return Searched(said, longer=int(max(SECONDS, seconds * 4)) * (seconds < MOST_SECONDS))
+            return ViolationSearch(
+                said, longer=int(max(SECONDS, seconds * 4)) * (seconds < MOST_SECONDS)
+            )
         said = (
             f"No. Every{other} invariant holds in the {states} that this scope reaches from here."
         )
         known = [e.name for e in FINDINGS if e.scope == self.subject.scope and e.name != self.rule]
         see = f" Findings in this scope, with their own invariant or mode: {', '.join(known)}."
-        return Searched(said + see * bool(known))
+        return ViolationSearch(said + see * bool(known))
 
-    def _look_ahead(self) -> Searched:
+    def _look_ahead(self) -> ViolationSearch:
         """Look for a violation in the remaining steps of a case file that lists frontend calls.
 
         Unlike a scope, such a case has no bounds, so other runs cannot be searched.
         """
         for each in broken_on(self.path).values():
             if each.step > self.at:
-                return Searched(
+                return ViolationSearch(
                     f"Yes, at step {each.step} of this run: {each.sentence} ({each.clause})",
                     self.tokens[self.at : each.step],
                     tuple(one.label for one in self.path[self.at + 1 : each.step + 1]),
                 )
-        return Searched(
+        return ViolationSearch(
             "Not known. No step ahead in this run breaks an invariant that has held so far. Other"
             " runs are not searched: a case of calls has no bounds, as a scope has."
         )
 
-    def saved(self) -> str:
+    def as_case(self) -> str:
         """Return the run so far as the text of a case that passes under `malachi-model run`."""
         if not self.at:
             raise ExplorerError("a case has at least one step: take one first")
         heading, own = Heading(self.subject.title, "Saved from the explorer."), self.subject.case
         first = next(iter(broken_on(self.past).values()), None)
         breaks = None if first is None else Breaks(first.law, first.step)
-        if isinstance(self.stage, CallStage):
+        if isinstance(self.stage, CallStepper):
             pairs = zip(self.stage.steps(self.past), self.past[1:], strict=True)
             steps = tuple(replace(one, expected={}) if at.notes else one for one, at in pairs)
             return written(replace(self.stage.case, heading=heading, steps=steps, breaks=breaks))
-        assert isinstance(self.stage, WorldStage), "there are two kinds"
+        assert isinstance(self.stage, ModelStepper), "there are two kinds"
         if breaks is not None and breaks.law not in self.stage.laws:
             # What never comes about is said of a whole run.
             breaks = own.breaks if own is not None and breaks.step == self.at else None

@@ -10,31 +10,16 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.explorer.snapshots import (
-    CONSUMERS,
-    COORDINATOR,
-    LEFT,
-    OTHERS,
-    PRIMARY,
-    PRODUCERS,
-    Cluster,
-    value_of,
-)
+from malachi_model.checker.tools.explorer import snapshots
+from malachi_model.checker.tools.explorer.snapshots import CONSUMERS, LEFT, PRIMARY, DrawnCluster
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import merged
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command
 from malachi_model.spec.truth import edge_of
-from malachi_model.spec.vocabulary import (
-    START,
-    ConsumeCursor,
-    RangeId,
-    Record,
-    Segment,
-    SegmentId,
-    State,
-)
+from malachi_model.spec.vocabulary import ConsumeCursor, RangeId, Record, Segment, SegmentId, State
 
 MOST_RECORDS = 12
 """The most records of a log that are drawn. A longer log shows only its last records."""
@@ -65,8 +50,8 @@ class Box:
 
 def mark_changes(now: list[Box], before: list[Box]) -> None:
     """Mark each box in `now` that is new or differs from its counterpart in `before`."""
-    known = dict(_keyed(before))
-    for key, box in _keyed(now):
+    known = dict(_with_keys(before))
+    for key, box in _with_keys(now):
         old = known.get(key)
         if old is None:
             box.is_changed = not box.boxes or box.kind == "read"
@@ -81,14 +66,15 @@ def mark_changes(now: list[Box], before: list[Box]) -> None:
             mark_changes(box.boxes, [] if old is None else old.boxes)
 
 
-def _keyed(boxes: list[Box]) -> Iterator[tuple[object, Box]]:
+def _with_keys(boxes: list[Box]) -> Iterator[tuple[object, Box]]:
+    """Yield each box with a key that identifies it in the next picture too."""
     seen = Counter[tuple[str, str]]()
     for box in boxes:
         seen[box.kind, box.title] += 1
         yield (box.kind, box.title, seen[box.kind, box.title]), box
 
 
-def pictures(*clusters: Cluster, has_ranges: bool = False) -> list[list[Box]]:
+def pictures(*clusters: DrawnCluster, has_ranges: bool = False) -> list[list[Box]]:
     """Return a picture (a list of boxes) of each cluster, with the same naming scheme in all.
 
     Names include the topic if there are several topics. They include the range if there are several
@@ -106,7 +92,7 @@ def pictures(*clusters: Cluster, has_ranges: bool = False) -> list[list[Box]]:
         has_topics or has_ranges or len(ranges) > 1,
         has_topics or len(sets) > len(dict(sets)) or any(each.brokers for each in clusters),
     )
-    return [list(Drawing(each, detail).boxes()) for each in clusters]
+    return [list(ClusterDrawing(each, detail).boxes()) for each in clusters]
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,24 +111,24 @@ class Detail:
         """Return the name of a segment: `s1`, `r0.s1` or `t.r0.s1`."""
         return f"{self.range(segment_id.range_id)}." * self.has_ranges + f"s{segment_id.seq}"
 
-    def listed(self, segment: Segment) -> str:
+    def describe_segment(self, segment: Segment) -> str:
         """Describe a segment as the control plane or a view lists it."""
         start, edge = segment.start_offset, edge_of(segment)
         said = f"sealed {start} → {'?' if edge is None else edge}"
         said = f"open from {start}" if segment.state is State.ACTIVE else said
         return said + f" on {' '.join(segment.replica_set) or 'no broker'}" * self.has_replicas
 
-    def command(self, command: Command) -> str:
+    def describe_command(self, command: Command) -> str:
         """Describe a command in a frontend's journal."""
         segment_id = getattr(command, "segment_id", None)
         verb = command.tag.replace("_segment", "").replace("_", " ")
         return verb if segment_id is None else f"{verb} {self.segment(segment_id)}"
 
 
-class Drawing:
+class ClusterDrawing:
     """Draws one cluster."""
 
-    def __init__(self, cluster: Cluster, detail: Detail) -> None:
+    def __init__(self, cluster: DrawnCluster, detail: Detail) -> None:
         self.cluster, self.detail = cluster, detail
         self.plane = Metadata() if cluster.plane is None else merged(cluster.plane)
         self.truth = list(self.listing(self.plane))
@@ -155,7 +141,7 @@ class Drawing:
         yield Box("brokers", "Brokers", "what is stored", list(self.brokers()))
         cards = [
             Box("card", title, boxes=facts)
-            for title in (PRODUCERS, CONSUMERS, COORDINATOR, OTHERS)
+            for title in (snapshots.PRODUCERS, CONSUMERS, snapshots.COORDINATOR, snapshots.OTHERS)
             if (facts := [*(self.consumers() if title == CONSUMERS else ()), *self.facts(title)])
         ]
         if cards:
@@ -172,7 +158,7 @@ class Drawing:
         detail = self.detail
         for range_id, block in sorted(listed.ranges.items()):
             segments = [
-                Box("listed", f"s{each.seq}", detail.listed(one), style=one.state.value)
+                Box("listed", f"s{each.seq}", detail.describe_segment(one), style=one.state.value)
                 for each, one in sorted(listed.segments.items())
                 if each.range_id == range_id
             ] or [Box("nothing", text="no segment")] * (len(listed.ranges) == 1)
@@ -223,7 +209,8 @@ class Drawing:
         """Yield boxes for a frontend's local state, such as head segments and counters."""
         detail, now = self.detail, self.cluster.now
 
-        def fact(title: str, words: Iterable[str], nothing: str = "") -> list[Box]:
+        def fact_box(title: str, words: Iterable[str], nothing: str = "") -> list[Box]:
+            """Return a list with the box for one fact; an empty list if it has no text."""
             text = ", ".join(words) or nothing
             return [Box("fact", title, text)] if text else []
 
@@ -241,13 +228,13 @@ class Drawing:
             + " (overdue)" * (now is not None and each.sent_at < now)
             for each in front.fencing.values()
         )
-        yield from fact("head", heads, "none")
-        yield from fact("counter", counters, "none")
-        yield from fact("owes", (f"a fence of {each}" for each in owed))
-        yield from fact("awaits", (f"the end of {each}" for each in awaited))
-        yield from fact("unrecovered", map(detail.range, sorted(front.unrecovered)))
-        yield from fact("journal", map(detail.command, front.journal or ()))
-        yield from fact("places on", front.options.brokers if detail.has_topics else ())
+        yield from fact_box("head", heads, "none")
+        yield from fact_box("counter", counters, "none")
+        yield from fact_box("owes", (f"a fence of {each}" for each in owed))
+        yield from fact_box("awaits", (f"the end of {each}" for each in awaited))
+        yield from fact_box("unrecovered", map(detail.range, sorted(front.unrecovered)))
+        yield from fact_box("journal", map(detail.describe_command, front.journal or ()))
+        yield from fact_box("places on", front.options.brokers if detail.has_topics else ())
 
     def brokers(self) -> Iterator[Box]:
         """Yield boxes that show which brokers are up, and a box for each segment.
@@ -305,7 +292,7 @@ class Drawing:
         if log.latch is not None:
             placed.append((log.latch.end, Box("latch", "latch", str(log.latch.end))))
         for name, range_id, cursor in self.cluster.cursors:
-            source, offset = self.place_of(range_id, cursor)
+            source, offset = self.read_position(range_id, cursor)
             if source == segment_id.range_id and self.segment_at(source, offset) == segment_id:
                 placed.append((offset, Box("cursor", name, f"at {offset}")))
         for offset, record in enumerate(log.records[hidden:], log.start + hidden):
@@ -319,14 +306,14 @@ class Drawing:
 
     def cell(self, segment_id: SegmentId, offset: int, record: Record, edge: int | None) -> Box:
         """Return the box for one stored record."""
-        text = value_of(record.value)
+        text = snapshots.format_bytes(record.value)
         text = f"“{text}”" if text.isdigit() else text  # not to be taken for an offset
         text += " ✓" * ((segment_id, offset, record.value) in self.cluster.acknowledged)
         cell = Box("record", str(offset), text)
         if edge is not None and offset >= edge:
             cell.style, cell.note = "beyond", "cut off"
         elif record.key is not None and len(self.plane.ranges) > 1:
-            cell.note = f"key {value_of(record.key)}"
+            cell.note = f"key {snapshots.format_bytes(record.key)}"
         return cell
 
     def segment_at(self, range_id: RangeId, offset: int) -> SegmentId | None:
@@ -338,7 +325,7 @@ class Drawing:
         )
         return max(found, default=None)
 
-    def place_of(self, range_id: RangeId, cursor: ConsumeCursor) -> tuple[RangeId | None, int]:
+    def read_position(self, range_id: RangeId, cursor: ConsumeCursor) -> tuple[RangeId | None, int]:
         """Return the range and the offset at which a consumer's cursor continues to read.
 
         That is the consumer's range or one of its ancestors. The range is None if the cursor is
@@ -346,14 +333,14 @@ class Drawing:
         """
         block = self.plane.ranges.get(range_id)
         sources = dict(enumerate((*(block.parents if block else ()), range_id)))
-        source, offset = (0, 0) if cursor == START else cursor
+        source, offset = (0, 0) if cursor == vocabulary.START else cursor
         return sources.get(source), offset
 
     def consumers(self) -> Iterator[Box]:
         """Yield a box with the read position of each consumer."""
         for name, range_id, cursor in self.cluster.cursors:
-            source, offset = self.place_of(range_id, cursor)
-            where = "at the start" if cursor == START else f"at offset {offset}"
+            source, offset = self.read_position(range_id, cursor)
+            where = "at the start" if cursor == vocabulary.START else f"at offset {offset}"
             if source != range_id:
                 where += (
                     f" of its ancestor {self.detail.range(source)}" if source else " of no range"

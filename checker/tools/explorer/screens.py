@@ -12,29 +12,18 @@ from malachi_model.checker.model.findings.assumptions import Assumption
 from malachi_model.checker.model.findings.findings import Finding
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.inputs import UnreadableError, text_of
+from malachi_model.checker.support.inputs import UnreadableError, decode_text
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.explorer import open_run, subjects
 from malachi_model.checker.tools.explorer.case_stepping import CASE, NEXT
 from malachi_model.checker.tools.explorer.costs import cost_of
-from malachi_model.checker.tools.explorer.excerpts import excerpt_in
-from malachi_model.checker.tools.explorer.lessons import Answer, lessons
+from malachi_model.checker.tools.explorer.excerpts import unpack_excerpt
+from malachi_model.checker.tools.explorer.lessons import LessonAnswer, lessons
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, link_of, packed, version
-from malachi_model.checker.tools.explorer.open_run import (
-    Searched,
-    Walk,
-    broken_on,
-    of_another_version,
-)
+from malachi_model.checker.tools.explorer.open_run import ViolationSearch, Walk, broken_on
 from malachi_model.checker.tools.explorer.picture import Box, mark_changes, pictures
 from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path
-from malachi_model.checker.tools.explorer.subjects import (
-    REMEDY,
-    Entry,
-    catalog,
-    evidence_named,
-    rule_in_words,
-    switches,
-)
+from malachi_model.checker.tools.explorer.subjects import REMEDY, catalog, evidence_named, rule_menu
 from malachi_model.spec.clauses import clauses
 from malachi_model.spec.premises import in_words
 
@@ -46,7 +35,7 @@ That is a log's header or an event, outside any comment or `key =` line of a cas
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class ScreenRequest:
     """A request to the explorer: a link, and an action to perform at its position."""
 
     link: str
@@ -61,7 +50,7 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True)
-class Violation:
+class ShownViolation:
     """A broken invariant, or something that an implementation was not allowed to do."""
 
     step: int
@@ -77,13 +66,13 @@ class Violation:
 
 
 @dataclass(frozen=True, slots=True)
-class Side:
+class Panel:
     """One panel of a screen: the state and the verdict under one set of rules."""
 
     rules: str
     picture: list[Box]
     verdict: str
-    violations: list[Violation]
+    violations: list[ShownViolation]
     notes: list[str]
     values: dict[str, str]
     laws: list[str]
@@ -98,7 +87,7 @@ class Guide:
     progress: str = ""
     back: int | None = None
     """The step to go back to, if the user has left the lesson's run."""
-    answers: list[Answer] = field(default_factory=list)
+    answers: list[LessonAnswer] = field(default_factory=list)
     beside: str = ""
     what_if: str = ""
     following: str = ""
@@ -121,32 +110,33 @@ class Screen:
     """The numbers of the steps whose outcome differs from what the case file expects."""
     flags: dict[int, str]
     """Remarks on other notable steps, by step number, for the list of steps."""
-    sides: list[Side]
+    sides: list[Panel]
     choices: list[Choice]
     ahead: str
     """The id of the choice that continues the current run or lesson."""
     beside: str
-    switches: list[Entry]
+    switches: list[subjects.MenuEntry]
     guide: Guide | None
     left: tuple[str, str] | None = None
     """The link and description of the previous run, if the user has just taken another step."""
-    searched: Searched | None = None
+    searched: ViolationSearch | None = None
     saved: str = ""
     is_log: bool = False
 
 
-def screen_for(request: Request) -> Screen:
+def screen_for(request: ScreenRequest) -> Screen:
     """Perform a request and return the resulting screen. Raises ExplorerError."""
     link = link_of(request.link)
     try:
-        return screen_of_log(link, request) if link.log else _after(Walk(link), request)
+        return screen_of_log(link, request) if link.log else _apply_request(Walk(link), request)
     except (ExplorerError, MalformedError, ModelError) as error:
-        other, line = of_another_version(link), getattr(error, "line", None)
+        other, line = open_run.version_warning(link), getattr(error, "line", None)
         said = f"line {line}: {error}" if line else str(error)
         raise ExplorerError(f"{other} It no longer fits: {said}" if other else said) from None
 
 
-def _after(walk: Walk, request: Request) -> Screen:
+def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
+    """Perform a request on an open run, and return the resulting screen."""
     if request.at is not None:
         walk.at = max(0, min(request.at, len(walk.path) - 1))
     before, last = walk.link, walk.path[-1]
@@ -161,7 +151,7 @@ def _after(walk: Walk, request: Request) -> Screen:
         screen_of(walk),
         left=left if steps and last not in walk.path else None,
         searched=walk.search(request.search) if request.search else None,
-        saved=walk.saved() if request.save else "",
+        saved=walk.as_case() if request.save else "",
     )
 
 
@@ -170,7 +160,8 @@ def screen_of(walk: Walk) -> Screen:
     subject, guide = walk.subject, guide_of(walk)
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
 
-    def order(choice: Choice) -> tuple[bool, bool, bool, str]:
+    def sort_key(choice: Choice) -> tuple[bool, bool, bool, str]:
+        """Sort the case's own step first, then frontends, then others, and faults last."""
         group = choice.group
         return group != CASE, group == FAULTS, not group.startswith("Frontend"), group
 
@@ -184,31 +175,33 @@ def screen_of(walk: Walk) -> Screen:
         labels=[each.label for each in walk.path],
         breaking=sorted({each.step for each in broken_on(walk.path).values()}),
         noted=[at for at, each in enumerate(walk.path) if each.notes],
-        flags={each.step: f"✗ {each.verb}" for each in reported(walk, walk.path)},
-        sides=sides_of(walk),
-        choices=sorted(walk.stage.choices(walk.past), key=order),
+        flags={each.step: f"✗ {each.verb}" for each in saved_failure(walk, walk.path)},
+        sides=panels_of(walk),
+        choices=sorted(walk.stage.choices(walk.past), key=sort_key),
         ahead="".join(planned[walk.at : walk.at + 1]),
         beside=walk.beside,
-        switches=[each for each in switches(subject.scope, subject.rule) if each.name != walk.rule],
+        switches=[
+            each for each in rule_menu(subject.scope, subject.rule) if each.name != walk.rule
+        ],
         guide=guide,
     )
 
 
-def screen_of_log(link: Link, request: Request) -> Screen:
+def screen_of_log(link: Link, request: ScreenRequest) -> Screen:
     """Return the screen for one event of a log; by default, the event that `judge` names."""
     if request.search or request.save or request.beside or link.beside:
         raise ExplorerError(
             "a log shows one run, and only in part: it cannot be searched, played under other"
             " rules or saved as a case. Its link keeps it"
         )
-    log = excerpt_in(link.log)
+    log = unpack_excerpt(link.log)
     labels = [each.label for each in log.frames]
     at = next(each for each in (request.at, link.at, log.at) if each is not None)
     at = max(0, min(at + len(request.take), len(labels) - 1))
-    frame, other = log.frames[at], of_another_version(link)
+    frame, other = log.frames[at], open_run.version_warning(link)
     verb = "shows harm" if log.word == "harm" else "is impossible"
     others = tuple((each, labels[each]) for each in log.contradicts)
-    found = [replace(cited(log.at, log.text, log.clause, verb), contradicts=others)]
+    found = [replace(clause_violation(log.at, log.text, log.clause, verb), contradicts=others)]
     flags = dict.fromkeys(log.contradicts, f"≠ contradicts step {log.at}") | {log.at: f"✗ {verb}"}
     if not log.word:
         verdict, found, flags = "".join(log.report[-1:]), [], {}
@@ -231,7 +224,7 @@ def screen_of_log(link: Link, request: Request) -> Screen:
         noted=[],
         flags=flags,
         sides=[
-            Side("As logged", frame.picture, verdict, found, frame.notes, frame.values, log.report)
+            Panel("As logged", frame.picture, verdict, found, frame.notes, frame.values, log.report)
         ],
         choices=choices,
         ahead=NEXT * bool(choices),
@@ -242,16 +235,18 @@ def screen_of_log(link: Link, request: Request) -> Screen:
     )
 
 
-def cited(step: int, sentence: str, name: str, verb: str = "breaks") -> Violation:
-    """Return a `Violation` of a clause, with the clause's text and the impact on users."""
+def clause_violation(step: int, sentence: str, name: str, verb: str = "breaks") -> ShownViolation:
+    """Return a violation of a clause, with the clause's text and the impact on users."""
     clause = next((each for each in clauses() if each.id == name), None)
     if clause is None:
-        return Violation(step, sentence, name, "", "", "", verb)
-    return Violation(step, sentence, name, clause.sentence, clause.chapter, cost_of(clause), verb)
+        return ShownViolation(step, sentence, name, "", "", "", verb)
+    return ShownViolation(
+        step, sentence, name, clause.sentence, clause.chapter, cost_of(clause), verb
+    )
 
 
-def reported(walk: Walk, path: Path) -> list[Violation]:
-    """Return the failure that is recorded in a saved case file, as a list of 0 or 1 `Violation`.
+def saved_failure(walk: Walk, path: Path) -> list[ShownViolation]:
+    """Return the failure that a saved case file records, as a list of 0 or 1 violations.
 
     The list is empty unless `path` follows the case up to the failing step.
     """
@@ -259,17 +254,17 @@ def reported(walk: Walk, path: Path) -> list[Violation]:
     if found is None or path[0] is not subject.stage(subject.rule).first:
         return []
     taken = tuple(each.token for each in path[1 : found.step + 1])
-    return [cited(*found)] * (taken == subject.recorded[: found.step])
+    return [clause_violation(*found)] * (taken == subject.recorded[: found.step])
 
 
-def sides_of(walk: Walk) -> list[Side]:
+def panels_of(walk: Walk) -> list[Panel]:
     """Return the panels of a screen.
 
     Normally there is one panel, which highlights what the last step changed. When two sets of rules
     are compared, there are two panels, which highlight how their states differ.
     """
     stage, past = walk.stage, walk.past
-    path, notes = walk.under(walk.beside) if walk.beside else (past[:-1] or past, [])
+    path, notes = walk.replay_under(walk.beside) if walk.beside else (past[:-1] or past, [])
     clusters = (
         stage.cluster(past[-1]),
         walk.subject.stage(walk.beside or walk.rule).cluster(path[-1]),
@@ -277,16 +272,16 @@ def sides_of(walk: Walk) -> list[Side]:
     own, other = pictures(*clusters, has_ranges=stage.has_ranges)
     mark_changes(own, other)
     is_idle = walk.at > 0 and walk.subject.scope != "" and past[-1].parts == past[-2].parts
-    sides = [side_of(walk, walk.rule, past, own, ["This step changed nothing."] * is_idle)]
+    sides = [panel_of(walk, walk.rule, past, own, ["This step changed nothing."] * is_idle)]
     if walk.beside:
         mark_changes(other, own)
         if not notes and path[-1].parts == past[-1].parts:
             notes = ["So far these rules make no difference."]
-        sides.append(side_of(walk, walk.beside, path, other, notes))
+        sides.append(panel_of(walk, walk.beside, path, other, notes))
     return sides
 
 
-def side_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[str]) -> Side:
+def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[str]) -> Panel:
     """Return one panel: the picture of a state with its verdict."""
     stage, case = walk.subject.stage(rule), walk.subject.case
     broken = list(violations(path, rule, case.breaks.law if case and case.breaks else ""))
@@ -294,9 +289,9 @@ def side_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[s
     if not broken:
         judged = len(stage.laws)
         verdict = "The invariant holds" if judged == 1 else f"All {judged} invariants hold"
-    failed = reported(walk, path)
-    return Side(
-        rule_in_words(rule, walk.subject.scope),
+    failed = saved_failure(walk, path)
+    return Panel(
+        subjects.rule_in_words(rule, walk.subject.scope),
         picture,
         verdict + " in the reference, which the picture shows" * bool(failed),
         failed + broken,
@@ -306,13 +301,13 @@ def side_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[s
     )
 
 
-def violations(path: Path, rule: str, first: str) -> Iterator[Violation]:
+def violations(path: Path, rule: str, first: str) -> Iterator[ShownViolation]:
     """Yield the violations in a run, the latest first.
 
     Within one step, the invariant named `first` comes before the others.
     """
     for each in sorted(broken_on(path).values(), key=lambda one: (-one.step, one.law != first)):
-        plain = cited(each.step, each.sentence, each.clause)
+        plain = clause_violation(each.step, each.sentence, each.clause)
         match evidence_named((each.finding or rule).partition(" ")[0].removesuffix(REMEDY)):
             case Finding(law=law, seen_as=cost) | Assumption(law=law, clients_see=cost) if (
                 cost and (law == each.law)
@@ -350,6 +345,7 @@ def guide_of(walk: Walk) -> Guide | None:
 
 
 def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - any part of a screen
+    """Return the fields of a dataclass as a dict, for JSON."""
     return {name: getattr(value, name) for name in value.__slots__}
 
 
@@ -371,10 +367,10 @@ def answer(text: str) -> str:
     asked: dict[str, Any] = json.loads(text)
     try:
         if "file" in asked:
-            content = text_of(b64decode(asked.pop("file")))
+            content = decode_text(b64decode(asked.pop("file")))
             asked["link"] = str(link_to_text(asked.pop("name", "log"), content))
         if asked["link"]:
-            return json.dumps({"screen": screen_for(Request(**asked))}, default=_fields)
+            return json.dumps({"screen": screen_for(ScreenRequest(**asked))}, default=_fields)
     except (ExplorerError, UnreadableError, CommandError) as error:
         return json.dumps({"error": str(error)})
     questions = {name: each.question for name, each in lessons().items()}

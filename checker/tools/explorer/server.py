@@ -9,7 +9,7 @@ from secrets import token_urlsafe
 from socketserver import ThreadingTCPServer
 from threading import Lock
 
-from malachi_model.checker.support.exits import explained
+from malachi_model.checker.support.exits import error_line
 from malachi_model.checker.support.inputs import FILE_BYTES
 from malachi_model.checker.tools.explorer.screens import answer
 
@@ -28,7 +28,7 @@ ONE_AT_A_TIME = Lock()
 """The lock that serialises requests, as all browser tabs share the cache of visited states."""
 
 
-class Server(ThreadingTCPServer):
+class ExplorerServer(ThreadingTCPServer):
     """The explorer's HTTP server on a loopback port; port 0 selects any free port."""
 
     allow_reuse_address = daemon_threads = True
@@ -54,7 +54,7 @@ class Handler(BaseHTTPRequestHandler):
     """Handles one HTTP request to the explorer."""
 
     disable_nagle_algorithm = True
-    server: Server
+    server: ExplorerServer
 
     def parse_request(self) -> bool:
         """Parse the request, and refuse it if its Host header is not local.
@@ -96,7 +96,7 @@ class Handler(BaseHTTPRequestHandler):
                 with ONE_AT_A_TIME:
                     said = answer(asked.decode())
             except Exception as error:  # noqa: BLE001 - the page says it, and the server goes on
-                said = json.dumps({"error": explained(error)[0]})
+                said = json.dumps({"error": error_line(error)[0]})
             self.send(said.encode(), JSON)
 
     def send(self, content: bytes, kind: str) -> None:

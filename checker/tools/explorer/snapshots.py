@@ -1,4 +1,4 @@
-"""Converts a model state to a `Cluster`: views, stored logs and messages in flight.
+"""Converts a model state to a `DrawnCluster`: views, stored logs and messages in flight.
 
 The parts (named components) of a state are recognised by the types of their values, so a new scope
 needs no code here. A part of an unknown type is shown as it is in counterexamples.
@@ -16,31 +16,18 @@ from malachi_model.checker.model.cluster.state import Callers, Surroundings, Tas
 from malachi_model.checker.model.mechanisms import fencecore
 from malachi_model.checker.model.mechanisms import variables as part
 from malachi_model.checker.model.promises.notes import History
-from malachi_model.checker.model.scopes.building import first_view
+from malachi_model.checker.model.scopes.building import initial_view
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.store import Latch, Log
 from malachi_model.reference.vnodes import View
+from malachi_model.spec import vocabulary
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Refusal, Sealed
 from malachi_model.spec.truth import Acknowledged, Expired
-from malachi_model.spec.vocabulary import (
-    ByteSize,
-    ConsumeCursor,
-    Count,
-    Dispatch,
-    Head,
-    Offset,
-    Page,
-    RangeId,
-    Record,
-    Roll,
-    Segment,
-    SegmentId,
-    State,
-)
+from malachi_model.spec.vocabulary import Count, Head, Offset, RangeId, Segment, SegmentId, State
 
 PRIMARY, FOLLOWERS = "primary", "followers"
 """The labels of a segment's copies in models that do not name individual brokers."""
@@ -56,7 +43,7 @@ LONGEST, FEW = 16, 4
 BROKER = re.compile(r"b\d+")
 
 
-class Message(NamedTuple):
+class MessageInFlight(NamedTuple):
     """A message in flight: a frontend's request to a segment's store, or the answer to it."""
 
     frontend: str
@@ -67,7 +54,7 @@ class Message(NamedTuple):
 
 
 @dataclass(slots=True)
-class Cluster:
+class DrawnCluster:
     """Everything that the explorer draws of one state."""
 
     plane: View | None = None
@@ -76,12 +63,12 @@ class Cluster:
     frontends: dict[str, Frontend] = field(default_factory=dict)
     reads: list[tuple[str, View]] = field(default_factory=list)
     """The views that frontends have read from the control plane but not yet installed."""
-    messages: list[Message] = field(default_factory=list)
+    messages: list[MessageInFlight] = field(default_factory=list)
     copies: dict[SegmentId, dict[str, Log]] = field(default_factory=lambda: defaultdict(dict))
     brokers: dict[str, bool] = field(default_factory=dict)
     """Whether each broker is up, in models where brokers can stop."""
     acknowledged: set[tuple[SegmentId, int, bytes]] = field(default_factory=set)
-    cursors: list[tuple[str, RangeId, ConsumeCursor]] = field(default_factory=list)
+    cursors: list[tuple[str, RangeId, vocabulary.ConsumeCursor]] = field(default_factory=list)
     facts: dict[str, dict[str, str]] = field(default_factory=lambda: defaultdict(dict))
     """Further facts to display, grouped by the participant that they describe."""
 
@@ -91,48 +78,54 @@ class Cluster:
             self.acknowledged.add((batch.segment_id, offset, record.value))
 
 
-def span(first: int, last: int) -> str:
+def format_span(first: int, last: int) -> str:
     """Format an inclusive range of offsets."""
     return f"offset {first}" if first == last else f"offsets {first} to {last}"
 
 
-def value_of(content: bytes) -> str:
+def format_bytes(content: bytes) -> str:
     """Decode a key or a value for display, and truncate it if it is long."""
     text = content.decode(errors="replace")
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}…"
 
 
-def values_of(records: Iterable[Record]) -> str:
+def format_records(records: Iterable[vocabulary.Record]) -> str:
     """Format the last few records of a list, with their offsets if they have any."""
     said = [
-        f"“{value_of(each.value)}”" + f" at offset {each.offset}" * (each.offset is not None)
+        f"“{format_bytes(each.value)}”" + f" at offset {each.offset}" * (each.offset is not None)
         for each in records
     ]
     return f"{len(said)} records, ending with " * (len(said) > FEW) + ", ".join(said[-FEW:])
 
 
-def message_of(frontend: str, name: str, body: Dispatch | Roll, answer: object = None) -> Message:
-    """Return the `Message` that shows a batch or a fence, or its reply if there is one."""
+def message_of(
+    frontend: str, name: str, body: vocabulary.Dispatch | vocabulary.Roll, answer: object = None
+) -> MessageInFlight:
+    """Return the `MessageInFlight` that shows a batch or a fence, or its reply if there is one."""
     match answer:
         case None:
-            says = f"expects {span(body.first, body.last)}" if isinstance(body, Dispatch) else ""
-        case Appended(last) if isinstance(body, Dispatch):
-            says = f"stored at {span(last - body.count + 1, last)}"
+            says = (
+                f"expects {format_span(body.first, body.last)}"
+                if isinstance(body, vocabulary.Dispatch)
+                else ""
+            )
+        case Appended(last) if isinstance(body, vocabulary.Dispatch):
+            says = f"stored at {format_span(last - body.count + 1, last)}"
         case Sealed(end):
             says = f"refused, the log ends at {end}"
         case Latch(end) | part.Closed(end):
             says = f"ends at {end}"
         case _:
             says = "failed"
-    title = f"batch {name}" if isinstance(body, Dispatch) else "fence"
-    return Message(frontend, title, body.segment_id, says, answer is not None)
+    title = f"batch {name}" if isinstance(body, vocabulary.Dispatch) else "fence"
+    return MessageInFlight(frontend, title, body.segment_id, says, answer is not None)
 
 
-def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> Cluster:
-    """Convert the components of a model state to a `Cluster`, for drawing."""
+def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> DrawnCluster:
+    """Convert the components of a model state to a `DrawnCluster`, for drawing."""
     if any(isinstance(each, fencecore.Store) for each in parts.values()):
         return _of_fencecore(parts)
-    cluster = Cluster(now=NOW)
+    cluster = DrawnCluster(now=NOW)
     cluster.frontends = {name: each for name, each in parts.items() if isinstance(each, Frontend)}
     for name, value in parts.items():
         owner = re.split(r"[./]", name)[0]
@@ -145,11 +138,8 @@ def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> Cluster:
     return cluster
 
 
-def _add_stored(cluster: Cluster, name: str, value: Hashable) -> bool:
-    """Add a state component to `cluster` if it belongs to the control plane or a broker.
-
-    Return whether it was added.
-    """
+def _add_stored(cluster: DrawnCluster, name: str, value: Hashable) -> bool:
+    """Add a state variable to `cluster` if the control plane or a broker owns it; return if so."""
     match value:
         case View() if cluster.plane is None:
             cluster.plane = value
@@ -177,7 +167,7 @@ def _add_stored(cluster: Cluster, name: str, value: Hashable) -> bool:
     return True
 
 
-def _add_sent(cluster: Cluster, owner: str, name: str, value: Hashable) -> bool:
+def _add_sent(cluster: DrawnCluster, owner: str, name: str, value: Hashable) -> bool:
     """Add a state component to `cluster` if it is a fence or a batch; return whether it was."""
     match value:
         case part.Fence(roll, closed):
@@ -193,16 +183,16 @@ def _add_sent(cluster: Cluster, owner: str, name: str, value: Hashable) -> bool:
             told = "failed"
         case Acknowledged():
             cluster.acknowledge(value)
-            told = f"✓ acknowledged at {span(value.first, value.last)}"
+            told = f"✓ acknowledged at {format_span(value.first, value.last)}"
         case Expired(first, last):
-            told = f"acknowledged at {span(first, last)}, and expired since"
+            told = f"acknowledged at {format_span(first, last)}, and expired since"
         case _:
             return False
     cluster.facts[PRODUCERS][f"batch {name}"] = told
     return True
 
 
-def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
+def _add_scripted(cluster: DrawnCluster, name: str, value: Hashable) -> bool:
     """Add a state component to `cluster` if it is specific to models that run a script.
 
     Return whether it was added. The brokers' disks must have been added before.
@@ -218,7 +208,7 @@ def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
             for who, begun in sorted(value.refreshes.items()):
                 cluster.reads += [(who, each.read.view) for each in begun if each.read]
             for who, _, request in value.held:
-                cluster.facts[PRODUCERS][values_of(request.records)] = f"held by {who}"
+                cluster.facts[PRODUCERS][format_records(request.records)] = f"held by {who}"
         case History():
             cluster.acknowledged |= {
                 (each, offset, record.value)
@@ -227,17 +217,17 @@ def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
                 for offset, record in enumerate(log.records, log.start)
                 if record.value in value.acknowledged
             }
-            told = ", ".join(map(value_of, sorted(value.acknowledged)))
+            told = ", ".join(map(format_bytes, sorted(value.acknowledged)))
             cluster.facts[PRODUCERS]["acknowledged"] = told or "nothing"
             for (_, range_id), mark in sorted(value.bookmarks.items()):
                 cluster.cursors.append(("consumer", range_id, mark.cursor))
-                given = Page(mark.records, mark.cursor, mark.skips)
+                given = vocabulary.Page(mark.records, mark.cursor, mark.skips)
                 cluster.facts[CONSUMERS][f"got of r{range_id.seq}"] = page_in_words(given)
         case Budget(acts=acts, faults=faults, start=start):
             cluster.facts[LEFT] |= {"setting up": counted(len(start), "action")} if start else {}
             cluster.facts[LEFT] |= {"acts": str(acts), "faults": str(faults)}
         case tuple() if all(isinstance(each, Task) for each in value):
-            cluster.messages += filter(None, map(_carried, value))
+            cluster.messages += filter(None, map(_carried_message, value))
             title = {"first": "setting up", "last": "closing checks"}.get(name, name)
             left = (
                 f"{len(value)} under way" if name == "messages" else counted(len(value), "action")
@@ -248,20 +238,20 @@ def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
     return True
 
 
-def _carried(task: Task) -> Message | None:
+def _carried_message(task: Task) -> MessageInFlight | None:
     """Return the batch, fence or reply that a pending action of a script delivers, or None."""
     match task.given:
-        case (_, Dispatch() as sent, *reply):
-            return message_of(task.front, values_of(sent.records), sent, *reply)
-        case (Roll() as roll,):
+        case (_, vocabulary.Dispatch() as sent, *reply):
+            return message_of(task.front, format_records(sent.records), sent, *reply)
+        case (vocabulary.Roll() as roll,):
             return message_of(task.front, "", roll)
-        case (*_, Roll() as roll, end, size):
+        case (*_, vocabulary.Roll() as roll, end, size):
             return message_of(task.front, "", roll, Latch(end, size))
         case _:
             return None
 
 
-def _add_other(cluster: Cluster, owner: str, name: str, value: Hashable, said: Parts) -> None:
+def _add_other(cluster: DrawnCluster, owner: str, name: str, value: Hashable, said: Parts) -> None:
     """Add a state component that cannot be drawn to `cluster`, as a line of text."""
     facts, words = cluster.facts, {key: shown(each) for key, each in said.items()}
     match value:
@@ -284,7 +274,7 @@ def _add_other(cluster: Cluster, owner: str, name: str, value: Hashable, said: P
         case part.Reader():
             cluster.cursors.append((name, part.RANGE, value.cursor))
             facts[CONSUMERS]["was given"] = (
-                values_of(e.record for e in value.delivered) or "nothing"
+                format_records(e.record for e in value.delivered) or "nothing"
             )
         case part.Told(_, reply):
             facts[owner] |= {f"call {name}": reply.name} if isinstance(reply, Refusal) else {}
@@ -299,17 +289,17 @@ def _add_other(cluster: Cluster, owner: str, name: str, value: Hashable, said: P
             facts[owner if owner in cluster.frontends else OTHERS] |= {} if is_idle else words
 
 
-def page_in_words(page: Page | Refusal) -> str:
+def page_in_words(page: vocabulary.Page | Refusal) -> str:
     """Describe the page or the error that a consumer receives."""
-    if not isinstance(page, Page):
+    if not isinstance(page, vocabulary.Page):
         return f"error {page.name}"
     skips = (
         f"skip from offset {each.from_offset}, of unknown size"
         if each.offsets is None
-        else f"skip of {span(each.from_offset, each.from_offset + each.offsets - 1)}"
+        else f"skip of {format_span(each.from_offset, each.from_offset + each.offsets - 1)}"
         for each in page.skips
     )
-    return "; ".join([values_of(page.records) or "no record", *skips])
+    return "; ".join([format_records(page.records) or "no record", *skips])
 
 
 CHANNELS = {
@@ -324,18 +314,18 @@ An entry has the message's name, its text, and whether it is a reply.
 """
 
 
-def _of_fencecore(parts: Mapping[str, Any]) -> Cluster:
-    """Convert a state of the FenceCore model to a `Cluster`.
+def _of_fencecore(parts: Mapping[str, Any]) -> DrawnCluster:
+    """Convert a state of the FenceCore model to a `DrawnCluster`.
 
     FenceCore stores plain integers where other models store the values of the reference.
     """
-    cluster, size = Cluster(_view(parts["cp"])), ByteSize(0)
+    cluster, size = DrawnCluster(_fencecore_view(parts["cp"])), vocabulary.ByteSize(0)
     for name in (each.removeprefix("view ") for each in parts if each.startswith("view ")):
         head, owed = parts[f"cached {name}"], parts[f"owed {name}"]
         heads = [] if head is None else [Head(part.segment_of(head), Offset(0), size, ())]
         cluster.frontends[name] = Frontend(
             Options(part.PRIMARY),
-            _view(parts[f"view {name}"]),
+            _fencecore_view(parts[f"view {name}"]),
             Map({part.RANGE: parts[f"next {name}"]}),
             Map((part.RANGE, each) for each in heads),
         )
@@ -344,18 +334,20 @@ def _of_fencecore(parts: Mapping[str, Any]) -> Cluster:
         each, store = part.segment_of(seq), parts[f"store s{seq}"]
         end = listed.start + store.appended
         latch = Latch(end, size) if store.is_fenced else None
-        records = (Record(None, b"record"),) * store.appended
+        records = (vocabulary.Record(None, b"record"),) * store.appended
         cluster.copies[each][PRIMARY] = Log(listed.start, records, latch)
         cluster.acknowledged |= {
             (each, listed.start + n, b"record") for n in parts[f"acked s{seq}"]
         }
         cluster.messages += [
-            Message(f"f{owner}", "batch", each, f"stored at offset {offset}", is_answer=True)
+            MessageInFlight(
+                f"f{owner}", "batch", each, f"stored at offset {offset}", is_answer=True
+            )
             for offset, owner in enumerate(parts[f"pending s{seq}"], listed.start)
             if owner is not None
         ]
         cluster.messages += [
-            Message(name, title, each, says.format(end), is_answer)
+            MessageInFlight(name, title, each, says.format(end), is_answer)
             for name in cluster.frontends
             for channel, (title, says, is_answer) in CHANNELS.items()
             for _ in range(parts[f"{channel} {name} s{seq}"])
@@ -363,7 +355,8 @@ def _of_fencecore(parts: Mapping[str, Any]) -> Cluster:
     return cluster
 
 
-def _view(listed: fencecore.Segments) -> View:
+def _fencecore_view(listed: fencecore.Segments) -> View:
+    """Return a view that lists the segments of a FenceCore state."""
     segments = Map(
         (
             part.segment_of(seq),
@@ -373,6 +366,6 @@ def _view(listed: fencecore.Segments) -> View:
         )
         for seq, each in enumerate(listed)
     )
-    view = first_view()
+    view = initial_view()
     filled = ((vnode, replace(each, segments=segments)) for vnode, each in view.vnodes.items())
     return replace(view, vnodes=Map(filled))

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
 from malachi_model.checker.model.cases import scope_cases
-from malachi_model.checker.model.cases.case_types import Broken, Heading, World, WorldCase
+from malachi_model.checker.model.cases.case_types import Heading, ScopeCase, Setup, Violated
 from malachi_model.checker.model.cases.old_labels import as_released
 from malachi_model.checker.model.cluster.state import Surroundings, Task
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
@@ -14,16 +14,9 @@ from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Move
 from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.support.differences import differences, shown
+from malachi_model.checker.tools.explorer import snapshots
 from malachi_model.checker.tools.explorer.links import checksum
-from malachi_model.checker.tools.explorer.snapshots import (
-    BROKER,
-    CONSUMERS,
-    COORDINATOR,
-    COPY,
-    OTHERS,
-    Cluster,
-    cluster_of,
-)
+from malachi_model.checker.tools.explorer.snapshots import BROKER, COORDINATOR, COPY, OTHERS
 
 BROKERS, FAULTS = "Brokers", "Faults"
 TWIN = "x"
@@ -53,7 +46,7 @@ class Visit:
     token: str = ""
     step: str = ""
     label: str = "The start"
-    broken: tuple[Broken, ...] = ()
+    broken: tuple[Violated, ...] = ()
     notes: tuple[str, ...] = ()
     """Remarks to show at this state, for example that the case expects another outcome."""
     following: dict[str, "Visit"] = field(default_factory=dict)
@@ -63,7 +56,7 @@ Path = Sequence[Visit]
 """The states of a run, from the first one on."""
 
 
-class Stage(Protocol):
+class Stepper(Protocol):
     """The interface through which the explorer executes steps, of a model or of a case file."""
 
     first: Visit
@@ -78,8 +71,8 @@ class Stage(Protocol):
     def take(self, path: Path, token: str) -> Visit | None:
         """Take the next step `token` after the run `path`; return the new state, or None."""
 
-    def cluster(self, visit: Visit) -> Cluster:
-        """Return a visited state as a `Cluster`, for drawing."""
+    def cluster(self, visit: Visit) -> snapshots.DrawnCluster:
+        """Return a visited state as a `DrawnCluster`, for drawing."""
 
     def values(self, visit: Visit) -> dict[str, str]:
         """Return all components of a state as strings, as the command line prints them."""
@@ -91,21 +84,18 @@ def slug(words: str) -> str:
 
 
 def token_of(step: str, label: str) -> str:
-    """Return the id that a link uses for one outcome of a step.
-
-    The id does not depend on which other steps exist.
-    """
+    """Return the id of one outcome of a step in a link; it does not depend on other steps."""
     return f"{slug(step)}~{checksum(as_released(label))[:4]}"
 
 
-def alike(choices: Sequence[Choice], token: str) -> list[Choice]:
+def matching(choices: Sequence[Choice], token: str) -> list[Choice]:
     """Return the choice whose id is `token`. If there is none, return its step's other outcomes."""
     step = token.partition("~")[0]
     same = [each for each in choices if each.token.partition("~")[0] == step]
     return [each for each in same if each.token == token] or same
 
 
-class WorldStage:
+class ModelStepper:
     """Executes the model that the checker searches, one step at a time."""
 
     def __init__(self, model: Model, show: Callable[[Parts], Parts]) -> None:
@@ -114,12 +104,13 @@ class WorldStage:
             each.name: each.clause for each in model.step_laws
         }
         self.has_ranges = "logs" in model.initial or "disks" in model.initial
-        case = WorldCase(Heading(""), World(model.name), ())
-        self._judge = scope_cases.Run(case, scope_cases.Stage(model, show))
+        case = ScopeCase(Heading(""), Setup(model.name), ())
+        self._judge = scope_cases.ScopeRun(case, scope_cases.CaseModel(model, show))
         self._known: dict[Visit, dict[str, tuple[Choice, Step, Parts, str]]] = {}
         self.first = Visit(model.initial, broken=tuple(self._judge.broken_in(model.initial)))
 
     def _outcomes(self, visit: Visit) -> dict[str, tuple[Choice, Step, Parts, str]]:
+        """Return every outcome of every step in a state, by its id in a link."""
         if visit not in self._known:
             found: dict[str, tuple[Choice, Step, Parts, str]] = {}
             for step in self.model.steps:
@@ -127,7 +118,7 @@ class WorldStage:
                     after = {**visit.parts, **dict(zip(step.writes, values, strict=True))}
                     token, said = token_of(step.name, label), label
                     if token in found:
-                        said += self._unlike(found[token][2], after)
+                        said += self._distinguishing_suffix(found[token][2], after)
                     while token in found:
                         token += TWIN
                     group = (
@@ -139,7 +130,7 @@ class WorldStage:
             self._known[visit] = found
         return self._known[visit]
 
-    def _unlike(self, first: Parts, after: Parts) -> str:
+    def _distinguishing_suffix(self, first: Parts, after: Parts) -> str:
         """Return a label suffix that distinguishes two outcomes with the same label."""
         old, new = self.show(first), self.show(after)
         places = [each for name in old for each in differences(old[name], new[name], name)]
@@ -175,16 +166,16 @@ class WorldStage:
             path.append(visit)
         return path
 
-    def cluster(self, visit: Visit) -> Cluster:
-        """Return a visited state as a `Cluster`, for drawing."""
-        return cluster_of(visit.parts, self.show)
+    def cluster(self, visit: Visit) -> snapshots.DrawnCluster:
+        """Return a visited state as a `DrawnCluster`, for drawing."""
+        return snapshots.cluster_of(visit.parts, self.show)
 
     def values(self, visit: Visit) -> dict[str, str]:
         """Return all components of a state as strings, as counterexamples show them."""
         return {name: shown(value) for name, value in self.show(visit.parts).items()}
 
 
-def task_in(part: object) -> Task | None:
+def next_task(part: object) -> Task | None:
     """If a state component is a queue of a script's actions, return the next action; else None."""
     return part[0] if isinstance(part, tuple) and part and isinstance(part[0], Task) else None
 
@@ -193,6 +184,7 @@ def is_fault(step: Step, before: Parts, after: Parts) -> bool:
     """Return whether a step is a fault: it loses a message or spends from a fault budget."""
 
     def budgets(parts: Parts) -> Iterator[object]:
+        """Yield the fault budgets among the state variables that the step writes."""
         for name in step.writes:
             if isinstance(parts[name], Left | Troubles):
                 yield [getattr(parts[name], each, 0) for each in MISHAPS]
@@ -204,7 +196,7 @@ def is_fault(step: Step, before: Parts, after: Parts) -> bool:
         if isinstance(old, Surroundings) and isinstance(new, Surroundings):
             if new.down - old.down or new.damaged - old.damaged:
                 return True
-        elif (task := task_in(old)) and (task.fault or task.name == "restart"):
+        elif (task := next_task(old)) and (task.fault or task.name == "restart"):
             return True
     return step.rule_name.startswith("lose") or list(budgets(before)) != list(budgets(after))
 
@@ -216,7 +208,7 @@ def actor_of_script(task: Task, words: str) -> str:
     of the state, and `c0` or `b0` in its label may be the name of a record.
     """
     if re.search(r"consumer|is read through", words):
-        return CONSUMERS
+        return snapshots.CONSUMERS
     if words.startswith("the coordinator "):
         return COORDINATOR
     if task.front and "fails with" in words:
@@ -234,10 +226,10 @@ def actor(step: Step, label: str, before: Parts) -> str:  # noqa: PLR0911 - one 
     written = [re.split(r"[./]", name)[0] for name in step.writes]
     if re.fullmatch(r"f\d+", subject):
         return f"Frontend {subject}"
-    if task := next(filter(None, (task_in(before[name]) for name in step.writes)), None):
+    if task := next(filter(None, (next_task(before[name]) for name in step.writes)), None):
         return actor_of_script(task, label.partition(":")[0])
     if re.fullmatch(r"c\d+|consumer", subject):
-        return CONSUMERS
+        return snapshots.CONSUMERS
     if subject in {"coordinator", "retention"} or step.rule_name == "expire":
         return COORDINATOR
     if any(BROKER.fullmatch(e) or COPY.fullmatch(e) or e == "logs" for e in (subject, *written)):

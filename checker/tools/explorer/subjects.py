@@ -15,32 +15,25 @@ from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_files import parse, written
-from malachi_model.checker.model.cases.case_types import CallCase, Case, World, WorldCase
-from malachi_model.checker.model.cases.scope_cases import is_akin
+from malachi_model.checker.model.cases.case_types import CallCase, Case, ScopeCase, Setup
+from malachi_model.checker.model.cases.scope_cases import fits
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.defects.seeding import Defect
-from malachi_model.checker.model.findings.assumptions import (
-    ASSUMPTIONS,
-    Assumption,
-    assumption_named,
-)
+from malachi_model.checker.model.findings import assumptions
+from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
-from malachi_model.checker.model.scopes.naming import is_scripted, parsed, rules_of
+from malachi_model.checker.model.scopes import scopes
+from malachi_model.checker.model.scopes.naming import is_scripted, parse_name, rules_of
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import (
-    SCOPES,
-    no_such_scope,
-    repaired_scope,
-    scope_named,
-)
+from malachi_model.checker.model.scopes.scopes import SCOPES, repaired_scope, scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.wording import unknown
-from malachi_model.checker.tools.explorer.case_stepping import NEXT, CallStage
+from malachi_model.checker.tools.explorer.case_stepping import NEXT, CallStepper
 from malachi_model.checker.tools.explorer.lessons import Lesson, lessons
 from malachi_model.checker.tools.explorer.links import MOST_STEPS, ExplorerError, unpacked
-from malachi_model.checker.tools.explorer.stages import Stage, WorldStage, slug, token_of
+from malachi_model.checker.tools.explorer.stages import ModelStepper, Stepper, slug, token_of
 
 SPECIFIED, REMEDY = "specified", "-remedy"
 """The explorer's name for the unchanged rules, and its suffix for the rules with a remedy.
@@ -52,10 +45,10 @@ REPAIRED = "repaired"
 MODES = ("raft", "authoritative")
 RECORDED = "recorded"
 """The folder of stored counterexamples, which the site's explorer loads instead of searching."""
-Evidence = Defect | Finding | Assumption
+Evidence = Defect | Finding | assumptions.Assumption
 
 
-class Entry(NamedTuple):
+class MenuEntry(NamedTuple):
     """An entry of a menu, with its group, name and description."""
 
     group: str
@@ -63,7 +56,7 @@ class Entry(NamedTuple):
     words: str
 
 
-class Failure(NamedTuple):
+class SavedFailure(NamedTuple):
     """What went wrong in the run that `cluster` or `conform run` saved as a case."""
 
     step: int
@@ -73,7 +66,7 @@ class Failure(NamedTuple):
 
 
 @dataclass(slots=True)
-class Subject:
+class ExplorerSubject:
     """A scope, lesson, defect or case opened in the explorer, with its recorded run if any."""
 
     title: str
@@ -84,18 +77,18 @@ class Subject:
     case: Case | None = None
     lesson: Lesson | None = None
     recorded: tuple[str, ...] = ()
-    failure: Failure | None = None
-    stages: dict[str, Stage] = field(default_factory=dict)
+    failure: SavedFailure | None = None
+    stages: dict[str, Stepper] = field(default_factory=dict)
 
-    def stage(self, rule: str) -> Stage:
+    def stage(self, rule: str) -> Stepper:
         """Return the object that executes the opened scope or case under the named rules."""
         if rule not in self.stages:
             if not isinstance(self.case, CallCase):
                 scope = scope_of(self.scope)
-                self.stages[rule] = WorldStage(model_of(scope, rule), scope.show)
+                self.stages[rule] = ModelStepper(model_of(scope, rule), scope.show)
             elif rule in {self.rule, *MODES}:
                 plane = replace(self.case.plane, mode=rule)  # type: ignore[arg-type] # it is one
-                self.stages[rule] = CallStage(replace(self.case, plane=plane))
+                self.stages[rule] = CallStepper(replace(self.case, plane=plane))
             else:
                 raise ExplorerError(unknown("mode", rule, MODES))
         return self.stages[rule]
@@ -105,13 +98,13 @@ def scope_of(name: str) -> Scope:
     """Return the scope with this name. Raises ExplorerError if there is none."""
     scope = scope_named(name)
     if scope is None:
-        raise ExplorerError(no_such_scope(name))
+        raise ExplorerError(scopes.no_such_scope(name))
     return scope
 
 
 def evidence_named(name: str) -> Evidence | None:
     """Return the defect, finding or assumption with this name or title, or None."""
-    return defect_named(name) or finding_named(name) or assumption_named(name)
+    return defect_named(name) or finding_named(name) or assumptions.assumption_named(name)
 
 
 def rule_of_repairs(repairs: Collection[str]) -> str:
@@ -126,34 +119,34 @@ def repairs_in(rule: str) -> Collection[str]:
     return names if kind == REPAIRED and {*names} <= REPAIRS.keys() else ()
 
 
-def world_of(scope: str, rule: str) -> World:
-    """Return the `World` entry by which a case file names this scope and the rules `rule`.
+def world_of(scope: str, rule: str) -> Setup:
+    """Return the `Setup` entry by which a case file names this scope and the rules `rule`.
 
     `rule` is the name of a set of rules, such as a defect or `repaired`.
     """
     if repairs_in(rule) and is_scripted(scope):
-        return World(repaired_scope(scope_of(scope), repairs_in(rule))[0])
+        return Setup(repaired_scope(scope_of(scope), repairs_in(rule))[0])
     match evidence_named(rule.removesuffix(REMEDY)):
         case Finding(name=name) if rule.endswith(REMEDY):
-            return World(scope, remedy=name)
+            return Setup(scope, remedy=name)
         case Finding(name=name):
-            return World(scope, finding=name)
+            return Setup(scope, finding=name)
         case Defect(name=name) if not rule.endswith(REMEDY):
-            return World(scope, defect=name)
-        case Assumption(name=name):
+            return Setup(scope, defect=name)
+        case assumptions.Assumption(name=name):
             raise ExplorerError(
                 f"{name} is an assumption: only a link to {name} itself holds its runs"
             )
         case _ if rule == SPECIFIED:
-            return World(scope)
+            return Setup(scope)
         case _:
-            known = [each.name for each in switches(scope, SPECIFIED)]
+            known = [each.name for each in rule_menu(scope, SPECIFIED)]
             raise ExplorerError(unknown(f"rule for {scope} called", rule, known))
 
 
 def model_of(scope: Scope, rule: str) -> Model:
     """Return the model of a scope under the named rules, with all its invariants."""
-    assumption = assumption_named(rule)
+    assumption = assumptions.assumption_named(rule)
     if assumption is not None and assumption.scope == scope.name:
         return assumption.build()
     world = world_of(scope.name, rule)
@@ -162,13 +155,13 @@ def model_of(scope: Scope, rule: str) -> Model:
 
 def rule_in_words(rule: str, scope: str = "") -> str:
     """Return a description of the named set of rules, with the repairs that the scope has."""
-    repairs = [each for each in REPAIRS if each in {*repairs_in(rule), *parsed(scope).repairs}]
+    repairs = [each for each in REPAIRS if each in {*repairs_in(rule), *parse_name(scope).repairs}]
     match evidence_named(rule.removesuffix(REMEDY)):
         case Defect() as defect:
             return f"{defect.name}: {defect.change}"
         case Finding(name=name, remedy=remedy) if remedy is not None and rule.endswith(REMEDY):
             return f"Remedy of {name}: {remedy.rule}"
-        case Assumption() as assumption:
+        case assumptions.Assumption() as assumption:
             return f"Without {assumption.name}: {assumption.without}"
         case None if repairs:
             return f"With {'all repairs' if len(repairs) == len(REPAIRS) else ', '.join(repairs)}"
@@ -179,11 +172,8 @@ def rule_in_words(rule: str, scope: str = "") -> str:
 
 
 @lru_cache(maxsize=32)
-def switches(scope: str, rule: str) -> list[Entry]:
-    """Return a menu entry for each set of rules under which a run can be replayed and compared.
-
-    The run's current rules are included.
-    """
+def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
+    """Return a menu entry for the current rules, and each set under which a run can be replayed."""
     finding = finding_named(rule.removesuffix(REMEDY))
     if not scope:
         groups = {"Modes": list(dict.fromkeys((rule, *MODES)))}
@@ -192,131 +182,124 @@ def switches(scope: str, rule: str) -> list[Entry]:
     else:
         groups = {
             "Rules": list(dict.fromkeys((SPECIFIED, rule))),
-            "Defects": [e.name for e in DEFECTS if is_akin(e.scope, scope) and e.name != rule],
+            "Defects": [e.name for e in DEFECTS if fits(e.scope, scope) and e.name != rule],
             "Remedies": [
                 each.name + REMEDY
                 for each in FINDINGS
-                if each.remedy is not None and each.remedy.functions and is_akin(each.scope, scope)
+                if each.remedy is not None and each.remedy.functions and fits(each.scope, scope)
                 if each.mode != "raft" or rules_of(scope).is_raft
             ],
         }
-    lacks_repairs = REPAIRS.keys() - parsed(scope).repairs
+    lacks_repairs = REPAIRS.keys() - parse_name(scope).repairs
     if scope and is_scripted(scope) and lacks_repairs and REPAIRED not in groups["Rules"]:
         groups["Rules"].append(REPAIRED)
     return [
-        Entry(group, each, rule_in_words(each, scope)) for group in groups for each in groups[group]
+        MenuEntry(group, each, rule_in_words(each, scope))
+        for group in groups
+        for each in groups[group]
     ]
 
 
-def catalog() -> Iterator[Entry]:
+def catalog() -> Iterator[MenuEntry]:
     """Yield a menu entry for each scope, lesson or other item that the explorer opens by name."""
-    yield from (Entry("Lessons", name, each.title) for name, each in lessons().items())
-    yield from (Entry("Scopes", each.name, each.sentence) for each in SCOPES)
-    yield from (Entry("Findings", each.name, each.seen_as or each.meaning) for each in FINDINGS)
-    yield from (Entry("Defects", each.name, each.change) for each in DEFECTS)
-    yield from (Entry("Assumptions", each.name, each.without) for each in ASSUMPTIONS)
+    yield from (MenuEntry("Lessons", name, each.title) for name, each in lessons().items())
+    yield from (MenuEntry("Scopes", each.name, each.sentence) for each in SCOPES)
+    yield from (MenuEntry("Findings", each.name, each.seen_as or each.meaning) for each in FINDINGS)
+    yield from (MenuEntry("Defects", each.name, each.change) for each in DEFECTS)
+    yield from (MenuEntry("Assumptions", each.name, each.without) for each in ASSUMPTIONS)
 
 
 @lru_cache(maxsize=16)
-def subject_of(name: str, packed_case: str = "") -> Subject:
+def subject_of(name: str, packed_case: str = "") -> ExplorerSubject:
     """Return what the explorer opens: the case file embedded in a link, if any, or else `name`.
 
     The name is that of a lesson, a defect, a finding, an assumption or a scope.
     """
     if packed_case:
-        return of_case(parse(unpacked(packed_case)))
+        return case_subject(parse(unpacked(packed_case)))
     if name in lessons():
-        return of_lesson(name, lessons()[name])
+        return lesson_subject(name, lessons()[name])
     found = None if scope_named(name) else evidence_named(name)
     if found is not None:
-        return of_evidence(found)
+        return evidence_subject(found)
     if scope_named(name.partition(":")[0]) is None:
         names = [each.name for each in catalog()]
         kind = "scope, lesson, defect or finding"
         raise ExplorerError(unknown(kind, name, names, "malachi-model explore --list"))
-    return Subject(f"Scope {name}", scope_of(name).sentence, name)
+    return ExplorerSubject(f"Scope {name}", scope_of(name).sentence, name)
 
 
-def of_lesson(name: str, lesson: Lesson) -> Subject:
-    """Return a lesson as a `Subject` that the explorer can open.
-
-    The lesson's steps become the subject's stored run.
-    """
+def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
+    """Return a lesson as a subject of the explorer, with its steps as the stored run."""
     title = f"{name.replace('-', ' ').capitalize()}: {lesson.title}"
-    subject = Subject(title, lesson.story, lesson.scope, lesson=lesson)
+    subject = ExplorerSubject(title, lesson.story, lesson.scope, lesson=lesson)
     stage = subject.stage(SPECIFIED)
     path = [stage.first]
     for label in (*lesson.given, *(task.step for task in lesson.tasks)):
         tokens = {each.label: each.token for each in stage.choices(path)}
         visit = stage.take(path, tokens.get(label, ""))
         if visit is None:
-            said = scope_cases.possible([repr(each) for each in tokens])
+            said = scope_cases.possible_steps_text([repr(each) for each in tokens])
             raise ExplorerError(f"{name} of lessons.toml needs the step {label!r}; {said}")
         path.append(visit)
     return replace(subject, recorded=tuple(each.token for each in path[1:]))
 
 
-def counterexample(found: Evidence, trace: Trace) -> str:
+def counterexample_case(found: Evidence, trace: Trace) -> str:
     """Return the counterexample of a defect, finding or assumption as the text of a case."""
     show = scope_of(found.scope).show
-    return written(scope_cases.case_of(trace, World(found.scope), show, found.name))
+    return written(scope_cases.case_of(trace, Setup(found.scope), show, found.name))
 
 
-def of_evidence(found: Evidence) -> Subject:
-    """Return a defect, finding or assumption as a `Subject` that the explorer can open.
-
-    Its run is the shortest counterexample.
-    """
+def evidence_subject(found: Evidence) -> ExplorerSubject:
+    """Return a defect, finding or assumption as a subject, with its shortest counterexample."""
     match found:
         case Defect():
             about = f"A fault that is built in on purpose: {found.change}."
         case Finding():
             about = f"The documented protocol allows this: {found.meaning}."
-        case Assumption():
+        case assumptions.Assumption():
             about = f"Assumed: {found.sentence}. Without it: {found.without}."
-    subject = Subject(f"{found.name} {found.title}", about, found.scope, found.name)
+    subject = ExplorerSubject(f"{found.name} {found.title}", about, found.scope, found.name)
     kept = files("malachi_model.checker.tools.explorer") / RECORDED / f"{found.name}.toml"
     if kept.is_file():
         text = kept.read_text("utf-8")
     elif found.steps and (trace := search(found.build()).trace):
-        text = counterexample(found, trace)
+        text = counterexample_case(found, trace)
     else:
         return subject
     case = parse(text)
-    assert isinstance(case, WorldCase), "a search takes the steps of a world"
+    assert isinstance(case, ScopeCase), "a search takes the steps of a world"
     return with_run(subject, case)
 
 
-def of_case(case: Case) -> Subject:
-    """Return a case file as a `Subject` that the explorer can open.
-
-    The case lists either frontend calls, or the steps of a scope's model.
-    """
+def case_subject(case: Case) -> ExplorerSubject:
+    """Return a case file, of frontend calls or of a scope's steps, as a subject of the explorer."""
     name, about = case.heading.name, case.heading.about
-    refuse_long(len(case.steps))
+    check_length(len(case.steps))
     if isinstance(case, CallCase):
-        subject = Subject(name, about, "", case.plane.mode, case, failure=failure_in(case))
+        subject = ExplorerSubject(name, about, "", case.plane.mode, case, failure=failure_in(case))
         return replace(subject, recorded=(NEXT,) * len(case.steps))
     world = case.world
     rule = world.defect or world.finding or (world.remedy + REMEDY if world.remedy else SPECIFIED)
-    return with_run(Subject(name, about, world.scope, rule), case)
+    return with_run(ExplorerSubject(name, about, world.scope, rule), case)
 
 
-def failure_in(case: CallCase) -> Failure | None:
+def failure_in(case: CallCase) -> SavedFailure | None:
     """Return the failure that the heading of a saved case records, or None.
 
     A saved run ends at the step that fails.
     """
     heading, last, verb = case.heading, len(case.steps), "fails in the implementation"
     if said := re.fullmatch(r"The broker failed in (\w+) \((.*?)\): (.*)", heading.about):
-        return Failure(last, f"{said[1]}: {said[3]}", said[2], verb)
+        return SavedFailure(last, f"{said[1]}: {said[3]}", said[2], verb)
     if not (heading.name.startswith("cluster seed ") and heading.clauses):
         return None
     verb = verb if re.match(r"\w+: ", heading.about) else "ends a run that harmed clients"
-    return Failure(last, heading.about, heading.clauses[0], verb)
+    return SavedFailure(last, heading.about, heading.clauses[0], verb)
 
 
-def refuse_long(steps: int) -> None:
+def check_length(steps: int) -> None:
     """Raise ExplorerError if a run has too many steps to show."""
     if steps > MOST_STEPS:
         raise ExplorerError(
@@ -325,18 +308,18 @@ def refuse_long(steps: int) -> None:
         )
 
 
-def with_run(subject: Subject, case: WorldCase) -> Subject:
+def with_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubject:
     """Play a case file as `malachi-model run` does, and return `subject` with that run stored.
 
     Some results need the whole run: outcomes that differ from what the case expects, and liveness
     goals that are never reached. They are attached as notes to the steps concerned.
     """
     stage = subject.stage(subject.rule)
-    assert isinstance(stage, WorldStage), "the case names a scope"
+    assert isinstance(stage, ModelStepper), "the case names a scope"
     names = {each.name for each in stage.model.steps}
     known = next((at for at, e in enumerate(case.steps) if e.step not in names), len(case.steps))
-    unjudged = scope_cases.Stage(replace(stage.model, laws=(), step_laws=()), stage.show)
-    run = scope_cases.Run(replace(case, steps=case.steps[:known]), unjudged)
+    unjudged = scope_cases.CaseModel(replace(stage.model, laws=(), step_laws=()), stage.show)
+    run = scope_cases.ScopeRun(replace(case, steps=case.steps[:known]), unjudged)
     with suppress(MalformedError):  # a step that cannot be taken is told when it is tried
         run.result()
     path = stage.follow(stage.first, run.moves)

@@ -8,13 +8,14 @@ from pathlib import Path
 from shutil import get_terminal_size
 from textwrap import wrap
 
-from malachi_model.checker.support.output import deliver, is_watched, say
+from malachi_model.checker.support.output import flush_stdout, is_terminal, say
 from malachi_model.checker.support.wording import printable
+from malachi_model.checker.tools.explorer import screens
 from malachi_model.checker.tools.explorer.links import ExplorerError
 from malachi_model.checker.tools.explorer.open_run import SECONDS
 from malachi_model.checker.tools.explorer.picture import Box
-from malachi_model.checker.tools.explorer.screens import Guide, Request, Screen, Side, screen_for
-from malachi_model.checker.tools.explorer.subjects import Entry, catalog
+from malachi_model.checker.tools.explorer.screens import Guide, Panel, Screen, ScreenRequest
+from malachi_model.checker.tools.explorer.subjects import MenuEntry, catalog
 
 KEYS = "Type a step's number and Enter. Or: b back, f forward, ? all commands, q quit."
 LOG_KEYS = "b back, f forward, h all events, v this event, i the report of `judge`, q quit."
@@ -43,7 +44,7 @@ IN_A_ROW = {"range", "copy", "machines", "left"}
 FORMS = {"record": "[{}]", "listed": "[{}]", "latch": "|{}|", "edge": "|{}|", "cursor": "<{}>"}
 
 
-def words_of(box: Box) -> str:
+def box_text(box: Box) -> str:
     """Return the text of one element of the picture, without the elements nested in it."""
     between = ": " if box.kind in {"fact", "record", "plane", "frontend", "brokers"} else " "
     said = FORMS.get(box.kind, "{}").format(between.join(filter(None, (box.title, box.text))))
@@ -51,23 +52,23 @@ def words_of(box: Box) -> str:
     return said and f"{arrow}{said}{'*' * box.is_changed}{f' ({box.note})' * bool(box.note)}"
 
 
-def drawn(boxes: Iterable[Box], indent: str = "") -> Iterator[str]:
+def box_lines(boxes: Iterable[Box], indent: str = "") -> Iterator[str]:
     """Yield the lines of text that render a tree of boxes."""
     for box in boxes:
-        said = words_of(box)
+        said = box_text(box)
         if box.kind == "lane":
             reads, front, messages = box.boxes
-            yield from drawn([front], indent)
-            yield from drawn([*reads.boxes, *messages.boxes], f"{indent}  ")
+            yield from box_lines([front], indent)
+            yield from box_lines([*reads.boxes, *messages.boxes], f"{indent}  ")
         elif box.kind == "view" and len(box.boxes) == 1:
             note = f" ({box.note})" * bool(box.note)
-            yield f"{indent}view: {next(drawn(box.boxes))}{note}"
+            yield f"{indent}view: {next(box_lines(box.boxes))}{note}"
         elif box.kind in IN_A_ROW:
             between = ", " if box.kind in {"machines", "left"} else " "
-            yield indent + f"{said}: " * bool(said) + between.join(map(words_of, box.boxes))
+            yield indent + f"{said}: " * bool(said) + between.join(map(box_text, box.boxes))
         else:
             yield from [indent + said] * bool(said)
-            yield from drawn(box.boxes, indent + "  " * bool(said))
+            yield from box_lines(box.boxes, indent + "  " * bool(said))
 
 
 def has_changes(boxes: Iterable[Box]) -> bool:
@@ -75,10 +76,10 @@ def has_changes(boxes: Iterable[Box]) -> bool:
     return any(box.is_changed or has_changes(box.boxes) for box in boxes)
 
 
-def side_lines(side: Side) -> Iterator[str]:
+def panel_lines(side: Panel) -> Iterator[str]:
     """Yield the lines of one panel: its picture and its verdict."""
     yield f"-- {side.rules}"
-    yield from drawn(side.picture)
+    yield from box_lines(side.picture)
     yield from side.notes
     yield f"{side.verdict}."
     for each in side.violations:
@@ -88,7 +89,7 @@ def side_lines(side: Side) -> Iterator[str]:
         yield from (f"    It contradicts step {at}: {label}" for at, label in each.contradicts)
 
 
-def steps_of(screen: Screen) -> list[str]:
+def step_lines(screen: Screen) -> list[str]:
     """Return one line for each step of the run."""
     return [
         f"{'>' if at == screen.at else ' '} step {at}: {label}{' (!)' * (at in screen.breaking)}"
@@ -97,16 +98,16 @@ def steps_of(screen: Screen) -> list[str]:
     ]
 
 
-def lines_of(screen: Screen, width: int) -> Iterator[str]:
+def screen_lines(screen: Screen, width: int) -> Iterator[str]:
     """Yield the lines of a whole screen."""
     yield " ".join(screen.notices)
-    yield from steps_of(screen)[: screen.at + 1][-RECENT:]
+    yield from step_lines(screen)[: screen.at + 1][-RECENT:]
     if len(screen.sides) > 1 and width >= WIDE:
         half = width // 2 - 2
-        columns = (fitted(side_lines(side), half) for side in screen.sides)
+        columns = (wrap_lines(panel_lines(side), half) for side in screen.sides)
         yield from (f"{a:<{half}} | {b}" for a, b in zip_longest(*columns, fillvalue=""))
     else:
-        yield from (line for side in screen.sides for line in side_lines(side))
+        yield from (line for side in screen.sides for line in panel_lines(side))
     if any(has_changes(side.picture) for side in screen.sides):
         is_compared = len(screen.sides) > 1
         yield (
@@ -138,14 +139,14 @@ def guide_lines(guide: Guide) -> Iterator[str]:
         yield f"Type `o {guide.following}` for the next lesson."
 
 
-def listed(entries: Iterable[Entry]) -> Iterator[str]:
+def menu_lines(entries: Iterable[MenuEntry]) -> Iterator[str]:
     """Yield the lines of a menu, with the entries under their group headings."""
     for group, some in groupby(entries, lambda each: each.group):
         yield group
         yield from (f"  {e.name}  {e.words.removeprefix(f'{e.name}: ')}" for e in some)
 
 
-def fitted(lines: Iterable[str], width: int) -> Iterator[str]:
+def wrap_lines(lines: Iterable[str], width: int) -> Iterator[str]:
     """Wrap lines to `width` columns, and escape their control characters."""
     for line in (printable(each) for some in lines for each in some.split("\n")):
         indent = " " * (len(line) - len(line.lstrip()))
@@ -163,42 +164,42 @@ class Terminal:
 
     def run(self, typed: Iterable[str]) -> None:
         """Execute the typed commands until the input ends or the user quits."""
-        self.write([*self.introduced(), LOG_KEYS if self.screen.is_log else KEYS])
+        self.write([*self.opening_lines(), LOG_KEYS if self.screen.is_log else KEYS])
         for line in typed:
             key, _, rest = re.sub(r"(?i)^([agr])(?=\d)", r"\1 ", line.strip()).partition(" ")
             if key.lower() in {"q", "quit", "exit"}:
                 return
             try:
-                self.write(self.obey(key.lower(), rest.strip()))
+                self.write(self.execute(key.lower(), rest.strip()))
             except ExplorerError as error:
                 self.write([str(error)])
 
     def write(self, lines: Iterable[str]) -> None:
         """Print lines, followed by a prompt if the session is interactive."""
-        say("\n".join(fitted(lines, get_terminal_size().columns)))
-        say("\nexplore> " if is_watched() else "\n", nl=False)
-        deliver()
+        say("\n".join(wrap_lines(lines, get_terminal_size().columns)))
+        say("\nexplore> " if is_terminal() else "\n", nl=False)
+        flush_stdout()
 
-    def introduced(self) -> list[str]:
+    def opening_lines(self) -> list[str]:
         """Return the lines of the current screen, preceded by its title and description."""
         screen = self.screen
-        return [screen.title, screen.about, *lines_of(screen, get_terminal_size().columns)]
+        return [screen.title, screen.about, *screen_lines(screen, get_terminal_size().columns)]
 
-    def ask(self, request: Request) -> Iterable[str]:
+    def ask(self, request: ScreenRequest) -> Iterable[str]:
         """Perform a request, make its screen the current one, and return that screen's lines."""
-        self.screen = screen_for(request)
+        self.screen = screens.screen_for(request)
         self.branches.update([self.screen.left] if self.screen.left else [])
-        return lines_of(self.screen, get_terminal_size().columns)
+        return screen_lines(self.screen, get_terminal_size().columns)
 
-    def obey(self, key: str, rest: str) -> Iterable[str]:  # noqa: C901, PLR0911 - a case a key
+    def execute(self, key: str, rest: str) -> Iterable[str]:  # noqa: C901, PLR0911 - a case a key
         """Execute one typed command and return the lines to print."""
-        screen, here, found = self.screen, Request(self.screen.link), self.screen.searched
+        screen, here, found = self.screen, ScreenRequest(self.screen.link), self.screen.searched
         match key:
             case _ if key.isdecimal():
-                choice = screen.choices[number_in(key, 1, len(screen.choices)) - 1]
+                choice = screen.choices[parse_number(key, 1, len(screen.choices)) - 1]
                 return self.ask(replace(here, take=(choice.token,)))
             case "b" | "g":
-                at = screen.at - 1 if key == "b" else number_in(rest, 0, len(screen.labels) - 1)
+                at = screen.at - 1 if key == "b" else parse_number(rest, 0, len(screen.labels) - 1)
                 return self.ask(replace(here, at=at))
             case "f" | "" if screen.ahead:
                 return self.ask(replace(here, take=(screen.ahead,)))
@@ -212,27 +213,27 @@ class Terminal:
                 return self.ask(replace(here, swap=True))
             case "r" if rest:
                 links = list(self.branches)
-                return self.ask(Request(links[number_in(rest, 1, len(links)) - 1]))
+                return self.ask(ScreenRequest(links[parse_number(rest, 1, len(links)) - 1]))
             case "o" if rest:
-                self.ask(Request(rest))
-                return self.introduced()
+                self.ask(ScreenRequest(rest))
+                return self.opening_lines()
             case "s" if rest:
-                return [save(Path(rest), screen_for(replace(here, save=True)).saved)]
+                return [save_case(Path(rest), screens.screen_for(replace(here, save=True)).saved)]
             case "a" if screen.guide and (answers := screen.guide.answers):
-                chosen = answers[number_in(rest, 1, len(answers)) - 1]
+                chosen = answers[parse_number(rest, 1, len(answers)) - 1]
                 return [f"{'Right.' if chosen.is_right else 'No.'} {chosen.why}"]
             case _:
-                return self.told(key)
+                return self.info_lines(key)
 
-    def told(self, key: str) -> Iterable[str]:
+    def info_lines(self, key: str) -> Iterable[str]:
         """Return the lines to print for a command that only shows information."""
         screen = self.screen
         branches = [f"r {at}  {words}" for at, words in enumerate(self.branches.values(), 1)]
         answers: dict[str, Iterable[str]] = {
-            "h": steps_of(screen),
+            "h": step_lines(screen),
             "r": branches or ["There is no other run yet: go back, and take another step."],
-            "w": listed(screen.switches),
-            "o": listed(catalog()),
+            "w": menu_lines(screen.switches),
+            "o": menu_lines(catalog()),
             "v": (f"{name}: {value}" for name, value in screen.sides[0].values.items()),
             "i": screen.sides[0].laws,
             "l": [f"#{screen.link}"],
@@ -246,7 +247,7 @@ class Terminal:
 
     def search(self, seconds: int) -> Iterator[str]:
         """Search for a violation from the current state, and yield the result as lines."""
-        self.ask(Request(self.screen.link, search=seconds))
+        self.ask(ScreenRequest(self.screen.link, search=seconds))
         found = self.screen.searched
         assert found is not None, "it was asked for"
         yield found.words
@@ -255,7 +256,7 @@ class Terminal:
             yield "y takes this way." if found.way else f"y searches for {found.longer} seconds."
 
 
-def number_in(text: str, least: int, most: int) -> int:
+def parse_number(text: str, least: int, most: int) -> int:
     """Parse a typed integer between `least` and `most`. Raises ExplorerError."""
     if text not in map(str, range(least, most + 1)):
         said = f"Choose a number from {least} to {most}."
@@ -263,7 +264,7 @@ def number_in(text: str, least: int, most: int) -> int:
     return int(text)
 
 
-def save(path: Path, text: str) -> str:
+def save_case(path: Path, text: str) -> str:
     """Write a case to a new file, and return a message that says how to run it."""
     try:
         with path.expanduser().open("x", encoding="utf-8") as file:

@@ -23,8 +23,8 @@ from _pytest.runner import runtestprotocol
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.tools.mutants.operators import pages
-from malachi_model.checker.tools.mutants.patches import Probing, install_mutant
+from malachi_model.checker.tools.mutants.operators import modules_in
+from malachi_model.checker.tools.mutants.patches import CoverageProbes, install_mutant
 
 How = Literal["assertion", "law", "size", "goal", "exception", "time"]
 """How a mutant was caught: by a wrong result, or only by an exception or a timeout."""
@@ -41,7 +41,7 @@ PATIENCE = 2
 
 
 @dataclass(frozen=True, slots=True)
-class Notice:
+class Catch:
     """The test or scope that caught a mutant, and the way in which it failed."""
 
     by: str
@@ -49,7 +49,7 @@ class Notice:
     how: How
 
     @property
-    def is_judgement(self) -> bool:
+    def is_wrong_result(self) -> bool:
         """Whether the mutant gave a wrong result, rather than only an exception or a timeout."""
         return self.how in JUDGEMENTS
 
@@ -61,7 +61,7 @@ class Overtime(BaseException):
     """
 
 
-class Failures:
+class FailureRecorder:
     """A pytest plugin that records how each test in this process failed."""
 
     def __init__(self, root: Path) -> None:
@@ -75,10 +75,10 @@ class Failures:
         """Record how a test failed in its setup, its call or its teardown."""
         report = yield
         if report.failed:
-            self.raised.append(self.how(call.excinfo))
+            self.raised.append(self.classify(call.excinfo))
         return report
 
-    def how(self, raised: pytest.ExceptionInfo[BaseException] | None) -> How:
+    def classify(self, raised: pytest.ExceptionInfo[BaseException] | None) -> How:
         """Classify a test's failure as a failed assertion, a timeout or another exception."""
         if raised is None or isinstance(raised.value, pytest.fail.Exception):
             return "assertion"
@@ -89,28 +89,28 @@ class Failures:
         return "assertion" if is_judged else "exception"
 
 
-def by_tests(
-    items: Sequence[pytest.Item], limits: Sequence[float], failures: Failures
-) -> Iterator[Notice]:
+def run_tests(
+    items: Sequence[pytest.Item], limits: Sequence[float], failures: FailureRecorder
+) -> Iterator[Catch]:
     """Run tests in order, each with its time limit, and yield which ones failed and how."""
     late = 0
     for place, item in enumerate(items):
         following = items[place + 1] if place + 1 < len(items) else None
         failures.raised.clear()
         try:
-            with within(limits[place]):
+            with cpu_time_limit(limits[place]):
                 runtestprotocol(item, log=False, nextitem=following)
         except Overtime:
             failures.raised.append("time")
         if failures.raised:
             how = min(failures.raised, key=lambda each: each not in JUDGEMENTS)
-            yield Notice(item.nodeid, how)
+            yield Catch(item.nodeid, how)
             late += how == "time"
         if late == PATIENCE:
             return
 
 
-def by_scope(scope: Scope, limit: float) -> Notice | None:
+def catch_by_scope(scope: Scope, limit: float) -> Catch | None:
     """Search a scope with a mutant installed; return how the search failed, or None if it passed.
 
     It may find a broken invariant, a changed number of states or an unreached goal, or it may raise
@@ -120,42 +120,42 @@ def by_scope(scope: Scope, limit: float) -> Notice | None:
     most = scope.size.states
     options = Options(workers=1, expected_states=most)
     try:
-        with within(limit):
+        with cpu_time_limit(limit):
             report = search(scope.build(), max_states=most, options=options)
     except Overtime:
-        return Notice(f"{scope.name}: it takes too long", "time")
+        return Catch(f"{scope.name}: it takes too long", "time")
     except Exception as error:  # noqa: BLE001 - whatever a mutant raises in a rule
-        return Notice(f"{scope.name}: {type(error).__name__}", "exception")
+        return Catch(f"{scope.name}: {type(error).__name__}", "exception")
     if report.trace is not None:
-        return Notice(f"{scope.name}: {report.trace.law.name}", "law")
+        return Catch(f"{scope.name}: {report.trace.law.name}", "law")
     found = report.states, report.transitions, report.depth
-    if report.stopped_by is not None or found != _pinned(scope):
-        return Notice(f"{scope.name}: its size", "size")
+    if report.stopped_by is not None or found != _recorded_size(scope):
+        return Catch(f"{scope.name}: its size", "size")
     if report.verdict != "holds":
-        return Notice(f"{scope.name}: its goals and rules", "goal")
+        return Catch(f"{scope.name}: its goals and rules", "goal")
     return None
 
 
-def _pinned(scope: Scope) -> tuple[int, int, int]:
+def _recorded_size(scope: Scope) -> tuple[int, int, int]:
     assert scope.size is not None
     return scope.size.states, scope.size.transitions, scope.size.depth
 
 
-def first_judgement(notices: Iterator[Notice]) -> Notice | None:
+def first_wrong_result(notices: Iterator[Catch]) -> Catch | None:
     """Return the first test or scope failure that shows a mutant's result to be wrong.
 
     If there are only exceptions and timeouts, return the first of those; if nothing failed, None.
     """
-    first: Notice | None = None
+    first: Catch | None = None
     for notice in notices:
-        if notice.is_judgement:
+        if notice.is_wrong_result:
             return notice
         first = first or notice
     return first
 
 
 @contextmanager
-def within(seconds: float) -> Iterator[None]:
+def cpu_time_limit(seconds: float) -> Iterator[None]:
     """Raise Overtime inside the `with` block if it uses more than `seconds` of CPU time."""
 
     def end(_number: int, _frame: FrameType | None) -> None:
@@ -173,12 +173,12 @@ Request = Mapping[str, Any]
 Answer = dict[str, Any]
 
 
-class Server:
+class MutantServer:
     """A pytest plugin that replaces the test loop with a loop that answers requests."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
-        self.failures = Failures(root)
+        self.failures = FailureRecorder(root)
         self.items: dict[str, pytest.Item] = {}
         self.requests = os.fdopen(os.dup(0), encoding="utf-8")
         self.answers = os.fdopen(os.dup(1), "w", encoding="utf-8")
@@ -203,12 +203,12 @@ class Server:
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
         """Report the collected tests, and then answer each request until the input ends."""
         self.items = {item.nodeid: item for item in session.items}
-        self.say({"tests": list(self.items), "failed": session.testsfailed})
+        self.send_answer({"tests": list(self.items), "failed": session.testsfailed})
         for line in self.requests:
-            self.say(in_a_fork(self.answer, json.loads(line)))
+            self.send_answer(in_a_fork(self.answer, json.loads(line)))
         return True
 
-    def say(self, answer: Answer) -> None:
+    def send_answer(self, answer: Answer) -> None:
         """Write one answer to the parent process, as a line of JSON."""
         self.answers.write(json.dumps(answer) + "\n")
         self.answers.flush()
@@ -220,15 +220,15 @@ class Server:
         """
         match request:
             case {"probe": list(names)}:
-                return self.probed(names)
+                return self.measure_tests(names)
             case {"search": str(name)}:
-                return self.searched(name)
+                return self.measure_scope(name)
             case _:
-                return self.tried(request)
+                return self.try_mutant(request)
 
-    def probed(self, names: Sequence[str]) -> Answer:
+    def measure_tests(self, names: Sequence[str]) -> Answer:
         """Run the named tests; return each one's time, whether it failed, and its coverage."""
-        probing = Probing(pages(self.root / "reference"))
+        probing = CoverageProbes(modules_in(self.root / "reference"))
         found: list[Answer] = []
         for name in names:
             probing.start()
@@ -241,19 +241,19 @@ class Server:
             found.append({"name": name, "seconds": seconds, "failed": failed, "reached": reached})
         return {"probed": found}
 
-    def searched(self, name: str) -> Answer:
+    def measure_scope(self, name: str) -> Answer:
         """Search a scope; return the time, whether the search failed, and the statements it ran."""
-        probing = Probing(pages(self.root / "reference"))
+        probing = CoverageProbes(modules_in(self.root / "reference"))
         probing.start()
         begun = time.process_time()
-        notice = by_scope(_scope(name), 3600.0)
+        notice = catch_by_scope(_scope_named(name), 3600.0)
         seconds = time.process_time() - begun
         entry = {"name": name, "seconds": seconds, "failed": notice is not None}
         return {"probed": [entry | {"reached": probing.reached()}]}
 
-    def tried(self, request: Request) -> Answer:
+    def try_mutant(self, request: Request) -> Answer:
         """Install a mutant, run the requested tests and scopes, and return its verdict."""
-        page = next(p for p in pages(self.root / "reference") if p.name == request["module"])
+        page = next(p for p in modules_in(self.root / "reference") if p.name == request["module"])
         try:
             install_mutant(page.name, compile(request["source"], str(page.path), "exec"))
         except Exception as error:  # noqa: BLE001 - whatever the changed module raises
@@ -263,17 +263,17 @@ class Server:
                 "how": None,
             }
         tests = [(self.items[name], limit) for name, limit in request["tests"]]
-        told = by_tests([item for item, _ in tests], [limit for _, limit in tests], self.failures)
-        searched = (by_scope(_scope(name), limit) for name, limit in request["scopes"])
-        notice = first_judgement(chain(told, (each for each in searched if each is not None)))
-        return verdict(notice)
+        told = run_tests([item for item, _ in tests], [limit for _, limit in tests], self.failures)
+        searched = (catch_by_scope(_scope_named(name), limit) for name, limit in request["scopes"])
+        notice = first_wrong_result(chain(told, (each for each in searched if each is not None)))
+        return verdict_of(notice)
 
 
-def verdict(notice: Notice | None) -> Answer:
+def verdict_of(notice: Catch | None) -> Answer:
     """Return a mutant's verdict (`survived`, `killed` or `raised`), and what caught it."""
     if notice is None:
         return {"verdict": "survived", "by": None, "how": None}
-    return {"verdict": "killed" if notice.is_judgement else "raised", **asdict(notice)}
+    return {"verdict": "killed" if notice.is_wrong_result else "raised", **asdict(notice)}
 
 
 def in_a_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
@@ -285,7 +285,7 @@ def in_a_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
         code = 1
         try:
             with os.fdopen(sink, "w", encoding="utf-8") as stream:
-                stream.write(json.dumps(_answered(action, request)))
+                stream.write(json.dumps(_run_catching(action, request)))
             code = 0
         finally:
             os._exit(code)
@@ -294,18 +294,18 @@ def in_a_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
         text = stream.read()
     os.waitpid(child, 0)
     return (
-        dict(json.loads(text)) if text else verdict(Notice("the end of the process", "exception"))
+        dict(json.loads(text)) if text else verdict_of(Catch("the end of the process", "exception"))
     )
 
 
-def _answered(action: Callable[[Request], Answer], request: Request) -> Answer:
+def _run_catching(action: Callable[[Request], Answer], request: Request) -> Answer:
     try:
         return action(request)
     except Exception as error:  # noqa: BLE001 - whatever it is, somebody has to hear of it
         return {"error": f"{type(error).__name__}: {error}"}
 
 
-def _scope(name: str) -> Scope:
+def _scope_named(name: str) -> Scope:
     scope = scope_named(name)
     assert scope is not None, f"{name} names a scope"
     return scope
@@ -313,7 +313,7 @@ def _scope(name: str) -> Scope:
 
 def main() -> None:
     """Collect the tests named on the command line, and answer requests to run them."""
-    server = Server(Path.cwd())
+    server = MutantServer(Path.cwd())
     quiet = ["-p", "no:cacheprovider", "-p", "no:xdist", "--tb=native"]
     sys.exit(pytest.main([*quiet, *sys.argv[1:]], plugins=[server]))
 

@@ -26,10 +26,10 @@ from malachi_model.checker.tools.mutants.operators import (
     OPERATORS,
     Edit,
     Function,
+    Module,
     Operator,
-    Page,
-    executed,
-    pages,
+    executed_nodes,
+    modules_in,
 )
 
 OUTSIDE = "constants"
@@ -41,7 +41,7 @@ class Mutant:
     """A mutant: one small, deliberately wrong edit of one module of the reference."""
 
     name: str
-    page: Page
+    page: Module
     function: Function | None
     """The mutated function; None for a constant or a default value."""
     edit: Edit
@@ -74,33 +74,33 @@ _made: dict[tuple[Path, str], tuple[Mutant, ...]] = {}
 def mutants_of(folder: Path) -> tuple[Mutant, ...]:
     """Return every distinct mutant of every module in a folder."""
     found: list[Mutant] = []
-    for page in pages(folder):
+    for page in modules_in(folder):
         key = page.path, page.source
         if key not in _made:
-            _made[key] = tuple(_of_page(page))
+            _made[key] = tuple(_module_mutants(page))
         found += _made[key]
     return tuple(found)
 
 
-def sampled(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
+def sample_of(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
     """Choose `count` mutants by a hash of their names, so that edits barely change the sample."""
-    ranked = sorted(mutants, key=lambda mutant: _rank(mutant, seed))
+    ranked = sorted(mutants, key=lambda mutant: _sample_rank(mutant, seed))
     chosen = ranked if count is None else ranked[:count]
     return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))
 
 
-def _rank(mutant: Mutant, seed: int) -> bytes:
+def _sample_rank(mutant: Mutant, seed: int) -> bytes:
     return hashlib.sha256(f"{seed} {mutant.name}".encode()).digest()
 
 
-def _of_page(page: Page) -> Iterator[Mutant]:
-    for place, function, nodes, operators in _stretches(page):
-        seen = {_meaning(page, place, function, Edit(0, 0, ""))}
+def _module_mutants(page: Module) -> Iterator[Mutant]:
+    for place, function, nodes, operators in _sections(page):
+        seen = {_dedup_key(page, place, function, Edit(0, 0, ""))}
         counts: Counter[str] = Counter()
         for operator in operators:
             edits = [edit for node in nodes for edit in operator(page, node)]
             for edit in sorted(edits, key=lambda each: each.start):
-                meaning = _meaning(page, place, function, edit)
+                meaning = _dedup_key(page, place, function, edit)
                 if meaning in seen:
                     continue
                 seen.add(meaning)
@@ -110,14 +110,14 @@ def _of_page(page: Page) -> Iterator[Mutant]:
                 yield Mutant(name, page, None if place == OUTSIDE else function, edit)
 
 
-def _meaning(page: Page, place: str, function: Function, edit: Edit) -> str:
+def _dedup_key(page: Module, place: str, function: Function, edit: Edit) -> str:
     """Return a key for a mutated function that ignores layout, to detect duplicate mutants."""
     if place == OUTSIDE:
         return f"{edit}"
     return ast.dump(ast.parse(dedent(changed_function(page, function, edit))))
 
 
-def changed_function(page: Page, function: Function, edit: Edit) -> str:
+def changed_function(page: Module, function: Function, edit: Edit) -> str:
     """Return the source of one function with an edit applied, including its indentation."""
     start, end = page.start(function), page.end(function)
     margin = start - function.col_offset
@@ -125,16 +125,16 @@ def changed_function(page: Page, function: Function, edit: Edit) -> str:
     return inner.applied(page.source[margin:end]) if edit.end else page.source[margin:end]
 
 
-def _stretches(page: Page) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
+def _sections(page: Module) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
     """Yield the sections of a module to mutate: its constants and defaults, then each function."""
     nobody = ast.FunctionDef("", ast.arguments([], [], None, [], [], None, []), [], [])
     constants = [node for each in _constants(page) for node in ast.walk(each)]
     yield OUTSIDE, nobody, list(constants), CONSTANTS
     for place, function in page.functions:
-        yield place, function, list(executed(function)), OPERATORS
+        yield place, function, list(executed_nodes(function)), OPERATORS
 
 
-def _constants(page: Page) -> Iterator[ast.expr]:
+def _constants(page: Module) -> Iterator[ast.expr]:
     statements_of = [
         page.tree.body,
         *(n.body for n in page.tree.body if isinstance(n, ast.ClassDef)),
@@ -171,7 +171,7 @@ def survivors() -> tuple[Survivor, ...]:
     )
 
 
-def misnamed(listed: Iterable[Survivor], mutants: Iterable[Mutant]) -> list[str]:
+def outdated_survivors(listed: Iterable[Survivor], mutants: Iterable[Mutant]) -> list[str]:
     """Return the outdated names in `survivors.toml`.
 
     Such a mutant no longer exists, or its name now belongs to another change.
@@ -194,7 +194,7 @@ def well_typed(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
     """
     if find_spec("mypy") is None:
         raise NoTypesError("mypy is not installed: it is needed to discard ill-typed mutants")
-    by_page: Mapping[Page, list[Mutant]] = defaultdict(list)
+    by_page: Mapping[Module, list[Mutant]] = defaultdict(list)
     for mutant in mutants:
         by_page[mutant.page].append(mutant)
     with TemporaryDirectory(prefix="malachi-model-types-") as folder:
@@ -207,11 +207,11 @@ def well_typed(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
         for page, some in by_page.items():
             copy = copied / "reference" / page.path.name
             owners[f"reference/{page.path.name}"] = _write_copies(copy, page, some)
-        wrong = _complaints(copied, root / "pyproject.toml", owners)
+        wrong = _ill_typed(copied, root / "pyproject.toml", owners)
     return frozenset(mutant.name for mutant in mutants) - wrong
 
 
-def _write_copies(copy: Path, page: Page, mutants: Iterable[Mutant]) -> dict[int, str]:
+def _write_copies(copy: Path, page: Module, mutants: Iterable[Mutant]) -> dict[int, str]:
     """Write a copy of a module with every mutant's changed definition appended, for mypy.
 
     Return the name of the mutant that each appended line belongs to, by line number.
@@ -219,14 +219,14 @@ def _write_copies(copy: Path, page: Page, mutants: Iterable[Mutant]) -> dict[int
     lines = page.source.splitlines()
     owners: dict[int, str] = {}
     for number, mutant in enumerate(mutants):
-        changed = renamed(mutant, number).splitlines()
+        changed = renamed_definition(mutant, number).splitlines()
         owners |= {len(lines) + place: mutant.name for place in range(1, len(changed) + 1)}
         lines += changed
     copy.write_text("\n".join(lines) + "\n", "utf-8")
     return owners
 
 
-def renamed(mutant: Mutant, number: int) -> str:
+def renamed_definition(mutant: Mutant, number: int) -> str:
     """Return the top-level definition that a mutant changes, mutated and with a unique name."""
     page = mutant.page
     for node in page.tree.body:
@@ -243,7 +243,7 @@ def renamed(mutant: Mutant, number: int) -> str:
     return re.sub(r"^(\w+)", rf"\1__{number}", text)
 
 
-def _complaints(copied: Path, config: Path, owners: Mapping[str, Mapping[int, str]]) -> set[str]:
+def _ill_typed(copied: Path, config: Path, owners: Mapping[str, Mapping[int, str]]) -> set[str]:
     """Run mypy, and return the names of the mutants in which it reports errors."""
     command = [sys.executable, "-m", "mypy", "--config-file", str(config), "--no-error-summary"]
     command += ["--no-color-output", "--show-absolute-path", "--cache-dir", str(copied / "cache")]

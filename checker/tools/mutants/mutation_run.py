@@ -28,11 +28,11 @@ from malachi_model.checker.tools.mutants.mutants import (
     OUTSIDE,
     Mutant,
     Survivor,
-    misnamed,
-    sampled,
+    outdated_survivors,
+    sample_of,
     well_typed,
 )
-from malachi_model.checker.tools.mutants.patches import Probe, imports, probe_of
+from malachi_model.checker.tools.mutants.patches import Probe, loads_cleanly, probe_of
 
 Kind = Literal["sources", "refused", "probed", "tried"]
 """The kinds of lines in the journal, the file from which a mutation run can resume.
@@ -53,23 +53,23 @@ class Journal:
         self.path = path
         self.lines: list[tuple[Kind, Any]] = []
         if path is not None and resume and path.exists():
-            self.lines = _read(path)
+            self.lines = _read_journal(path)
             if self.lines[:1] != [("sources", sources)]:
                 raise JournalError(
                     f"{path} is from other source code: remove it, or leave out --resume"
                 )
-            _rewrite(path, self.lines)
+            _rewrite_journal(path, self.lines)
         else:
             if path is not None:
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_text("", "utf-8")
-            self.keep("sources", sources)
+            self.append_line("sources", sources)
 
     def of(self, kind: Kind) -> list[Any]:
         """Return the content of all journal lines of one kind, oldest first."""
         return [said for each, said in self.lines if each == kind]
 
-    def keep(self, kind: Kind, said: Mapping[str, Any] | list[str] | str) -> None:
+    def append_line(self, kind: Kind, said: Mapping[str, Any] | list[str] | str) -> None:
         """Append a line to the journal, and sync it to disk."""
         self.lines.append((kind, said))
         if self.path is not None:
@@ -79,7 +79,7 @@ class Journal:
                 os.fsync(stream.fileno())
 
 
-def _read(path: Path) -> list[tuple[Kind, Any]]:
+def _read_journal(path: Path) -> list[tuple[Kind, Any]]:
     lines: list[tuple[Kind, Any]] = []
     for text in path.read_text("utf-8").splitlines(keepends=True):
         try:
@@ -91,7 +91,7 @@ def _read(path: Path) -> list[tuple[Kind, Any]]:
     return lines
 
 
-def _rewrite(path: Path, lines: list[tuple[Kind, Any]]) -> None:
+def _rewrite_journal(path: Path, lines: list[tuple[Kind, Any]]) -> None:
     """Rewrite the journal file atomically, so that new lines do not follow a truncated one."""
     beside = path.with_name(f"{path.name}.new")
     beside.write_text("".join(json.dumps(line) + "\n" for line in lines), "utf-8")
@@ -137,7 +137,7 @@ class Pool:
         """Wait until all the tests are collected."""
         try:
             for server in self.servers:
-                self.tests = _collected(self._answer(server))
+                self.tests = _collected_tests(self._read_answer(server))
         except BaseException:
             self.close()
             raise
@@ -166,16 +166,16 @@ class Pool:
         waiting = iter(requests)
         with selectors.DefaultSelector() as selector:
             for server in self.servers:
-                self._hand_out(waiting, server, selector)
+                self._send_next(waiting, server, selector)
             while selector.get_map():
                 for key, _ in selector.select():
                     server, request = key.data
-                    answer = self._answer(server)
+                    answer = self._read_answer(server)
                     selector.unregister(server.stdout)
-                    self._hand_out(waiting, server, selector)
+                    self._send_next(waiting, server, selector)
                     yield request, answer
 
-    def _hand_out(
+    def _send_next(
         self,
         waiting: Iterator[Request],
         server: "subprocess.Popen[str]",
@@ -188,7 +188,7 @@ class Pool:
         server.stdin.flush()
         selector.register(server.stdout, selectors.EVENT_READ, (server, request))
 
-    def _answer(self, server: "subprocess.Popen[str]") -> Answer:
+    def _read_answer(self, server: "subprocess.Popen[str]") -> Answer:
         assert server.stdout is not None
         assert server.stderr is not None
         line = server.stdout.readline()
@@ -201,7 +201,7 @@ class Pool:
         return answer
 
 
-def _collected(answer: Answer) -> tuple[str, ...]:
+def _collected_tests(answer: Answer) -> tuple[str, ...]:
     """Return the names of the tests that a worker collected. Raises PoolError if it failed."""
     if answer["failed"] or not answer["tests"]:
         raise PoolError("the tests cannot be collected: see what `make test` says")
@@ -248,7 +248,7 @@ class NoTestsError(CommandError):
 
 
 @dataclass(frozen=True, slots=True)
-class Judge:
+class Catcher:
     """A test or a scope that can catch mutants, with its running time and its coverage."""
 
     name: str
@@ -276,7 +276,7 @@ class Plan:
 
 
 @dataclass(frozen=True, slots=True)
-class Sites:
+class MutantSets:
     """The mutants of a run: all that exist, the invalid ones, and those chosen to be tried."""
 
     mutants: tuple[Mutant, ...]
@@ -285,7 +285,7 @@ class Sites:
     chosen: tuple[Mutant, ...]
 
 
-class Run:
+class MutationRun:
     """Tries mutants until all are tried or the time is up."""
 
     def __init__(
@@ -295,7 +295,7 @@ class Run:
         self.journal = journal
         self.show = show or (lambda _: None)
         self.begun = time.monotonic()
-        self.sites = self._sites(tuple(mutants))
+        self.sites = self._select_mutants(tuple(mutants))
         self.found: dict[str, Mapping[str, Any]] = {
             each["name"]: each for each in journal.of("tried")
         }
@@ -304,37 +304,37 @@ class Run:
         """Return the chosen mutants that have no result yet."""
         return [mutant for mutant in self.sites.chosen if mutant.name not in self.found]
 
-    def go(self) -> None:
+    def try_mutants(self) -> None:
         """Test each chosen mutant that has no result yet, until the time is up."""
         if not self.untried():
             return
         self.show("collecting the tests")
-        with Pool(ROOT, judging_files(ROOT), self.plan.workers) as pool:
-            tests, scopes = self._judges(pool)
+        with Pool(ROOT, relevant_test_files(ROOT), self.plan.workers) as pool:
+            tests, scopes = self._measure(pool)
             names = {mutant.name: mutant for mutant in self.untried()}
-            requests = (self._request(mutant, tests, scopes) for mutant in self._in_time())
+            requests = (self._request_for(mutant, tests, scopes) for mutant in self._while_time())
             for request, answer in pool.ask(requests):
                 entry = {"name": request["name"], **answer}
-                self.journal.keep("tried", entry)
+                self.journal.append_line("tried", entry)
                 self.found[entry["name"]] = entry
-                self.show(self._progress(names))
+                self.show(self._progress_line(names))
 
-    def _sites(self, mutants: tuple[Mutant, ...]) -> Sites:
+    def _select_mutants(self, mutants: tuple[Mutant, ...]) -> MutantSets:
         kept = self.journal.of("refused")
         if not kept:
             self.show("checking the types of mutants")
             importable = [mutant for mutant in mutants if is_importable(mutant)]
             typed = well_typed(importable, ROOT)
-            self.journal.keep("refused", [m.name for m in mutants if m.name not in typed])
+            self.journal.append_line("refused", [m.name for m in mutants if m.name not in typed])
             kept = self.journal.of("refused")
         refused = frozenset(kept[0])
         named = [m for m in mutants if m.name not in refused and is_named(m, self.plan.names)]
-        return Sites(mutants, refused, sampled(named, self.plan.sample, self.plan.seed))
+        return MutantSets(mutants, refused, sample_of(named, self.plan.sample, self.plan.seed))
 
-    def _judges(self, pool: Pool) -> tuple[dict[Probe, list[Judge]], dict[Probe, list[Judge]]]:
+    def _measure(self, pool: Pool) -> tuple[dict[Probe, list[Catcher]], dict[Probe, list[Catcher]]]:
         """Measure and return which tests, and which scopes, execute each statement."""
         known = {each["name"] for each in self.journal.of("probed")}
-        scopes = [s.name for s in judging_scopes() if s.name not in known]
+        scopes = [s.name for s in scopes_for_mutants() if s.name not in known]
         tests = [name for name in pool.tests if name not in known]
         chunks = [tests[at : at + CHUNK] for at in range(0, len(tests), CHUNK)]
         requests: list[Request] = []
@@ -345,42 +345,42 @@ class Run:
         for done, (_, answer) in enumerate(pool.ask(requests)):
             self.show(f"asking what tests and searches reach: {done + 1} of {len(requests)}")
             for each in answer["probed"]:
-                self.journal.keep("probed", each)
+                self.journal.append_line("probed", each)
         probed = self.journal.of("probed")
         failed = [each["name"] for each in probed if each["failed"]]
         if failed:
             raise PoolError(f"{failed[0]} fails without any mutant: fix it first")
-        names = {scope.name for scope in judging_scopes()}
+        names = {scope.name for scope in scopes_for_mutants()}
         return (
-            by_probe([each for each in probed if each["name"] not in names]),
-            by_probe([each for each in probed if each["name"] in names]),
+            catchers_by_probe([each for each in probed if each["name"] not in names]),
+            catchers_by_probe([each for each in probed if each["name"] in names]),
         )
 
-    def _in_time(self) -> Iterator[Mutant]:
+    def _while_time(self) -> Iterator[Mutant]:
         for mutant in self.untried():
             limit = self.plan.max_seconds
             if limit is not None and time.monotonic() - self.begun > limit:
                 return
             yield mutant
 
-    def _request(
+    def _request_for(
         self,
         mutant: Mutant,
-        tests: Mapping[Probe, Sequence[Judge]],
-        scopes: Mapping[Probe, Sequence[Judge]],
+        tests: Mapping[Probe, Sequence[Catcher]],
+        scopes: Mapping[Probe, Sequence[Catcher]],
     ) -> dict[str, Any]:
         by = self.plan.by
-        told = reaching(mutant, tests) if by != "check" else []
-        searched = reaching(mutant, scopes) if by != "tests" else []
+        told = catchers_of(mutant, tests) if by != "check" else []
+        searched = catchers_of(mutant, scopes) if by != "tests" else []
         return {
             "name": mutant.name,
             "module": mutant.page.name,
             "source": mutant.source,
-            "tests": [(each.name, each.limit) for each in affordable(told)],
-            "scopes": [(each.name, each.limit) for each in affordable(searched)],
+            "tests": [(each.name, each.limit) for each in within_budget(told)],
+            "scopes": [(each.name, each.limit) for each in within_budget(searched)],
         }
 
-    def _progress(self, names: Mapping[str, Mutant]) -> str:
+    def _progress_line(self, names: Mapping[str, Mutant]) -> str:
         done = [each for name, each in self.found.items() if name in names]
         survived = sum(each["verdict"] == "survived" for each in done)
         seconds = time.monotonic() - self.begun
@@ -388,27 +388,27 @@ class Run:
         return f"{len(done)} of {len(names)} mutants, {survived} survived, {left / 60:.0f} min left"
 
 
-def judging_scopes() -> list[Scope]:
+def scopes_for_mutants() -> list[Scope]:
     """Return the quick scopes that are small enough to run on each mutant, smallest first."""
     quick = [scope for scope in SCOPES if scope.is_searched_at(Level.QUICK)]
-    return sorted((s for s in quick if _states(s) <= MOST_STATES), key=_states)
+    return sorted((s for s in quick if _state_count(s) <= MOST_STATES), key=_state_count)
 
 
-def _states(scope: Scope) -> int:
+def _state_count(scope: Scope) -> int:
     return scope.size.states if scope.size is not None else MOST_STATES + 1
 
 
-def by_probe(probed: Sequence[Mapping[str, Any]]) -> dict[Probe, list[Judge]]:
+def catchers_by_probe(probed: Sequence[Mapping[str, Any]]) -> dict[Probe, list[Catcher]]:
     """Map each statement to the tests or scopes that execute it."""
-    reaches: dict[Probe, list[Judge]] = defaultdict(list)
+    reaches: dict[Probe, list[Catcher]] = defaultdict(list)
     for each in probed:
-        judge = Judge(each["name"], each["seconds"], len(each["reached"]))
+        judge = Catcher(each["name"], each["seconds"], len(each["reached"]))
         for module, line in each["reached"]:
             reaches[module, line].append(judge)
     return dict(reaches)
 
 
-def reaching(mutant: Mutant, reaches: Mapping[Probe, Sequence[Judge]]) -> Sequence[Judge]:
+def catchers_of(mutant: Mutant, reaches: Mapping[Probe, Sequence[Catcher]]) -> Sequence[Catcher]:
     """Return the tests or scopes that could catch a mutant, the most specific and fastest first.
 
     These are the ones that execute its statement or, for a constant, anything in its module.
@@ -423,9 +423,9 @@ def reaching(mutant: Mutant, reaches: Mapping[Probe, Sequence[Judge]]) -> Sequen
     return sorted(found, key=lambda judge: (judge.breadth * (1 + judge.seconds), judge.name))
 
 
-def affordable(judges: Sequence[Judge]) -> list[Judge]:
+def within_budget(judges: Sequence[Catcher]) -> list[Catcher]:
     """Choose tests or scopes in order, skipping any that would exceed a mutant's time budget."""
-    kept: list[Judge] = []
+    kept: list[Catcher] = []
     left = BUDGET_S
     for judge in judges:
         if judge.seconds <= left:
@@ -441,7 +441,7 @@ def is_importable(mutant: Mutant) -> bool:
     """
     if mutant.name.split(":")[1] != OUTSIDE:
         return True
-    return imports(mutant.page.name, compile(mutant.source, str(mutant.page.path), "exec"))
+    return loads_cleanly(mutant.page.name, compile(mutant.source, str(mutant.page.path), "exec"))
 
 
 def is_named(mutant: Mutant, names: Sequence[str]) -> bool:
@@ -449,7 +449,7 @@ def is_named(mutant: Mutant, names: Sequence[str]) -> bool:
     return not names or any(f"{mutant.name}:".startswith(f"{name}:") for name in names)
 
 
-def judging_files(root: Path) -> list[str]:
+def relevant_test_files(root: Path) -> list[str]:
     """Return the test files that import the reference, or code that runs it."""
     folder = root / "tests"
     if not folder.is_dir():
@@ -461,17 +461,17 @@ def judging_files(root: Path) -> list[str]:
         str(path.relative_to(root))
         for path in found
         if not path.relative_to(folder).as_posix().startswith(OTHERS)
-        and speaks(path.read_text("utf-8"))
+        and imports_reference(path.read_text("utf-8"))
     ]
 
 
-def speaks(text: str) -> bool:
+def imports_reference(text: str) -> bool:
     """Return whether a test file imports one of the modules in `REACHES`."""
     starts = [f"{word} {name}" for word in ("from", "import") for name in REACHES]
     return any(line.startswith(tuple(starts)) for line in text.splitlines())
 
 
-def sources(root: Path) -> str:
+def sources_hash(root: Path) -> str:
     """Return a hash of the Python version and of all the files that a mutation run depends on."""
     mark = hashlib.sha256(sys.version.encode())
     for floor in FLOORS:
@@ -487,10 +487,10 @@ SHARE = 0.95
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class MutantScore:
     """The results of a mutation run for the chosen mutants."""
 
-    sites: Sites
+    sites: MutantSets
     found: Mapping[str, Mapping[str, Any]]
     """The result of each mutant that was tried, by name."""
     listed: tuple[Survivor, ...]
@@ -516,7 +516,7 @@ class Result:
             and module in {None, mutant.page.name}
         ]
 
-    def share(self, module: str | None = None) -> float | None:
+    def kill_rate(self, module: str | None = None) -> float | None:
         """Return killed / (killed + survived), or None. Mutants that only raise are not counted."""
         killed, survived = len(self.of("killed", module)), len(self.of("survived", module))
         return killed / (killed + survived) if killed + survived else None
@@ -541,7 +541,7 @@ class Result:
         """
         if not self.is_whole:
             return []
-        others = misnamed(self.listed, self.sites.mutants)
+        others = outdated_survivors(self.listed, self.sites.mutants)
         lines = [f"survives and is not listed: {each.name}" for each in self.unlisted()]
         lines += [f"listed and no mutant, or another by now: {name}" for name in others]
         for each in self.listed:
@@ -550,18 +550,18 @@ class Result:
             entry = self.found.get(each.name)
             if entry is not None and entry["verdict"] != "survived":
                 lines.append(f"listed and noticed by {entry['by']}: {each.name}")
-        share = self.share()
+        share = self.kill_rate()
         if self.has_share and share is not None and share < SHARE and not self.untried:
             lines.append(f"the share is {share:.1%}, less than {SHARE:.0%}")
         return lines
 
-    def ways(self) -> list[tuple[str, int]]:
+    def kill_counts(self) -> list[tuple[str, int]]:
         """Count the killed mutants by how they were caught, the most frequent way first."""
         ways = Counter(self.found[mutant.name]["how"] for mutant in self.of("killed"))
         return sorted(ways.items(), key=lambda pair: (-pair[1], pair[0]))
 
 
-def as_json(result: Result, seed: int, problems: Sequence[str]) -> dict[str, object]:
+def as_json(result: MutantScore, seed: int, problems: Sequence[str]) -> dict[str, object]:
     """Return the report of a mutation run as a JSON object."""
     reasons = result.reasons()
     return {
@@ -572,7 +572,7 @@ def as_json(result: Result, seed: int, problems: Sequence[str]) -> dict[str, obj
         "killed": len(result.of("killed")),
         "survived": len(result.of("survived")),
         "raised": len(result.of("raised")),
-        "share": result.share(),
+        "share": result.kill_rate(),
         "mutants": [
             {
                 "name": mutant.name,

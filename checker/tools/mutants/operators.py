@@ -33,7 +33,7 @@ class Edit:
         return source[: self.start] + self.text + source[self.end :]
 
 
-class Page:
+class Module:
     """The source and syntax tree of a module, with helpers to locate nodes in the source."""
 
     def __init__(self, name: str, path: Path) -> None:
@@ -108,13 +108,13 @@ def functions(tree: ast.Module) -> Iterator[tuple[str, Function]]:
                     yield f"{node.name}.{inner.name}", inner
 
 
-def pages(folder: Path) -> tuple[Page, ...]:
+def modules_in(folder: Path) -> tuple[Module, ...]:
     """Return the modules in the reference's folder, sorted by name."""
     found = sorted(path for path in folder.glob("*.py") if path.stem != "__init__")
-    return tuple(Page(path.stem, path) for path in found)
+    return tuple(Module(path.stem, path) for path in found)
 
 
-def executed(function: Function) -> Iterator[ast.AST]:
+def executed_nodes(function: Function) -> Iterator[ast.AST]:
     """Yield the syntax nodes that run when a function is called.
 
     Annotations, decorators and the docstring are left out.
@@ -172,7 +172,7 @@ MEMBERS: Mapping[str, Mapping[str, str]] = {
 LEAVES = (ast.Return, ast.Continue, ast.Break, ast.Raise)
 
 
-def comparison_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
+def comparison_changed(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate a comparison: `<` becomes `<=` or `>=`, and `is` becomes `is not`."""
     if isinstance(node, ast.Compare):
         pairs = pairwise([node.left, *node.comparators])
@@ -182,14 +182,14 @@ def comparison_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
             yield from (Edit(start, end, other) for other in others)
 
 
-def connective_swapped(page: Page, node: ast.AST) -> Iterator[Edit]:
+def connective_swapped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `and` to `or`, and `or` to `and`."""
     if isinstance(node, ast.BoolOp):
         other = "or" if isinstance(node.op, ast.And) else "and"
         yield page.replaced(node, f"({f' {other} '.join(operands(page, node))})")
 
 
-def operand_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
+def operand_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `a and b` to `a`, or to `b`."""
     if isinstance(node, ast.BoolOp):
         word = "and" if isinstance(node.op, ast.And) else "or"
@@ -197,7 +197,7 @@ def operand_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
             yield page.replaced(node, f"({f' {word} '.join(kept)})")
 
 
-def operands(page: Page, node: ast.BoolOp) -> list[str]:
+def operands(page: Module, node: ast.BoolOp) -> list[str]:
     """Return the source of each operand of an `and` or `or`, including its parentheses."""
     word = "and" if isinstance(node.op, ast.And) else "or"
     start, texts = page.start(node), list[str]()
@@ -213,13 +213,13 @@ def all_but_one(texts: list[str]) -> Iterator[list[str]]:
     return (texts[:place] + texts[place + 1 :] for place in range(len(texts)))
 
 
-def not_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
+def not_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `not a` to `a`."""
     if isinstance(node, ast.UnaryOp) and isinstance(node.op, ast.Not):
         yield Edit(page.start(node), page.start(node) + len("not"), "")
 
 
-def condition_negated(page: Page, node: ast.AST) -> Iterator[Edit]:
+def condition_negated(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `if a` to `if not a`, if the condition is a call, a name or an attribute."""
     match node:
         case ast.If(test=test) | ast.IfExp(test=test):
@@ -227,7 +227,7 @@ def condition_negated(page: Page, node: ast.AST) -> Iterator[Edit]:
                 yield page.replaced(test, f"not {page.text(test)}")
 
 
-def branch_taken(page: Page, node: ast.AST) -> Iterator[Edit]:
+def branch_taken(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `a if c else b` to `a`, or to `b`."""
     if isinstance(node, ast.IfExp):
         at, _ = page.token(node.body, node.test, "if")
@@ -236,7 +236,7 @@ def branch_taken(page: Page, node: ast.AST) -> Iterator[Edit]:
         yield page.replaced(node, f"({page.source[after : page.end(node)].strip()})")
 
 
-def filter_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
+def filter_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `for a in b if c` to `for a in b`."""
     if isinstance(node, ast.comprehension):
         for before, condition in pairwise([node.iter, *node.ifs]):
@@ -245,7 +245,7 @@ def filter_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
                 yield Edit(at, page.end(condition), "")
 
 
-def sum_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
+def sum_changed(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate a binary operation: `a + b` becomes `a - b`, or `a`."""
     if isinstance(node, ast.BinOp) and type(node.op) in COMPUTED:
         written, other = COMPUTED[type(node.op)]
@@ -254,7 +254,7 @@ def sum_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
         yield page.replaced(node, f"({page.source[page.start(node) : start].strip()})")
 
 
-def off_by_one(page: Page, node: ast.AST) -> Iterator[Edit]:
+def off_by_one(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate an integer by one: `1` becomes `2` or `0`, and `Offset(a)` becomes `Offset(a + 1)`."""
     match node:
         case ast.Constant(value=int(value)) if not isinstance(value, bool):
@@ -266,7 +266,7 @@ def off_by_one(page: Page, node: ast.AST) -> Iterator[Edit]:
                 yield page.replaced(given, f"({page.text(given)}) + 1")
 
 
-def last_for_first(page: Page, node: ast.AST) -> Iterator[Edit]:
+def last_for_first(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `a[0]` to `a[-1]`, and `a[-1]` to `a[0]`."""
     match node:
         case ast.Subscript(slice=ast.Constant(value=0) as place):
@@ -275,7 +275,7 @@ def last_for_first(page: Page, node: ast.AST) -> Iterator[Edit]:
             yield page.replaced(place, "0")
 
 
-def word_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
+def word_changed(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate a constant to its opposite: `True` to `False`, or `"hard"` to `"soft"`."""
     match node:
         case ast.Constant(value=bool(value)):
@@ -284,14 +284,14 @@ def word_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
             yield page.replaced(node, f'"{WORDS[value]}"')
 
 
-def min_for_max(page: Page, node: ast.AST) -> Iterator[Edit]:
+def min_for_max(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Swap `min` with `max`, and `any` with `all`."""
     match node:
         case ast.Call(func=ast.Name(id=name) as function) if name in TWINS:
             yield page.replaced(function, TWINS[name])
 
 
-def order_reversed(page: Page, node: ast.AST) -> Iterator[Edit]:
+def order_reversed(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `sorted(a)` to `sorted(a, reverse=True)`."""
     match node:
         case ast.Call(func=ast.Name(id="sorted") | ast.Attribute(attr="sort")):
@@ -304,7 +304,7 @@ def order_reversed(page: Page, node: ast.AST) -> Iterator[Edit]:
                 yield page.replaced(node, f"{page.text(node.func)}({given}, reverse=True)")
 
 
-def field_not_updated(page: Page, node: ast.AST) -> Iterator[Edit]:
+def field_not_updated(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Drop an update: `replace(a, b=c)` and `a.set(b, c)` become `a`.
 
     In other calls one keyword argument is left out, so that a field keeps its old value or its
@@ -325,14 +325,14 @@ def field_not_updated(page: Page, node: ast.AST) -> Iterator[Edit]:
                 yield page.replaced(node, f"{name}({', '.join(kept)})")
 
 
-def union_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
+def union_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `(*a, b)` to `(*a,)`, or to `(b,)`."""
     if isinstance(node, ast.Tuple) and any(isinstance(each, ast.Starred) for each in node.elts):
         for kept in all_but_one([page.text(each) for each in node.elts]):
             yield page.replaced(node, f"({', '.join(kept)},)")
 
 
-def argument_swapped(page: Page, node: ast.AST) -> Iterator[Edit]:
+def argument_swapped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `f(a, b)` to `f(b, a)`. The type check later discards the ill-typed swaps."""
     for left, right in pairwise(node.args) if isinstance(node, ast.Call) else ():
         first, second = page.text(left), page.text(right)
@@ -342,7 +342,7 @@ def argument_swapped(page: Page, node: ast.AST) -> Iterator[Edit]:
                 yield Edit(page.start(left), page.end(right), f"{second}{between}{first}")
 
 
-def wrong_parameter(page: Page, node: ast.AST) -> Iterator[Edit]:
+def wrong_parameter(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Replace a use of one parameter by another parameter of the same type."""
     if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load):
         given = page.function_around(node).args
@@ -356,7 +356,7 @@ def wrong_parameter(page: Page, node: ast.AST) -> Iterator[Edit]:
                 yield page.replaced(node, name)
 
 
-def stale_value(page: Page, node: ast.AST) -> Iterator[Edit]:
+def stale_value(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Replace a returned value or a call's first argument by the function's first parameter.
 
     This mimics using a value from before it was updated.
@@ -377,7 +377,7 @@ def stale_value(page: Page, node: ast.AST) -> Iterator[Edit]:
             yield page.replaced(each, first)
 
 
-def wrong_member(page: Page, node: ast.AST) -> Iterator[Edit]:
+def wrong_member(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Replace an enum member by another, such as `State.ACTIVE` by `State.SEALED`.
 
     It also replaces `DONE` by `"start"`.
@@ -391,7 +391,7 @@ def wrong_member(page: Page, node: ast.AST) -> Iterator[Edit]:
                 yield page.replaced(node, f"{name}.{other}")
 
 
-def wrong_reply(page: Page, node: ast.AST) -> Iterator[Edit]:
+def wrong_reply(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Replace a reply that has no fields by another such reply, or by `Ok`."""
     if not isinstance(node, ast.Call) or node.args or node.keywords:
         return
@@ -430,13 +430,13 @@ def plain_replies() -> tuple[str, ...]:
     )
 
 
-def guard_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
+def guard_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Remove a guard such as `if a: return b`."""
     if isinstance(node, ast.If) and not node.orelse and isinstance(node.body[-1], LEAVES):
         yield page.replaced(node, "pass")
 
 
-def condition_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
+def condition_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate an `if` statement so that its body runs never, or always."""
     if isinstance(node, ast.If) and not isinstance(node.body[-1], LEAVES):
         if not node.orelse:
@@ -446,7 +446,7 @@ def condition_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
             yield page.replaced(node.test, f"({page.text(node.test)}) and bool(0)")
 
 
-def step_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
+def step_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Remove a call statement, or an assignment to a name that already has a value."""
     match node:
         case ast.Expr(value=ast.Call()):
@@ -458,20 +458,20 @@ def step_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
 def _is_bound(function: Function, node: ast.Assign | ast.AugAssign) -> bool:
     """Return whether every name that a statement assigns to was already bound before it."""
     targets = node.targets if isinstance(node, ast.Assign) else [node.target]
-    names = {each.id for target in targets for each in _stored(target)}
+    names = {each.id for target in targets for each in _assigned_names(target)}
     bound = {each.arg for each in (*function.args.args, *function.args.kwonlyargs)}
-    bound |= {each.id for each in _stored(function) if each.lineno < node.lineno}
+    bound |= {each.id for each in _assigned_names(function) if each.lineno < node.lineno}
     return bool(names) and names <= bound
 
 
-def _stored(tree: ast.AST) -> Iterator[ast.Name]:
+def _assigned_names(tree: ast.AST) -> Iterator[ast.Name]:
     """Yield each name that is assigned to in a syntax tree."""
     for each in ast.walk(tree):
         if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store):
             yield each
 
 
-def sum_assigned_otherwise(page: Page, node: ast.AST) -> Iterator[Edit]:
+def sum_assigned_otherwise(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `a += b` to `a -= b`, and the reverse."""
     if isinstance(node, ast.AugAssign) and isinstance(node.op, ast.Add | ast.Sub):
         written, other = ("+=", "-=") if isinstance(node.op, ast.Add) else ("-=", "+=")
@@ -479,7 +479,7 @@ def sum_assigned_otherwise(page: Page, node: ast.AST) -> Iterator[Edit]:
         yield Edit(start, end, other)
 
 
-def loop_left_early(page: Page, node: ast.AST) -> Iterator[Edit]:
+def loop_left_early(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate a loop so that it stops after its first iteration."""
     if isinstance(node, ast.For | ast.While):
         last = node.body[-1]
@@ -487,19 +487,19 @@ def loop_left_early(page: Page, node: ast.AST) -> Iterator[Edit]:
         yield Edit(page.end(last), page.end(last), f"\n{indent}if bool(1):\n{indent}    break")
 
 
-def case_as_before(page: Page, node: ast.AST) -> Iterator[Edit]:
+def case_as_before(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Replace the body of a `case` by the body of the previous `case`.
 
     This is done only if the pattern binds all the names that this body needs.
     """
     for earlier, later in pairwise(node.cases) if isinstance(node, ast.Match) else ():
         used = {n.id for each in earlier.body for n in ast.walk(each) if isinstance(n, ast.Name)}
-        if captured(earlier.pattern) & used <= captured(later.pattern):
+        if captured_names(earlier.pattern) & used <= captured_names(later.pattern):
             text = page.source[page.start(earlier.body[0]) : page.end(earlier.body[-1])]
             yield Edit(page.start(later.body[0]), page.end(later.body[-1]), text)
 
 
-def captured(pattern: ast.pattern) -> set[str]:
+def captured_names(pattern: ast.pattern) -> set[str]:
     """Return the names that a `match` pattern binds."""
     return {
         each.name
@@ -508,7 +508,7 @@ def captured(pattern: ast.pattern) -> set[str]:
     }
 
 
-def alternative_moved(page: Page, node: ast.AST) -> Iterator[Edit]:
+def alternative_moved(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Move an alternative of an or-pattern to another `case`.
 
     `case A() | B()` and `case C()` become `case A()` and `case B() | C()`.
@@ -528,14 +528,14 @@ def alternative_moved(page: Page, node: ast.AST) -> Iterator[Edit]:
             yield Edit(page.start(first), page.end(second), f"{text}{between}{behind}")
 
 
-def repeats_kept(page: Page, node: ast.AST) -> Iterator[Edit]:
+def repeats_kept(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `set(a)` to `a`, which keeps duplicates."""
     match node:
         case ast.Call(func=ast.Name(id="set"), args=[given, *_]):
             yield page.replaced(node, f"({page.text(given)})")
 
 
-Operator = Callable[[Page, ast.AST], Iterator[Edit]]
+Operator = Callable[[Module, ast.AST], Iterator[Edit]]
 OPERATORS: tuple[Operator, ...] = (
     comparison_changed,
     connective_swapped,

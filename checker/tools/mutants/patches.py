@@ -15,7 +15,7 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from malachi_model.checker.tools.mutants.mutants import OUTSIDE, Mutant
-from malachi_model.checker.tools.mutants.operators import Page, functions
+from malachi_model.checker.tools.mutants.operators import Module, functions
 from malachi_model.spec.maps import Map
 
 PLAIN = (int, str, bytes, tuple, frozenset, re.Pattern, Map, itemgetter)
@@ -38,7 +38,7 @@ def install_mutant(name: str, code: CodeType) -> None:
             if function.__module__ == real.__name__:
                 _install_function(function, function_of(new))
         elif isinstance(new, PLAIN) and old != new:
-            _exchange(key, old, new)
+            _replace_constant(key, old, new)
     clear_caches()
 
 
@@ -75,14 +75,14 @@ def _install_function(old: FunctionType, new: FunctionType | None) -> None:
     old.__kwdefaults__ = new.__kwdefaults__
 
 
-def _exchange(key: str, old: object, new: object) -> None:
+def _replace_constant(key: str, old: object, new: object) -> None:
     """Replace a constant in every module that holds its old value under the name `key`."""
     for module in list(sys.modules.values()):
         if type(vars(module).get(key)) is type(old) and vars(module)[key] == old:
             setattr(module, key, new)
 
 
-def imports(name: str, code: CodeType) -> bool:
+def loads_cleanly(name: str, code: CodeType) -> bool:
     """Return whether a mutated module of the reference can be loaded without an exception."""
     try:
         exec(code, ModuleType(f"{REFERENCE}.{name}").__dict__)  # noqa: S102 - a mutant
@@ -99,7 +99,7 @@ Probe = tuple[str, int]
 """Identifies a statement of the reference for coverage: its module's name and its line."""
 
 
-def probes(page: Page) -> tuple[Probe, ...]:
+def probes_of(page: Module) -> tuple[Probe, ...]:
     """Return (module name, line) of each statement in a module's functions, in source order."""
     return tuple((page.name, node.lineno) for node in _statements(page.tree))
 
@@ -120,20 +120,20 @@ def probe_of(mutant: Mutant) -> Probe | None:
     return page.name, max(around, key=page.start).lineno
 
 
-class Probing:
+class CoverageProbes:
     """Instruments each statement of the reference to record whether it runs.
 
     That cannot be undone, so use it in a forked process.
     """
 
-    def __init__(self, pages: Sequence[Page]) -> None:
-        self.known = [probe for page in pages for probe in probes(page)]
+    def __init__(self, pages: Sequence[Module]) -> None:
+        self.known = [probe for page in pages for probe in probes_of(page)]
         self.hits = bytearray(len(self.known))
         first = 0
         for page in pages:
             install_mutant(page.name, compile(_with_probes(page, first), str(page.path), "exec"))
             vars(sys.modules[f"{REFERENCE}.{page.name}"])[HITS] = self.hits
-            first += len(probes(page))
+            first += len(probes_of(page))
 
     def start(self) -> None:
         """Reset the record of which statements ran, and clear all function caches."""
@@ -147,25 +147,25 @@ class Probing:
 
 def _statements(tree: ast.Module) -> Iterator[ast.stmt]:
     for _, function in functions(tree):
-        yield from _inside(function.body)
+        yield from _nested_statements(function.body)
 
 
-def _inside(body: list[ast.stmt]) -> Iterator[ast.stmt]:
+def _nested_statements(body: list[ast.stmt]) -> Iterator[ast.stmt]:
     """Yield every statement of a body, including nested ones, but not docstrings."""
     for node in body:
         if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
             continue
         yield node
-        for inner in _bodies(node):
-            yield from _inside(inner)
+        for inner in _child_bodies(node):
+            yield from _nested_statements(inner)
 
 
-def _bodies(node: ast.stmt) -> Iterator[list[ast.stmt]]:
+def _child_bodies(node: ast.stmt) -> Iterator[list[ast.stmt]]:
     yield from (getattr(node, name) for name in BODIES if getattr(node, name, []))
     yield from (case.body for case in getattr(node, "cases", []))
 
 
-def _with_probes(page: Page, first: int) -> ast.Module:
+def _with_probes(page: Module, first: int) -> ast.Module:
     """Return a module's syntax tree with a coverage marker added for each statement.
 
     The markers are numbered from `first`.
@@ -173,14 +173,14 @@ def _with_probes(page: Page, first: int) -> ast.Module:
     tree = ast.parse(page.source)
     numbers = {id(node): first + place for place, node in enumerate(_statements(tree))}
     for _, function in functions(tree):
-        _put_in(function.body, numbers)
+        _insert_probes(function.body, numbers)
     return ast.fix_missing_locations(tree)
 
 
-def _put_in(body: list[ast.stmt], numbers: dict[int, int]) -> None:
+def _insert_probes(body: list[ast.stmt], numbers: dict[int, int]) -> None:
     for node in list(body):
         if id(node) in numbers:
             (probe,) = ast.parse(f"{HITS}[{numbers[id(node)]}] = 1").body
             body.insert(body.index(node), ast.copy_location(probe, node))
-            for inner in _bodies(node):
-                _put_in(inner, numbers)
+            for inner in _child_bodies(node):
+                _insert_probes(inner, numbers)

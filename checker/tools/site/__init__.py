@@ -11,32 +11,12 @@ from tempfile import TemporaryDirectory
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.report.expectations import record_of, search_recorded
 from malachi_model.checker.report.explanations import Explanation
-from malachi_model.checker.report.stories import everything, stories
+from malachi_model.checker.report.stories import all_explanations, stories
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.tools.explorer.bundle import write_explorer
 from malachi_model.checker.tools.site.folder import replace_site
-from malachi_model.checker.tools.site.table_rows import (
-    TableRow,
-    deviations,
-    listed_names,
-    scopes,
-    streams,
-    table,
-    traces,
-)
-
-__all__ = [
-    "TableRow",
-    "build",
-    "deviations",
-    "listed_names",
-    "needs_extra",
-    "scopes",
-    "streams",
-    "table",
-    "traces",
-]
+from malachi_model.checker.tools.site.table_rows import read_runs
 
 EXTRA = ("sphinx", "myst_parser", "furo")
 """The modules that the extra `site` installs."""
@@ -66,8 +46,8 @@ def build(
     from malachi_model.checker.tools.site.generator import generate  # noqa: PLC0415
 
     show = show or (lambda _: None)
-    runs, found = streams(results), {}
-    for story in stories(everything() if chosen is None else chosen):
+    runs, found = read_runs(results), {}
+    for story in stories(all_explanations() if chosen is None else chosen):
         show(f"searched {story.record.name}")
         found[story.record.name] = story
     runnable = {name: story.trace for name, story in found.items()}

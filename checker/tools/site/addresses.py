@@ -49,9 +49,9 @@ class Links:
             if MENTION.search(text) and not _is_inside(text, UNLINKED):
                 text.parent.replace(text, list(self._with_links(name, str(text))))
         for image in list(document.findall(nodes.image)):
-            self._picture(name, image)
+            self._copy_picture(name, image)
         for reference in list(document.findall(nodes.reference)):
-            self._reference(name, reference)
+            self._resolve_link(name, reference)
 
     def broken(self) -> Iterator[str]:
         """Yield a line for each link to a file or an anchor that does not exist."""
@@ -62,6 +62,7 @@ class Links:
                 yield f"{where} links to {address}, but that page has no such anchor"
 
     def _with_links(self, name: str, text: str) -> Iterator[nodes.Node]:
+        """Yield a string as nodes, with each id and source location turned into a link."""
         done = 0
         for found in MENTION.finditer(text):
             entry = self.book.entries.get(found["id"])
@@ -76,7 +77,8 @@ class Links:
             done = found.end()
         yield nodes.Text(text[done:])
 
-    def _reference(self, name: str, node: nodes.reference) -> None:
+    def _resolve_link(self, name: str, node: nodes.reference) -> None:
+        """Point a link at its page on the site; one to another host stays as it is."""
         target = urlsplit(node.get("refuri", ""))
         if target.scheme or target.netloc:
             return
@@ -91,7 +93,7 @@ class Links:
 
     def _address(self, name: str, path: str, anchor: str) -> str | None:
         """Return the address on the site for a link to a file; None if there is no such file."""
-        file = self._file(name, path)
+        file = self._target_path(name, path)
         if not path or file in self._pages:
             page = self._pages[file] if path else name
         elif self._exists(file):
@@ -102,9 +104,9 @@ class Links:
             return None
         return f"{page}.html#{anchor}" if anchor else f"{page}.html"
 
-    def _picture(self, name: str, image: nodes.image) -> None:
+    def _copy_picture(self, name: str, image: nodes.image) -> None:
         """Copy a picture to where Sphinx finds it. One from the network is left out."""
-        file = self._file(name, image["uri"])
+        file = self._target_path(name, image["uri"])
         if "svg" in image:
             content = image.attributes.pop("svg").encode()
         elif self._exists(file):
@@ -131,16 +133,18 @@ class Links:
             words += nodes.Text(" (only in a checkout)")
         node.parent.replace(node, words)
 
-    def _file(self, name: str, path: str) -> str:
+    def _target_path(self, name: str, path: str) -> str:
         """Return the target of a link on a page as a path from the root of the project."""
         folder = posixpath.dirname(self.book.pages[name].file or "")
         return posixpath.normpath(posixpath.join(folder, unquote(path))).lstrip("/")
 
     def _exists(self, file: str) -> bool:
+        """Return whether a path names a file or a folder inside the project."""
         return file.partition("/")[0] != ".." and (self.book.root / file).exists()
 
 
 def _is_inside(node: nodes.Node, kinds: tuple[type, ...]) -> bool:
+    """Return whether a node has an ancestor of one of these types."""
     parent: nodes.Node | None = node.parent
     return parent is not None and (isinstance(parent, kinds) or _is_inside(parent, kinds))
 

@@ -11,7 +11,7 @@ Sidebar = Mapping[str, Mapping[str, str]]
 
 
 @dataclass(frozen=True, slots=True)
-class Page:
+class SitePage:
     """A page of the site: a Markdown file, generated content, or both."""
 
     file: str | None = None
@@ -21,7 +21,7 @@ class Page:
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class LinkTarget:
     """A clause or a counterexample: a page that mentions its id links to it."""
 
     title: str
@@ -35,10 +35,10 @@ class Book:
 
     root: Path
     """The folder of the project: a checkout or the installed package."""
-    pages: Mapping[str, Page]
+    pages: Mapping[str, SitePage]
     """The pages by name. The page `docs/index` is written to `docs/index.html`."""
     sidebar: Sidebar
-    entries: Mapping[str, Entry] = field(default_factory=dict)
+    entries: Mapping[str, LinkTarget] = field(default_factory=dict)
     """The clauses and counterexamples, by id."""
     redirects: Mapping[str, str] = field(default_factory=dict)
     """The page that replaces each page of an earlier release."""

@@ -4,53 +4,50 @@ from collections.abc import Iterator, Mapping
 
 from docutils import nodes
 
-from malachi_model.checker.report.citations import Place
+from malachi_model.checker.report.citations import SourcePlace
 from malachi_model.checker.report.stories import Story
-from malachi_model.checker.tools.site.elements import (
-    Inline,
-    code,
-    facts,
-    joined,
-    link,
-    paragraph,
-    source_link,
-)
-from malachi_model.checker.tools.traceability.clauses import Row
+from malachi_model.checker.tools.site import elements
+from malachi_model.checker.tools.site.elements import Inline, code, link, source_link
+from malachi_model.checker.tools.traceability.clauses import ClauseRow
 from malachi_model.spec.clauses import Clause
 
 TESTS = 3
 """The most tests that are listed beside a clause."""
 
 
-def annotate(document: nodes.document, rows: Mapping[str, Row], told: Mapping[str, Story]) -> None:
+def annotate(
+    document: nodes.document, rows: Mapping[str, ClauseRow], told: Mapping[str, Story]
+) -> None:
     """Give each clause of a chapter its id as anchor, and put its evidence beside it."""
     for section in list(document.findall(nodes.section)):
         title, *body = section.children
         row = rows.get(title.astext().partition(" ")[0])
         if row is None:
             continue
-        names = list(_names(row.clause))
+        names = list(_name_links(row.clause))
         if names:  # the clause's last paragraph lists them
-            body[-1] = paragraph(*names, style="names")
+            body[-1] = elements.paragraph(*names, style="names")
         del section[1:]
         section["anchor"] = row.clause.id
         section["classes"].append("clause")
         section.append(nodes.container("", *body, classes=["statement"]))
-        section.append(facts(_evidence(row, told), "evidence no-search"))
+        section.append(elements.definition_list(_evidence(row, told), "evidence no-search"))
 
 
-def _names(clause: Clause) -> Iterator[Inline]:
+def _name_links(clause: Clause) -> Iterator[Inline]:
+    """Yield links to the functions, commands, replies and properties of a clause."""
     for kind in ("functions", "commands", "replies", "properties"):
         if names := getattr(clause, kind):
             yield f"{kind.capitalize()}: "
-            yield from joined(link(each, f"names.html#{each}") for each in names)
+            yield from elements.with_commas(link(each, f"names.html#{each}") for each in names)
             yield ". "
 
 
-def _evidence(row: Row, told: Mapping[str, Story]) -> Iterator[tuple[str, list[Inline]]]:
+def _evidence(row: ClauseRow, told: Mapping[str, Story]) -> Iterator[tuple[str, list[Inline]]]:
+    """Yield a label and links for a clause's code, invariants, counterexamples and tests."""
     clause = row.clause
     yield "Code", [source_link(code(each.function), each) for each in row.code]
-    yield "Invariants", [source_link(_sentence(each), each) for each in row.laws]
+    yield "Invariants", [source_link(_name_in_words(each), each) for each in row.laws]
     findings = [name for name, story in told.items() if story.found.law.clause == clause.id]
     yield (
         "Counterexamples",
@@ -63,12 +60,12 @@ def _evidence(row: Row, told: Mapping[str, Story]) -> Iterator[tuple[str, list[I
         yield "Mutant that a test catches", [code(row.mutant.change)]
     own = f"tests/reference/test_{clause.chapter}"
     tests = sorted(row.tests, key=lambda place: not place.file.startswith(own))
-    lines: list[Inline] = [source_link(_sentence(each), each) for each in tests[:TESTS]]
+    lines: list[Inline] = [source_link(_name_in_words(each), each) for each in tests[:TESTS]]
     if len(tests) > TESTS:
         lines.append(link(f"and {len(tests) - TESTS} more", f"trace.html#{clause.id}"))
     yield "Tests", lines
 
 
-def _sentence(place: Place) -> str:
+def _name_in_words(place: SourcePlace) -> str:
     """Return the name of an invariant or a test as words."""
     return place.function.removeprefix("test_").replace("_", " ")

@@ -5,16 +5,16 @@ from functools import partial
 
 from docutils import nodes
 
-from malachi_model.checker.conform.reports.event_stream import Stream
+from malachi_model.checker.conform.reports.event_stream import RunEvents
 from malachi_model.checker.report.citations import ROOT, is_checkout
-from malachi_model.checker.report.diagrams import Drawing, drawings
+from malachi_model.checker.report.diagrams import GraphDrawing, drawings
 from malachi_model.checker.report.spec_lookup import PAGES
 from malachi_model.checker.report.stories import Story
 from malachi_model.checker.tools.site import evidence, manual
-from malachi_model.checker.tools.site.book import Book, Entry, Page, Sidebar
+from malachi_model.checker.tools.site.book import Book, LinkTarget, Sidebar, SitePage
 from malachi_model.checker.tools.site.chapters import annotate
 from malachi_model.checker.tools.site.elements import link, paragraph, section
-from malachi_model.checker.tools.traceability.clauses import Row, available_rows
+from malachi_model.checker.tools.traceability.clauses import ClauseRow, available_rows
 from malachi_model.spec.clauses import clauses
 
 PICTURES = {
@@ -35,33 +35,39 @@ EVIDENCE = {
 }
 
 
-def contents(told: Mapping[str, Story], runs: Mapping[str, Stream]) -> Book:
+def contents(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> Book:
     """Return the whole site, given the counterexamples and the results of conformance runs."""
     rows, graphs = available_rows(), {each.name: each for each in drawings()}
-    pages = {manual.page_name(file): Page(file) for file in manual.files(ROOT)}
-    pages["index"] = Page("README.md", _invite)
+    pages = {manual.page_name(file): SitePage(file) for file in manual.manual_files(ROOT)}
+    pages["index"] = SitePage("README.md", _link_lessons)
     for name in PAGES:
-        extend = partial(_chapter, rows, told, graphs.get(PICTURES.get(name, "")))
-        pages[manual.page_name(f"spec/{name}.md")] = Page(f"spec/{name}.md", extend)
+        extend = partial(_extend_chapter, rows, told, graphs.get(PICTURES.get(name, "")))
+        pages[manual.page_name(f"spec/{name}.md")] = SitePage(f"spec/{name}.md", extend)
     generated: dict[str, Callable[[], nodes.section]] = {
-        "lessons": evidence.explorer,
-        "names": evidence.names,
-        "findings": evidence.findings,
-        "defects": partial(evidence.defects, rows),
-        "scopes": evidence.scopes,
-        "trace": partial(evidence.traceability, rows, has_tests=is_checkout()),
-        "deviations": evidence.deviations,
-        "pictures": partial(evidence.pictures, graphs.values()),
-        **({"results": partial(evidence.results, runs)} if runs else {}),
-        **{name: partial(evidence.counterexample, story) for name, story in told.items()},
+        "lessons": evidence.explorer_page,
+        "names": evidence.names_page,
+        "findings": evidence.findings_page,
+        "defects": partial(evidence.defects_page, rows),
+        "scopes": evidence.scopes_page,
+        "trace": partial(evidence.traceability_page, rows, has_tests=is_checkout()),
+        "deviations": evidence.deviations_page,
+        "pictures": partial(evidence.pictures_page, graphs.values()),
+        **({"results": partial(evidence.results_page, runs)} if runs else {}),
+        **{name: partial(evidence.counterexample_page, story) for name, story in told.items()},
     }
-    pages |= {name: Page(extend=partial(_fill, make)) for name, make in generated.items()}
-    entries = {each.id: Entry(each.title, f"{each.chapter}.html#{each.id}") for each in clauses()}
-    entries |= {name: Entry(story.record.title, f"{name}.html") for name, story in told.items()}
+    pages |= {
+        name: SitePage(extend=partial(_append_generated, make)) for name, make in generated.items()
+    }
+    entries = {
+        each.id: LinkTarget(each.title, f"{each.chapter}.html#{each.id}") for each in clauses()
+    }
+    entries |= {
+        name: LinkTarget(story.record.title, f"{name}.html") for name, story in told.items()
+    }
     return Book(ROOT, pages, _sidebar(pages), entries, manual.redirects(pages), is_checkout())
 
 
-def _sidebar(pages: Mapping[str, Page]) -> Sidebar:
+def _sidebar(pages: Mapping[str, SitePage]) -> Sidebar:
     """Return the groups of the manual's index, with the specification after the first one."""
     chapters = {name: name.capitalize() for name in PAGES if name != "index"}
     own = {
@@ -75,16 +81,17 @@ def _sidebar(pages: Mapping[str, Page]) -> Sidebar:
     }
     listed = [
         (caption, {manual.page_name(file): title for file, title in group.items()})
-        for caption, group in manual.groups(ROOT).items()
+        for caption, group in manual.index_groups(ROOT).items()
     ]
     return dict([*listed[:1], *own.items(), *listed[1:]])
 
 
-def _fill(make: Callable[[], nodes.section], document: nodes.document) -> None:
+def _append_generated(make: Callable[[], nodes.section], document: nodes.document) -> None:
+    """Append the content that `make` generates to a page."""
     document.append(make())
 
 
-def _invite(document: nodes.document) -> None:
+def _link_lessons(document: nodes.document) -> None:
     """Add a link to the lessons after the first paragraph of the front page."""
     first = next(document.findall(nodes.paragraph))
     words = paragraph(
@@ -95,9 +102,15 @@ def _invite(document: nodes.document) -> None:
     first.parent.insert(first.parent.index(first) + 1, nodes.tip("", words, ids=["lessons"]))
 
 
-def _chapter(
-    rows: Sequence[Row], told: Mapping[str, Story], graph: Drawing | None, document: nodes.document
+def _extend_chapter(
+    rows: Sequence[ClauseRow],
+    told: Mapping[str, Story],
+    graph: GraphDrawing | None,
+    document: nodes.document,
 ) -> None:
+    """Add the evidence of each clause, and the chapter's graph, to a chapter."""
     annotate(document, {each.clause.id: each for each in rows}, told)
     if graph is not None:
-        next(document.findall(nodes.section)).append(section(graph.title, evidence.drawn(graph)))
+        next(document.findall(nodes.section)).append(
+            section(graph.title, evidence.graph_picture(graph))
+        )

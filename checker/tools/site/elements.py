@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from docutils import nodes
 
-from malachi_model.checker.report.citations import Place
+from malachi_model.checker.report.citations import SourcePlace
 
 Inline = str | nodes.Node
 CODE = re.compile(r"`([^`]+)`")
@@ -38,13 +38,13 @@ def link(text: Inline, address: str) -> nodes.reference:
     return nodes.reference("", "", *inline([text]), address=address)
 
 
-def source_link(text: Inline, place: Place) -> nodes.reference:
+def source_link(text: Inline, place: SourcePlace) -> nodes.reference:
     """Return a link to a function in the page of its source file."""
     target, title = f"/{place.file}#L{place.line}", f"{place.file}:{place.line}"
     return nodes.reference("", "", *inline([text]), refuri=target, reftitle=title)
 
 
-def joined(parts: Iterable[Inline]) -> list[Inline]:
+def with_commas(parts: Iterable[Inline]) -> list[Inline]:
     """Return the parts with commas between them."""
     return [each for part in parts for each in (", ", part)][1:]
 
@@ -60,7 +60,9 @@ def bullets(items: Mapping[str, Sequence[Inline]]) -> nodes.bullet_list:
     return nodes.bullet_list("", *made)
 
 
-def facts(pairs: Iterable[tuple[str, Sequence[Inline]]], style: str = "facts") -> nodes.Element:
+def definition_list(
+    pairs: Iterable[tuple[str, Sequence[Inline]]], style: str = "facts"
+) -> nodes.Element:
     """Return labels with their lines, as a definition list. A label without lines is left out."""
     made = nodes.definition_list(classes=style.split())
     for label, lines in pairs:

@@ -6,15 +6,15 @@ from dataclasses import replace
 
 from docutils import nodes
 
-from malachi_model.checker.conform.reports.event_stream import Stream
+from malachi_model.checker.conform.reports.event_stream import RunEvents
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.today import HOLES
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
-from malachi_model.checker.report import stories
-from malachi_model.checker.report.diagrams import Drawing, rendered
-from malachi_model.checker.report.hole_overview import assumed, facts_of_hole, summary, variants_of
+from malachi_model.checker.report import hole_overview, stories
+from malachi_model.checker.report.diagrams import GraphDrawing, render_svg
+from malachi_model.checker.report.hole_overview import facts_of_hole, summary
 from malachi_model.checker.report.spec_lookup import find
 from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.checker.tools.site import table_rows
@@ -22,7 +22,7 @@ from malachi_model.checker.tools.site.elements import (
     Inline,
     bullets,
     code,
-    facts,
+    definition_list,
     link,
     paragraph,
     picture,
@@ -31,7 +31,7 @@ from malachi_model.checker.tools.site.elements import (
     table,
 )
 from malachi_model.checker.tools.site.table_rows import TableRow
-from malachi_model.checker.tools.traceability.clauses import Row
+from malachi_model.checker.tools.traceability.clauses import ClauseRow
 from malachi_model.spec.clauses import CHAPTERS, clause_of
 
 EXPLORER = "explorer/index.html"
@@ -54,12 +54,16 @@ LEVELS = {
 """The heading for the scopes of each level."""
 
 
-def counterexample(story: stories.Story) -> nodes.section:
+def counterexample_page(story: stories.Story) -> nodes.section:
     """Return the page of one defect or finding, with its shortest run."""
     found = story.found
     name, law, told = story.record.name, found.law, story.told
     known: defaultdict[str, list[Inline]] = defaultdict(list)
-    for label, text in (*stories.lead(found), *stories.background(found), *found.grounds):
+    for label, text in (
+        *stories.facts_before_run(found),
+        *stories.facts_after_run(found),
+        *found.grounds,
+    ):
         known[label].append(text)
     start = (
         row([[each.place], [each.now]]) for each in (*story.tables.states[0], *story.tables.still)
@@ -78,17 +82,18 @@ def counterexample(story: stories.Story) -> nodes.section:
         ),
         section(
             "Step by step",
-            nodes.enumerated_list("", *_steps(told), enumtype="arabic", classes=["steps"]),
+            nodes.enumerated_list("", *_step_items(told), enumtype="arabic", classes=["steps"]),
             *([paragraph(told.remark)] if told.remark else []),
             nodes.container("", verdict, classes=["verdict"]),
             anchor="steps",
         ),
-        section("Rule and code", facts(known.items())),
+        section("Rule and code", definition_list(known.items())),
         section("The state at the start", table(("field", "value"), start)),
     )
 
 
-def _steps(told: stories.Told) -> Iterator[nodes.list_item]:
+def _step_items(told: stories.DisplayedRun) -> Iterator[nodes.list_item]:
+    """Yield a list item for each step of a counterexample, with a table of its changes."""
     for number, (label, changes) in enumerate(told.steps):
         again = "From here on the steps repeat for ever: " if number == told.loop else ""
         rows = (row([each] for each in change) for change in changes)
@@ -96,27 +101,27 @@ def _steps(told: stories.Told) -> Iterator[nodes.list_item]:
         yield nodes.list_item("", paragraph(again, nodes.strong("", label)), changed)
 
 
-def findings() -> nodes.section:
+def findings_page() -> nodes.section:
     """Return the page of the holes in the protocol, each with its findings."""
     known = {each.name: each for each in FINDINGS}
     page = section("Holes and findings", paragraph(summary()))
     for number, hole in enumerate(HOLES, 1):
         variants = {
             name: [f"{name}: {text} ({known[name].steps} steps)"]
-            for name, text in variants_of(hole).items()
+            for name, text in hole_overview.finding_lines(hole).items()
         }
-        said = facts((label, [text]) for label, text in facts_of_hole(hole).items())
+        said = definition_list((label, [text]) for label, text in facts_of_hole(hole).items())
         page += section(f"{number}. {hole.title}", said, bullets(variants), anchor=hole.name)
     broken = {
         name: [f"{name} breaks `{each.name}`: {each.sentence}. Without it, {known[name].seen_as}."]
-        for name, each in assumed().items()
+        for name, each in hole_overview.assumed_findings().items()
     }
     words = "Each of these runs needs an assumption to fail. `malachi-model assumptions` lists all."
     page += section("Assumptions, not holes", paragraph(words), bullets(broken), anchor="assumed")
     return page
 
 
-def defects(rows: Sequence[Row]) -> nodes.section:
+def defects_page(rows: Sequence[ClauseRow]) -> nodes.section:
     """Return the page that lists the seeded defects, by the first chapter that each breaks."""
     chapters = {name: each.clause.chapter for each in reversed(rows) for name in each.defects}
     listed = [
@@ -133,7 +138,7 @@ def defects(rows: Sequence[Row]) -> nodes.section:
     )
 
 
-def explorer() -> nodes.section:
+def explorer_page() -> nodes.section:
     """Return the page that leads to the explorer and its lessons."""
     listed = (
         nodes.list_item("", paragraph(link(each.title, f"{EXPLORER}#{name}"), ". ", each.question))
@@ -157,41 +162,43 @@ def explorer() -> nodes.section:
     )
 
 
-def drawn(drawing: Drawing) -> nodes.paragraph:
+def graph_picture(drawing: GraphDrawing) -> nodes.paragraph:
     """Return a generated graph as a picture."""
-    return picture(drawing.name, rendered(drawing), f"{drawing.title}: {drawing.description}")
+    return picture(drawing.name, render_svg(drawing), f"{drawing.title}: {drawing.description}")
 
 
-def pictures(drawings: Iterable[Drawing]) -> nodes.section:
+def pictures_page(drawings: Iterable[GraphDrawing]) -> nodes.section:
     """Return the page of all generated graphs."""
     return section(
         "Pictures",
         paragraph("These are drawn from the code and from runs of the model."),
-        *(section(each.title, drawn(each), anchor=each.name) for each in drawings),
+        *(section(each.title, graph_picture(each), anchor=each.name) for each in drawings),
     )
 
 
-def traceability(rows: Sequence[Row], *, has_tests: bool) -> nodes.section:
+def traceability_page(rows: Sequence[ClauseRow], *, has_tests: bool) -> nodes.section:
     """Return the page that lists all code, tests, invariants and defects of each clause."""
     words = "Each clause with its code, tests and invariants, and the defects that break it."
     if not has_tests:
         words += " Tests are left out: this site was built from an installed package."
     page = section("Traceability", paragraph(words))
-    for chapter, listed in _grouped(table_rows.traces(rows), _chapter).items():
+    for chapter, listed in _group_rows(table_rows.traceability_rows(rows), _chapter_title).items():
         part = section(chapter)
         for each in listed:
             part += nodes.rubric("", "", link(each.title, each.link), ids=[each.id])
             labels = ("code", "tests", "invariants", "broken by")
-            part += facts(zip(labels, each.cells, strict=True), "facts no-search")
+            part += definition_list(zip(labels, each.cells, strict=True), "facts no-search")
         page += part
     return page
 
 
-def scopes() -> nodes.section:
+def scopes_page() -> nodes.section:
     """Return the page of all scopes, by level."""
     levels = {each.name: each.level for each in SCOPES}
     rows = []
-    for each in sorted(table_rows.scopes(), key=lambda each: list(LEVELS).index(levels[each.id])):
+    for each in sorted(
+        table_rows.scope_rows(), key=lambda each: list(LEVELS).index(levels[each.id])
+    ):
         purpose, (states,), (transitions,), (depth,), (verdict,) = each.cells
         lines = (f"{states} states", f"{transitions} transitions", f"depth {depth}")
         size = tuple(line.replace(" ", "\N{NO-BREAK SPACE}") for line in lines)
@@ -204,46 +211,50 @@ def scopes() -> nodes.section:
     )
 
 
-def deviations() -> nodes.section:
+def deviations_page() -> nodes.section:
     """Return the page of the known differences between Malachi's broker and the specification."""
     labels = ("clause", "why", "call")
     return section(
         "Deviations",
         paragraph("Where a recorded run of Malachi's broker differs from the specification."),
         *(
-            section(each.title, facts(zip(labels, each.cells, strict=True)))
-            for each in table_rows.deviations()
+            section(each.title, definition_list(zip(labels, each.cells, strict=True)))
+            for each in table_rows.deviation_rows()
         ),
     )
 
 
-def names() -> nodes.section:
+def names_page() -> nodes.section:
     """Return the page of all names in the specification, by kind."""
     return section(
         "All names",
         paragraph("Every name in the specification, with the clauses that mention it."),
         *_tables(
             ("name", "clauses"),
-            table_rows.listed_names(),
+            table_rows.name_rows(),
             lambda each: KINDS.get(find(each.id).kind, "Other words"),
         ),
     )
 
 
-def results(runs: Mapping[str, Stream]) -> nodes.section:
+def results_page(runs: Mapping[str, RunEvents]) -> nodes.section:
     """Return the page of what conformance runs found, with a column for each implementation."""
     return section(
         "Results",
         paragraph("What conformance runs found, clause by clause."),
-        *_tables(("clause", *runs), table_rows.table(list(runs.values())), _chapter),
+        *_tables(("clause", *runs), table_rows.result_rows(list(runs.values())), _chapter_title),
     )
 
 
-def _chapter(of_clause: TableRow) -> str:
+def _chapter_title(of_clause: TableRow) -> str:
+    """Return the title of the chapter to which a row's clause belongs."""
     return clause_of(of_clause.id).chapter.capitalize()
 
 
-def _grouped(rows: Iterable[TableRow], key: Callable[[TableRow], str]) -> dict[str, list[TableRow]]:
+def _group_rows(
+    rows: Iterable[TableRow], key: Callable[[TableRow], str]
+) -> dict[str, list[TableRow]]:
+    """Group table rows by a key, in order of first appearance."""
     found: dict[str, list[TableRow]] = {}
     for each in rows:
         found.setdefault(key(each), []).append(each)
@@ -254,7 +265,7 @@ def _tables(
     head: Sequence[str], rows: Iterable[TableRow], heading: Callable[[TableRow], str]
 ) -> Iterator[nodes.section]:
     """Yield a section with a table for each heading that the rows have."""
-    for title, group in _grouped(rows, heading).items():
+    for title, group in _group_rows(rows, heading).items():
         made = (
             row([[link(each.title, each.link) if each.link else each.title], *each.cells], each.id)
             for each in group

@@ -18,10 +18,10 @@ def replace_site(folder: Path, made: Path) -> None:
     new = {each.relative_to(made).as_posix() for each in made.rglob("*") if each.is_file()}
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        old = _written(folder, new)
+        old = _earlier_files(folder, new)
         if foreign := sorted(each for each in new - old if (folder / each).exists()):
             raise CommandError(f"{folder / foreign[0]} was not written by `site`: move it away")
-        _note(folder, old | new)  # so that the run after an interrupted one knows these files
+        _write_list(folder, old | new)  # so that the run after an interrupted one knows these files
         for each in sorted(new):
             (folder / each).parent.mkdir(parents=True, exist_ok=True)
             (folder / each).unlink(missing_ok=True)
@@ -30,14 +30,14 @@ def replace_site(folder: Path, made: Path) -> None:
             (folder / each).unlink()
             with suppress(OSError):
                 (folder / each).parent.rmdir()
-        _note(folder, new)
+        _write_list(folder, new)
     except OSError as error:
         raise CommandError(
             f"{error.filename or folder} cannot be written: {error.strerror}"
         ) from None
 
 
-def _written(folder: Path, new: set[str]) -> set[str]:
+def _earlier_files(folder: Path, new: set[str]) -> set[str]:
     """Return the files of an earlier site. Earlier releases kept no list, and overwrote by name."""
     present = {each.relative_to(folder).as_posix() for each in folder.rglob("*") if each.is_file()}
     if LIST not in present:
@@ -45,5 +45,6 @@ def _written(folder: Path, new: set[str]) -> set[str]:
     return present & set((folder / LIST).read_text("utf-8", "replace").splitlines())
 
 
-def _note(folder: Path, names: set[str]) -> None:
+def _write_list(folder: Path, names: set[str]) -> None:
+    """Write the list of the site's files, by which the next build knows them."""
     (folder / LIST).write_text("".join(f"{each}\n" for each in sorted(names)), "utf-8")

@@ -118,13 +118,14 @@ class Handlers:
         """Render the sidebar once for all pages of a folder that it does not list. It is slow."""
         render, folder = context["toctree"], name.rpartition("/")[0]
 
-        def shared(**options: object) -> str:
+        def cached_sidebar(**options: object) -> str:
+            """Return the folder's sidebar, and render it on first use."""
             if folder not in self.sidebars:
                 self.sidebars[folder] = render(**options)
             return self.sidebars[folder]
 
         if not any(name in titles for titles in self.book.sidebar.values()):
-            context["toctree"] = shared
+            context["toctree"] = cached_sidebar
 
     def source_pages(self, _: Sphinx) -> Iterator[tuple[str, dict[str, Any], str]]:
         """Yield a page for each source file that some page links to."""
@@ -141,6 +142,7 @@ class Handlers:
                 domain.note_object("clause", f"{clause} {title}", clause)
 
     def _sidebar(self, parent: str) -> Iterator[addnodes.toctree]:
+        """Yield a hidden table of contents for each group of the sidebar."""
         for caption, titles in self.book.sidebar.items():
             yield addnodes.toctree(
                 parent=parent,

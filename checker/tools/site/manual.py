@@ -30,14 +30,14 @@ def page_name(file: str) -> str:
     return renamed.get(file, file.removeprefix("spec/").removesuffix(".md"))
 
 
-def files(root: Path) -> list[str]:
+def manual_files(root: Path) -> list[str]:
     """Return the Markdown files of the manual: the README, all of `docs`, and what it lists."""
     found = sorted(each.relative_to(root).as_posix() for each in (root / "docs").rglob("*.md"))
-    listed = [file for group in groups(root).values() for file in group]
+    listed = [file for group in index_groups(root).values() for file in group]
     return list(dict.fromkeys(["README.md", *found, *listed]))
 
 
-def groups(root: Path) -> dict[str, dict[str, str]]:
+def index_groups(root: Path) -> dict[str, dict[str, str]]:
     """Return, for each heading of the index, the title of each Markdown file in its list."""
     found: dict[str, dict[str, str]] = {}
     heading, depth = "", 0

@@ -30,7 +30,7 @@ class Ranking:
     def add(self, name: str, document: nodes.document, *, is_generated: bool) -> None:
         """Count the words of a page."""
         counts: Counter[str] = Counter()
-        self._count(document, 1, counts)
+        self._count_words(document, 1, counts)
         scale = 1000 * (GENERATED if is_generated else 1) / sqrt(max(counts.total(), SHORTEST))
         for stem, count in counts.items():
             self._weights[stem][name] = round(count * scale)
@@ -40,10 +40,13 @@ class Ranking:
         weights = json.dumps(self._weights, separators=(",", ":"), sort_keys=True)
         return f"const WEIGHTS = {weights};\n"
 
-    def _count(self, node: nodes.Node, weight: int, counts: Counter[str]) -> None:
+    def _count_words(self, node: nodes.Node, weight: int, counts: Counter[str]) -> None:
+        """Add the words under a node to `counts`; those of headings weigh more."""
         if isinstance(node, nodes.Text):
             for word in WORD.findall(node.lower()):
                 counts[self._stem(word)] += weight
         elif isinstance(node, nodes.Element) and "no-search" not in node["classes"]:
             for child in node.children:
-                self._count(child, HEADING if isinstance(node, nodes.title) else weight, counts)
+                self._count_words(
+                    child, HEADING if isinstance(node, nodes.title) else weight, counts
+                )

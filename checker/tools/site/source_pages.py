@@ -17,10 +17,7 @@ def source_page(file: str) -> str:
 
 
 def source_pages(root: Path, files: Iterable[str]) -> Iterator[tuple[str, str, str]]:
-    """Yield (page name, title, body), the last two as HTML, for each file and folder.
-
-    The files that are directly in a folder get pages too.
-    """
+    """Yield (page name, HTML title, HTML body) for each file, folder, and file in such a folder."""
     wanted = set(files)
     wanted |= {f"{each}/{name}" for each in wanted for name in _files_in(root / each)}
     for file in sorted(wanted):
@@ -30,10 +27,12 @@ def source_pages(root: Path, files: Iterable[str]) -> Iterator[tuple[str, str, s
 
 
 def _files_in(path: Path) -> list[str]:
+    """Return the sorted names of the files in a folder; an empty list for a file."""
     return sorted(each.name for each in path.iterdir() if each.is_file()) if path.is_dir() else []
 
 
 def _listing(root: Path, folder: str) -> str:
+    """Return an HTML list with a link to each file of a folder."""
     top = "../" * source_page(folder).count("/")
     pages = {name: quote(source_page(f"{folder}/{name}")) for name in _files_in(root / folder)}
     items = (f'<li><a href="{top}{to}.html">{escape(name)}</a></li>' for name, to in pages.items())

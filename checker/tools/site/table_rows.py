@@ -7,10 +7,10 @@ from importlib.resources import files
 from pathlib import Path
 
 from malachi_model.checker.conform.reports import event_stream
-from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.spec_lookup import find, names
-from malachi_model.checker.tools.traceability.clauses import Row, cells
+from malachi_model.checker.tools.traceability.clauses import ClauseRow, row_cells
 from malachi_model.spec.clauses import clauses
 
 
@@ -24,15 +24,15 @@ class TableRow:
     link: str = ""
 
 
-def traces(table: Sequence[Row]) -> Iterator[TableRow]:
+def traceability_rows(table: Sequence[ClauseRow]) -> Iterator[TableRow]:
     """Yield a table row for each clause, with its code, tests, invariants and defects."""
     for row in table:
-        title, *columns = cells(row)
+        title, *columns = row_cells(row)
         link = f"{row.clause.chapter}.html#{row.clause.id}"
         yield TableRow(title, tuple(columns), row.clause.id, link)
 
 
-def scopes() -> Iterator[TableRow]:
+def scope_rows() -> Iterator[TableRow]:
     """Yield a table row for each scope, with its size and verdict.
 
     A size is recorded only if a complete search found that every invariant holds.
@@ -48,17 +48,14 @@ def scopes() -> Iterator[TableRow]:
         yield TableRow(scope.name, ((scope.sentence,), *shown, (verdict,)), scope.name, link)
 
 
-def deviations() -> Iterator[TableRow]:
-    """Yield a table row for each known difference between the recorded broker and the model.
-
-    They are listed in `deviations.json`.
-    """
+def deviation_rows() -> Iterator[TableRow]:
+    """Yield a table row for each known difference of the recorded broker in `deviations.json`."""
     text = files("malachi_model.checker.model.cases").joinpath("deviations.json").read_text("utf-8")
     for each in json.loads(text)["deviations"]:
         yield TableRow(each["name"], ((each["clause"],), (each["reason"],), (each["call"],)))
 
 
-def listed_names() -> Iterator[TableRow]:
+def name_rows() -> Iterator[TableRow]:
     """Yield a table row for each name in the specification, with the clauses that mention it."""
     for name in names():
         found = find(name)
@@ -77,12 +74,9 @@ FEW = 3
 """The most scenarios that a table cell lists by name."""
 
 
-def streams(files: Sequence[Path]) -> dict[str, event_stream.Stream]:
-    """Read conformance runs from event files, keyed by the name of the implementation.
-
-    A repeated name gets its file name appended.
-    """
-    found: dict[str, event_stream.Stream] = {}
+def read_runs(files: Sequence[Path]) -> dict[str, event_stream.RunEvents]:
+    """Read conformance runs by implementation name; a repeated name gets its file name appended."""
+    found: dict[str, event_stream.RunEvents] = {}
     for file in files:
         stream = event_stream.read(file)
         name = stream.implementation
@@ -90,13 +84,10 @@ def streams(files: Sequence[Path]) -> dict[str, event_stream.Stream]:
     return found
 
 
-def table(runs: Sequence[event_stream.Stream]) -> Iterator[TableRow]:
-    """Yield a table row for each clause that a conformance scenario tests.
-
-    The row has a cell with the results of each implementation in `runs`.
-    """
+def result_rows(runs: Sequence[event_stream.RunEvents]) -> Iterator[TableRow]:
+    """Yield a table row for each tested clause, with a cell for each implementation in `runs`."""
     about: dict[str, set[str]] = {}
-    for scenario in shipped():
+    for scenario in shipped_scenarios():
         for name in scenario.clauses:
             about.setdefault(name, set()).add(scenario.id)
     for clause in clauses():
@@ -106,7 +97,7 @@ def table(runs: Sequence[event_stream.Stream]) -> Iterator[TableRow]:
             yield TableRow(f"{clause.id} {clause.title}", tuple(told), clause.id, link)
 
 
-def _cell(run: event_stream.Stream, clause: str, scenarios: set[str]) -> Iterator[str]:
+def _cell(run: event_stream.RunEvents, clause: str, scenarios: set[str]) -> Iterator[str]:
     """Yield the lines of the table cell for one clause in one implementation's conformance run.
 
     A failed scenario is shown if the failure names the clause. A passed scenario is counted if it

@@ -14,15 +14,15 @@ from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.report.citations import (
     ID,
     ROOT,
-    Place,
+    SourcePlace,
     by_code,
-    by_laws,
+    by_invariants,
     by_tests,
     citations,
     cited_anywhere,
     needs_checkout,
 )
-from malachi_model.checker.report.explanations import changes_of, laws
+from malachi_model.checker.report.explanations import replaced_functions, searched_invariants
 from malachi_model.checker.report.spec_lookup import find, properties
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import read_toml
@@ -53,7 +53,7 @@ They make 43 calls in all, because `domain_violations` can be called in two form
 
 
 @dataclass(frozen=True, slots=True)
-class Broken:
+class Breaker:
     """A mutant of a clause's code, and the test of that clause that fails with the mutant."""
 
     clause: str
@@ -68,16 +68,16 @@ class Broken:
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class ClauseRow:
     """A clause with its code, tests and invariants, and the defects or mutant that break it."""
 
     clause: Clause
-    code: tuple[Place, ...]
-    tests: tuple[Place, ...]
-    laws: tuple[Place, ...]
+    code: tuple[SourcePlace, ...]
+    tests: tuple[SourcePlace, ...]
+    laws: tuple[SourcePlace, ...]
     defects: tuple[str, ...]
     """The named defects that break the clause."""
-    mutant: Broken | None
+    mutant: Breaker | None
     """The mutant that breaks the clause, if no named defect does."""
 
     @property
@@ -99,18 +99,18 @@ class Row:
             yield f"{self.clause.id}: no defect and no listed mutant breaks it"
 
 
-def rows(root: Path = ROOT) -> tuple[Row, ...]:
+def clause_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
     """Return a row for each clause, in order. Raises `NoCheckoutError` if the tests are missing."""
     needs_checkout("spec --trace", root)
     return available_rows(root)
 
 
-def available_rows(root: Path = ROOT) -> tuple[Row, ...]:
+def available_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
     """Return a row for each clause, in order. In an installed package, no row lists a test."""
-    code, tests, laws = by_code(root), by_tests(root), by_laws(root)
-    defects, mutants = by_defects(), {each.clause: each for each in listed()}
+    code, tests, laws = by_code(root), by_tests(root), by_invariants(root)
+    defects, mutants = defects_by_clause(), {each.clause: each for each in listed_mutants()}
     return tuple(
-        Row(
+        ClauseRow(
             clause,
             code.get(clause.id, ()),
             tests.get(clause.id, ()),
@@ -122,52 +122,52 @@ def available_rows(root: Path = ROOT) -> tuple[Row, ...]:
     )
 
 
-def holes(table: tuple[Row, ...], root: Path = ROOT) -> tuple[str, ...]:
+def table_gaps(table: tuple[ClauseRow, ...], root: Path = ROOT) -> tuple[str, ...]:
     """Return a line for each gap in the table that links clauses to their code, tests and defects.
 
     Outdated entries of `breaking.toml` count as gaps too.
     """
     return (
         *(hole for row in table for hole in row.holes()),
-        *unwritten(cited_anywhere(root), {row.clause.id for row in table}),
-        *uncovered(tuple(row.clause for row in table)),
-        *problems(root),
+        *undefined_clauses(cited_anywhere(root), {row.clause.id for row in table}),
+        *unmentioned_names(tuple(row.clause for row in table)),
+        *stale_entries(root),
     )
 
 
-def unwritten(cited: Mapping[str, str], written: set[str]) -> Iterator[str]:
+def undefined_clauses(cited: Mapping[str, str], written: set[str]) -> Iterator[str]:
     """Yield a message for each clause id that is cited, but that no chapter defines."""
     for each in sorted(cited.keys() - written):
         yield f"{each}: cited in {cited[each]}, and written in no chapter"
 
 
-def uncovered(told: tuple[Clause, ...]) -> Iterator[str]:
+def unmentioned_names(told: tuple[Clause, ...]) -> Iterator[str]:
     """Yield a line for each property, function, command and error that no clause mentions."""
     tags = [each.tag for each in get_args(Command) if each is not OtherCommand]
     for kind, names, spoken in (
         ("property", list(properties()), {each for c in told for each in c.properties}),
         ("function", list(FUNCTIONS), {each for c in told for each in c.functions}),
         ("command", tags, {each for c in told for each in c.commands}),
-        ("reply", sorted(set(refusals())), {each for c in told for each in c.replies}),
+        ("reply", sorted(set(refusal_names())), {each for c in told for each in c.replies}),
     ):
         for name in names:
             if name not in spoken:
                 yield f"{name}: no clause speaks of this {kind}"
 
 
-def refusals(kind: type[Refusal] = Refusal) -> Iterator[str]:
+def refusal_names(kind: type[Refusal] = Refusal) -> Iterator[str]:
     """Yield the name of each subclass of `Refusal`, recursively."""
     for each in kind.__subclasses__():
         yield each.name
-        yield from refusals(each)
+        yield from refusal_names(each)
 
 
-def listed() -> tuple[Broken, ...]:
+def listed_mutants() -> tuple[Breaker, ...]:
     """Return the mutants that `breaking.toml` lists."""
-    return tuple(Broken(**entry) for entry in read_toml(LIST).get("broken", []))
+    return tuple(Breaker(**entry) for entry in read_toml(LIST).get("broken", []))
 
 
-def written(found: Iterable[Broken]) -> str:
+def format_mutants(found: Iterable[Breaker]) -> str:
     """Serialize the entries as the text of `breaking.toml`."""
     lines = [
         "# For each clause without a named defect: a mutant of the code that cites it, and the",
@@ -175,17 +175,17 @@ def written(found: Iterable[Broken]) -> str:
     ]
     for each in found:
         lines += ["", "[[broken]]", f'clause = "{each.clause}"', f'mutant = "{each.mutant}"']
-        lines += [f"change = {quoted(each.change)}", f"test = {quoted(each.test)}"]
+        lines += [f"change = {toml_string(each.change)}", f"test = {toml_string(each.test)}"]
     return "\n".join(lines) + "\n"
 
 
-def quoted(text: str) -> str:
+def toml_string(text: str) -> str:
     """Quote a string for TOML."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
 @cache
-def by_defects() -> Mapping[str, tuple[str, ...]]:
+def defects_by_clause() -> Mapping[str, tuple[str, ...]]:
     """Return the names of the defects that break each clause, by clause id.
 
     A defect counts for a clause if the invariant that catches it, or the defect's own docstring,
@@ -193,14 +193,14 @@ def by_defects() -> Mapping[str, tuple[str, ...]]:
     """
     found: defaultdict[str, list[str]] = defaultdict(list)
     for defect in DEFECTS:
-        cited = [laws()[defect.caught_by].clause]
-        cited += [each for place in changes_of(defect) for each in ids_at(place)]
+        cited = [searched_invariants()[defect.caught_by].clause]
+        cited += [each for place in replaced_functions(defect) for each in cited_clauses(place)]
         for each in dict.fromkeys(cited):
             found[each].append(defect.name)
     return {each: tuple(names) for each, names in found.items()}
 
 
-def ids_at(changed: Place) -> list[str]:
+def cited_clauses(changed: SourcePlace) -> list[str]:
     """Return the clause ids that the docstring of one of a defect's functions cites."""
     found = ID.findall(changed.said)
     page = ROOT / changed.file
@@ -211,31 +211,31 @@ def ids_at(changed: Place) -> list[str]:
     return found
 
 
-def problems(root: Path = ROOT) -> Iterator[str]:
+def stale_entries(root: Path = ROOT) -> Iterator[str]:
     """Yield each stale entry of `breaking.toml` that can be found without running tests."""
     mutants = {each.name: each for each in mutants_of(root / "reference")}
     code, tests = by_code(root), by_tests(root)
-    for each in listed():
+    for each in listed_mutants():
         mutant = mutants.get(each.mutant)
         if mutant is None or mutant.change != each.change:
             yield f"{each.clause}: {each.mutant} is no mutant, or another by now"
-        elif not is_of(mutant, code.get(each.clause, ())):
+        elif not mutates_any(mutant, code.get(each.clause, ())):
             yield f"{each.clause}: no code that cites it is changed by {each.mutant}"
-        if function_of(each.test) not in {named(p) for p in tests.get(each.clause, ())}:
+        if without_parameters(each.test) not in {pytest_id(p) for p in tests.get(each.clause, ())}:
             yield f"{each.clause}: {each.test} does not cite it"
 
 
-def function_of(test: str) -> str:
+def without_parameters(test: str) -> str:
     """Return a pytest id without its parameters."""
     return re.sub(r"\[.*", "", test, flags=re.DOTALL)
 
 
-def named(test: Place) -> str:
+def pytest_id(test: SourcePlace) -> str:
     """Return the pytest id of a test function."""
     return f"{test.file}::{test.function}"
 
 
-def is_of(mutant: Mutant, places: Iterable[Place]) -> bool:
+def mutates_any(mutant: Mutant, places: Iterable[SourcePlace]) -> bool:
     """Whether a mutant changes one of these functions, or a method of one of these classes."""
     words = mutant.name.split(":")[1].split(".")
     page = f"reference/{mutant.page.name}.py"
@@ -244,7 +244,7 @@ def is_of(mutant: Mutant, places: Iterable[Place]) -> bool:
     )
 
 
-def request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str, Any]:
+def mutant_request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str, Any]:
     """Return the request that asks a worker to run some tests against a mutant."""
     return {
         "name": name,
@@ -255,14 +255,14 @@ def request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str, Any]:
     }
 
 
-def noticed(chosen: Iterable[Broken], workers: int = 2) -> Iterator[tuple[Broken, bool]]:
+def recheck(chosen: Iterable[Breaker], workers: int = 2) -> Iterator[tuple[Breaker, bool]]:
     """Rerun the mutants of `breaking.toml`; yield each with whether its test still catches it."""
     kept = {each.clause: each for each in chosen}
     mutants = {each.name: each for each in mutants_of(ROOT / "reference")}
     pages = sorted({each.test.partition("::")[0] for each in kept.values()})
     with Pool(ROOT, pages, workers) as pool:
         requests = (
-            request(mutants[each.mutant], [each.test], each.clause)
+            mutant_request(mutants[each.mutant], [each.test], each.clause)
             for each in kept.values()
             if each.mutant in mutants and each.test in pool.tests
         )
@@ -271,7 +271,7 @@ def noticed(chosen: Iterable[Broken], workers: int = 2) -> Iterator[tuple[Broken
         yield each, seen.get(each.clause) == "killed"
 
 
-def look_for(wanted: Iterable[str]) -> Iterator[tuple[str, Broken | None]]:
+def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker | None]]:
     """For each clause, look for a mutant of its code that one of the clause's tests catches.
 
     Yield (clause id, result), where the result is None if no such mutant is found.
@@ -284,10 +284,10 @@ def look_for(wanted: Iterable[str]) -> Iterator[tuple[str, Broken | None]]:
         for clause in wanted:
             places = code.get(clause, ())
             # Those of the first function first: it is the one that the clause is told of.
-            suited = [each for place in places for each in mutants if is_of(each, [place])]
-            names = {named(place) for place in tests.get(clause, ())}
-            chosen = [test for test in pool.tests if function_of(test) in names][:40]
-            yield clause, _first(pool, clause, spread(suited), chosen) if chosen else None
+            suited = [each for place in places for each in mutants if mutates_any(each, [place])]
+            names = {pytest_id(place) for place in tests.get(clause, ())}
+            chosen = [test for test in pool.tests if without_parameters(test) in names][:40]
+            yield clause, _catch_one(pool, clause, spread(suited), chosen) if chosen else None
 
 
 def spread(mutants: list[Mutant]) -> list[Mutant]:
@@ -296,12 +296,12 @@ def spread(mutants: list[Mutant]) -> list[Mutant]:
     return mutants[::step][:MOST]
 
 
-def _first(pool: Pool, clause: str, mutants: list[Mutant], tests: list[str]) -> Broken | None:
+def _catch_one(pool: Pool, clause: str, mutants: list[Mutant], tests: list[str]) -> Breaker | None:
     for mutant in mutants:
         # One at a time: an answer that nobody waits for would be taken for the next one's.
-        ((_, answer),) = pool.ask([request(mutant, tests, mutant.name)])
+        ((_, answer),) = pool.ask([mutant_request(mutant, tests, mutant.name)])
         if answer["verdict"] == "killed":
-            return Broken(clause, mutant.name, mutant.change, answer["by"])
+            return Breaker(clause, mutant.name, mutant.change, answer["by"])
     return None
 
 
@@ -309,7 +309,7 @@ STYLE = ":root{color-scheme:light dark}td,th{text-align:left;vertical-align:top}
 HEAD = ("clause", "code", "tests", "laws", "broken by")
 
 
-def cells(row: Row) -> tuple[str, *tuple[tuple[str, ...], ...]]:
+def row_cells(row: ClauseRow) -> tuple[str, *tuple[tuple[str, ...], ...]]:
     """Return the content of each column of a row in the traceability table."""
     return (
         f"{row.clause.id} {row.clause.title}",
@@ -320,18 +320,18 @@ def cells(row: Row) -> tuple[str, *tuple[tuple[str, ...], ...]]:
     )
 
 
-def as_text(table: Sequence[Row], holes: Sequence[str]) -> str:
+def as_text(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
     """Format the table for a terminal: each clause, followed by everything linked to it."""
     lines: list[str] = []
     for row in table:
-        title, *columns = cells(row)
+        title, *columns = row_cells(row)
         lines.append(title)
         for name, found in zip(HEAD[1:], columns, strict=True):
             lines += [f"  {name:<10}{each}" for each in found] or [f"  {name:<10}-"]
-    return "\n".join([*lines, "", *holes, summary(table, holes)])
+    return "\n".join([*lines, "", *holes, summary_line(table, holes)])
 
 
-def summary(table: Sequence[Row], holes: Sequence[str]) -> str:
+def summary_line(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
     """Return the last line of the traceability table, with its totals.
 
     It counts the clauses, those that a defect or a mutant breaks, and the missing links.
@@ -344,22 +344,22 @@ def summary(table: Sequence[Row], holes: Sequence[str]) -> str:
     )
 
 
-def as_markdown(table: Sequence[Row], holes: Sequence[str]) -> str:
+def as_markdown(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
     """Format the traceability table as Markdown."""
     lines = [f"| {' | '.join(HEAD)} |", f"|{' --- |' * len(HEAD)}"]
     for row in table:
-        title, *columns = cells(row)
+        title, *columns = row_cells(row)
         shown = ["<br>".join(f"`{each}`" for each in found) or "-" for found in columns]
         lines.append(f"| {' | '.join([title, *shown])} |")
-    return "\n".join([*lines, "", *(f"- {hole}" for hole in holes), summary(table, holes)])
+    return "\n".join([*lines, "", *(f"- {hole}" for hole in holes), summary_line(table, holes)])
 
 
-def as_html(table: Sequence[Row], holes: Sequence[str]) -> str:
+def as_html(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
     """Format the traceability table as a standalone HTML page."""
     head = "".join(f'<th scope="col">{name}</th>' for name in HEAD)
     body = []
     for row in table:
-        title, *columns = cells(row)
+        title, *columns = row_cells(row)
         shown = ["<br>".join(map(escape, found)) or "-" for found in columns]
         data = "".join(f"<td>{each}</td>" for each in shown)
         body.append(f'<tr id="{row.clause.id}"><th scope="row">{escape(title)}</th>{data}</tr>')
@@ -368,7 +368,7 @@ def as_html(table: Sequence[Row], holes: Sequence[str]) -> str:
         [
             '<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>Traceability</title>',
             f"<style>{STYLE}</style>",
-            f"<p>{escape(summary(table, holes))}</p><ul>{listed}</ul>",
+            f"<p>{escape(summary_line(table, holes))}</p><ul>{listed}</ul>",
             f"<table><thead><tr>{head}</tr></thead><tbody>",
             *body,
             "</tbody></table></html>",
@@ -376,7 +376,7 @@ def as_html(table: Sequence[Row], holes: Sequence[str]) -> str:
     )
 
 
-def as_json(table: Sequence[Row], holes: Sequence[str]) -> dict[str, object]:
+def as_json(table: Sequence[ClauseRow], holes: Sequence[str]) -> dict[str, object]:
     """Return the traceability table as a JSON object."""
     return {
         "clauses": [
@@ -401,7 +401,7 @@ def as_json(table: Sequence[Row], holes: Sequence[str]) -> dict[str, object]:
     }
 
 
-def place_json(place: Place) -> dict[str, object]:
+def place_json(place: SourcePlace) -> dict[str, object]:
     """Return a function's file, line and name as a JSON object."""
     return {"file": place.file, "line": place.line, "function": place.function}
 
@@ -411,8 +411,8 @@ Form = Literal["text", "json", "markdown", "html"]
 
 def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
     """Print the traceability table for the named clauses, or all. A missing link fails the run."""
-    table = table_of(wanted)
-    missing = holes(table) if not wanted else tuple(h for row in table for h in row.holes())
+    table = rows_for(wanted)
+    missing = table_gaps(table) if not wanted else tuple(h for row in table for h in row.holes())
     match form:
         case "text":
             say(as_text(table, missing))
@@ -425,9 +425,9 @@ def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
     return Exit.BROKEN if missing else Exit.OK
 
 
-def table_of(wanted: Sequence[str]) -> tuple[Row, ...]:
+def rows_for(wanted: Sequence[str]) -> tuple[ClauseRow, ...]:
     """Return the rows for the named chapters, clauses or functions, or all rows."""
-    table = rows()
+    table = clause_rows()
     for name in wanted:
         if not find(name).clauses:
             said = f"{name} leads to no clause: name a chapter, a clause or a function"
@@ -442,20 +442,20 @@ def break_clauses(wanted: Sequence[str]) -> Exit:
     One of the clause's own tests must kill the mutant. The results are written to `breaking.toml`.
     """
     needs_checkout("spec --break")
-    table = table_of(wanted)
-    stale = {problem.partition(":")[0] for problem in problems()}
+    table = rows_for(wanted)
+    stale = {problem.partition(":")[0] for problem in stale_entries()}
     broken = {r.clause.id for r in table if r.defects or (r.mutant and r.clause.id not in stale)}
     lacking = [row.clause.id for row in table if row.clause.id not in broken]
-    kept = {each.clause: each for each in listed() if each.clause not in stale}
+    kept = {each.clause: each for each in listed_mutants() if each.clause not in stale}
     missed: list[str] = []
     with progress_line() as show:
-        for clause, found in look_for(lacking):
+        for clause, found in find_breaking_mutants(lacking):
             if show is not None:
                 show(clause)
             if found is None:
                 missed.append(clause)
             else:
                 kept[clause] = found
-    LIST.write_text(written(kept[each] for each in sorted(kept)), "utf-8")
+    LIST.write_text(format_mutants(kept[each] for each in sorted(kept)), "utf-8")
     say(f"{counted(len(kept), 'mutant')} listed; none found for {', '.join(missed) or 'no clause'}")
     return Exit.BROKEN if missed else Exit.OK

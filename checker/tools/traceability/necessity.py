@@ -15,13 +15,13 @@ from pathlib import Path
 
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.harms import HARMS, witness_of
-from malachi_model.checker.model.defects.seeding import Defect, judged_by, judging, names_of
+from malachi_model.checker.model.defects.seeding import Defect, all_checks, judged_by, names_of
 from malachi_model.checker.model.mechanisms.goals import kind_of
-from malachi_model.checker.model.scopes.naming import is_scripted, world_named
+from malachi_model.checker.model.scopes.naming import is_scripted, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
-from malachi_model.checker.model.scopes.vacuity import may_be_idle, why_idle
-from malachi_model.checker.report.explanations import KnownLaw, laws
+from malachi_model.checker.model.scopes.vacuity import why_idle, why_unmet
+from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, Parts, ProgressGoal, Step, StepLaw
 from malachi_model.checker.search.report import Report
@@ -36,14 +36,14 @@ HEAD = """\
 MOST_STATES = 2_000_000
 """The most states of one search. A search that reaches this limit proves nothing."""
 UNCOUNTED = -1
-"""The value of `Entry.states` for an invariant that `necessity.toml` does not list yet."""
+"""The value of `Necessity.states` for an invariant that `necessity.toml` does not list yet."""
 
 
 # A fault that one law alone notices
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class Necessity:
     """An entry of `necessity.toml`: an invariant, and a defect that only it catches."""
 
     law: str
@@ -58,21 +58,23 @@ class Entry:
 
 
 @cache
-def entries() -> Mapping[str, Entry]:
+def read_entries() -> Mapping[str, Necessity]:
     """Read `necessity.toml`: map each invariant to a defect that no other invariant catches.
 
     An invariant that is not listed gets the first defect that was seeded for it.
     """
     content = shipped_toml("malachi_model.checker.tools.traceability", PAGE.name)
-    found = [Entry(**each) for each in content.get("law", [])]
+    found = [Necessity(**each) for each in content.get("law", [])]
     assert len({each.law for each in found}) == len(found), "an invariant is listed once"
     listed = {each.law: each for each in found}
     seeded = {each.caught_by: each for each in reversed(tuple(FAULTS.values()))}
-    new = (law.name for law in to_list() if law.name in seeded.keys() - listed.keys())
-    return listed | {law: Entry(law, seeded[law].name, seeded[law].scope, UNCOUNTED) for law in new}
+    new = (law.name for law in invariants_to_list() if law.name in seeded.keys() - listed.keys())
+    return listed | {
+        law: Necessity(law, seeded[law].name, seeded[law].scope, UNCOUNTED) for law in new
+    }
 
 
-def to_list() -> tuple[KnownLaw, ...]:
+def invariants_to_list() -> tuple[KnownInvariant, ...]:
     """Return the invariants that `necessity.toml` must list, in the order of their clauses.
 
     These are all that some scope of the broker checks. Left out are the invariants of FenceCore,
@@ -80,21 +82,24 @@ def to_list() -> tuple[KnownLaw, ...]:
     to show a finding.
     """
 
-    def order(law: KnownLaw) -> tuple[str, int, str]:
+    def order(law: KnownInvariant) -> tuple[str, int, str]:
         chapter, _, number = law.clause.partition("-")
         return chapter, int(number), law.name
 
     return tuple(
-        sorted((law for law in laws().values() if any(map(is_ours, law.scopes))), key=order)
+        sorted(
+            (law for law in searched_invariants().values() if any(map(is_broker, law.scopes))),
+            key=order,
+        )
     )
 
 
-def is_ours(scope: str) -> bool:
+def is_broker(scope: str) -> bool:
     """Return whether a scope models the broker, and is not a FenceCore benchmark."""
     return not scope.startswith("fencecore")
 
 
-def written(found: Iterable[Entry]) -> str:
+def format_entries(found: Iterable[Necessity]) -> str:
     """Return the text of `necessity.toml` for these entries, each an invariant with its defect."""
     lines = [HEAD.rstrip()]
     for each in found:
@@ -109,12 +114,12 @@ def written(found: Iterable[Entry]) -> str:
 
 def problems() -> Iterator[str]:
     """Yield each inconsistency in `necessity.toml` that can be found without a search."""
-    known = {each.name for each in to_list()}
-    for law in sorted(known - entries().keys()):
+    known = {each.name for each in invariants_to_list()}
+    for law in sorted(known - read_entries().keys()):
         yield f"{law} is not listed"
-    for law in sorted(entries().keys() - known):
+    for law in sorted(read_entries().keys() - known):
         yield f"{law} is listed, and judges no world"
-    for each in entries().values():
+    for each in read_entries().values():
         if bool(each.change) == bool(each.stays):
             yield f"{each.law}: either a change or a reason is listed"
         elif each.change and each.change not in FAULTS:
@@ -124,10 +129,10 @@ def problems() -> Iterator[str]:
 
 
 @dataclass(frozen=True, slots=True)
-class Tried:
+class NecessityResult:
     """The result of checking that a defect is caught by one invariant, and by no other."""
 
-    entry: Entry
+    entry: Necessity
     falls: bool
     """Whether the invariant breaks in the scope with the defect."""
     others: str | None
@@ -149,7 +154,7 @@ class Tried:
             yield f"{where} has {self.states:,} states, and {entry.states:,} are listed"
 
 
-def tried(entry: Entry) -> Tried:
+def check_entry(entry: Necessity) -> NecessityResult:
     """Check by two searches that a defect in `necessity.toml` is caught only by its invariant.
 
     One search checks only that invariant, and the other checks all the rest.
@@ -157,7 +162,7 @@ def tried(entry: Entry) -> Tried:
     model = FAULTS[entry.change].put_into(entry.scope)
     alone = search(judged_by(model, {entry.law}), max_states=MOST_STATES)
     rest = search(judged_by(model, names_of(model) - {entry.law}), max_states=MOST_STATES)
-    return Tried(
+    return NecessityResult(
         entry,
         falls=alone.trace is not None,
         others=None if rest.trace is None else rest.trace.law.name,
@@ -166,7 +171,7 @@ def tried(entry: Entry) -> Tried:
     )
 
 
-def found(fault: Defect, scope: str) -> Entry | None:
+def find_entry(fault: Defect, scope: str) -> Necessity | None:
     """Return a `necessity.toml` entry if exactly one invariant catches a defect in a scope.
 
     Return None if no invariant catches the defect, or if several do.
@@ -180,28 +185,28 @@ def found(fault: Defect, scope: str) -> Entry | None:
     rest = search(judged_by(model, every - {law}), max_states=MOST_STATES)
     if rest.trace is not None or rest.stopped_by is not None:
         return None
-    return Entry(law, fault.name, scope, rest.states)
+    return Necessity(law, fault.name, scope, rest.states)
 
 
-def worlds_of(fault: Defect) -> Iterator[str]:
+def scopes_to_try(fault: Defect) -> Iterator[str]:
     """Yield the scopes in which to try a defect: its own, then small scopes of the same kind."""
-    own = world_named(fault.scope)
+    own = settings_named(fault.scope)
     assert own is not None, f"{fault.scope} names a world"
     yield fault.scope
     for scope in SCOPES:
-        world = world_named(scope.name)
+        world = settings_named(scope.name)
         is_alike = world is not None and kind_of(world) == kind_of(own)
         if scope.name != fault.scope and scope.is_small and is_alike:
             yield scope.name
 
 
-def first_of_each(entries: Sequence[Entry]) -> Mapping[str, Entry]:
+def first_of_each(entries: Sequence[Necessity]) -> Mapping[str, Necessity]:
     """Choose one defect for each invariant, among the defects that no other invariant catches.
 
     A defect with an id such as `D09` is preferred, and then the one whose scope has the fewest
     states.
     """
-    chosen: dict[str, Entry] = {}
+    chosen: dict[str, Necessity] = {}
     for each in sorted(
         entries, key=lambda one: (not one.change[1:].isdigit(), one.states, one.change)
     ):
@@ -213,7 +218,7 @@ def first_of_each(entries: Sequence[Entry]) -> Mapping[str, Entry]:
 
 
 @dataclass(frozen=True, slots=True)
-class Negated:
+class NegatedInvariant:
     """An invariant, and the scope in which its negation is searched."""
 
     law: str
@@ -223,18 +228,18 @@ class Negated:
         """Search the scope, checking only the negation of the invariant."""
         model = self.scope.build()
         bare = replace(judged_by(model, ()), accepting=None, own_search=None)
-        (law,) = (each for each in judging(model) if each.name == self.law)
+        (law,) = (each for each in all_checks(model) if each.name == self.law)
         match law:
             case Law():
-                return search(replace(bare, laws=(opposite_of(law),)))
+                return search(replace(bare, laws=(negate_state_invariant(law),)))
             case StepLaw():
-                return search(replace(bare, step_laws=(opposite_of_steps(law),)))
+                return search(replace(bare, step_laws=(negate_step_invariant(law),)))
             case ProgressGoal():
                 never = replace(law, reached=lambda *_: False)
                 return search(replace(bare, progress=(never,)))
 
 
-def to_negate() -> Iterator[Negated]:
+def invariants_to_negate() -> Iterator[NegatedInvariant]:
     """Yield each invariant of the default check, with the scope in which to test its negation.
 
     That is the smallest scope in which its precondition is met. If the invariant declares that its
@@ -243,22 +248,22 @@ def to_negate() -> Iterator[Negated]:
     found: dict[str, Scope] = {}
     for fault in FAULTS.values():
         scope = scope_named(fault.scope)
-        if may_be_idle(fault.caught_by) and scope is not None:
+        if why_unmet(fault.caught_by) and scope is not None:
             found.setdefault(fault.caught_by, scope)
     for scope in SCOPES:
         if scope.level is not Level.QUICK or is_scripted(scope.name):
             continue
-        for law in judging(scope.build()):
+        for law in all_checks(scope.build()):
             known = found.get(law.name)
-            if not (why_idle(scope.name, law.name) or may_be_idle(law.name)) and (
-                known is None or states_of(scope) < states_of(known)
+            if not (why_idle(scope.name, law.name) or why_unmet(law.name)) and (
+                known is None or recorded_states(scope) < recorded_states(known)
             ):
                 found[law.name] = scope
     found |= {law: it for law in HARMS if (it := scope_named(witness_of(law)[1]))}
-    return (Negated(law, scope) for law, scope in sorted(found.items()))
+    return (NegatedInvariant(law, scope) for law, scope in sorted(found.items()))
 
 
-def opposite_of(law: Law) -> Law:
+def negate_state_invariant(law: Law) -> Law:
     """Return the negation of a state invariant: under its precondition, it must not hold."""
     speaks = law.speaks
     assert speaks is not None, f"the invariant {law.name} does not say when it speaks"
@@ -269,7 +274,7 @@ def opposite_of(law: Law) -> Law:
     return replace(law, holds=holds, is_of_each=False)
 
 
-def opposite_of_steps(law: StepLaw) -> StepLaw:
+def negate_step_invariant(law: StepLaw) -> StepLaw:
     """Return the negation of a step invariant: under its precondition, it must not hold."""
     speaks = law.speaks
     assert speaks is not None, f"the invariant {law.name} does not say when it speaks"
@@ -280,6 +285,6 @@ def opposite_of_steps(law: StepLaw) -> StepLaw:
     return replace(law, holds=holds, together=None)
 
 
-def states_of(scope: Scope) -> int:
+def recorded_states(scope: Scope) -> int:
     """Return the recorded number of states of a scope, or 0 if it has none."""
     return 0 if scope.size is None else scope.size.states

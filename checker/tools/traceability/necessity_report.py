@@ -6,28 +6,14 @@ from dataclasses import asdict, dataclass
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.prove.obligations import law_names
+from malachi_model.checker.prove.obligations import invariant_names
 from malachi_model.checker.report.citations import is_checkout, laws_written
-from malachi_model.checker.report.explanations import KnownLaw, laws
+from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
-from malachi_model.checker.support.output import complain, on_two_cores, say, write_json
+from malachi_model.checker.support.output import complain, run_in_parallel, say, write_json
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.traceability.necessity import (
-    PAGE,
-    Entry,
-    Negated,
-    Tried,
-    entries,
-    first_of_each,
-    found,
-    is_ours,
-    problems,
-    to_list,
-    to_negate,
-    tried,
-    worlds_of,
-    written,
-)
+from malachi_model.checker.tools.traceability import necessity
+from malachi_model.checker.tools.traceability.necessity import PAGE, invariants_to_list, problems
 
 TEMPTING = "it only looks true: the unchanged machine breaks it, so no change is needed to show it"
 PROVED = "the prover alone asks it, of every integer and in no world that is searched"
@@ -37,7 +23,7 @@ MEASURE = (
 
 
 @dataclass(frozen=True, slots=True)
-class Apart:
+class Exempt:
     """An invariant that need not have a defect which no other invariant catches."""
 
     law: str
@@ -47,31 +33,33 @@ class Apart:
     """A command that shows that the invariant is still useful."""
 
 
-def apart(names: Sequence[str] = ()) -> Iterator[Apart]:
+def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
     """Yield each invariant that is exempt from `necessity.toml`, or only the named ones."""
-    listed = {law.name for law in to_list()}
+    listed = {law.name for law in invariants_to_list()}
     broken = {finding.law: finding.name for finding in reversed(FINDINGS)}
-    for name in sorted((laws().keys() | set(laws_written())) - listed):
-        known = laws().get(name)
+    for name in sorted((searched_invariants().keys() | set(laws_written())) - listed):
+        known = searched_invariants().get(name)
         if names and name not in names:
             continue
         if known is None:
-            assert name in law_names(), f"nobody judges by {name}"
-            yield Apart(name, PROVED, f"malachi-model prove {name}")
+            assert name in invariant_names(), f"nobody judges by {name}"
+            yield Exempt(name, PROVED, f"malachi-model prove {name}")
         elif not known.scopes:
-            yield Apart(name, TEMPTING, f"malachi-model findings {broken[name]}")
+            yield Exempt(name, TEMPTING, f"malachi-model findings {broken[name]}")
         else:
-            assert not any(map(is_ours, known.scopes)), f"{name} judges a world and is not listed"
-            yield Apart(name, MEASURE, "python -m pytest tests/model/mechanisms/test_fencecore.py")
+            assert not any(map(necessity.is_broker, known.scopes)), (
+                f"{name} judges a world and is not listed"
+            )
+            yield Exempt(name, MEASURE, "python -m pytest tests/model/mechanisms/test_fencecore.py")
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class NecessityRow:
     """One invariant in the report of `defects --only`, with the defect that only it catches."""
 
-    law: KnownLaw
-    entry: Entry | None
-    tried: Tried | None
+    law: KnownInvariant
+    entry: necessity.Necessity | None
+    tried: necessity.NecessityResult | None
     """The result of searching again with the invariant's defect.
 
     It is None if the invariant has no defect, or if no search was run.
@@ -95,7 +83,7 @@ class Row:
 
     def as_json(self) -> dict[str, object]:
         """Return the row as a JSON object."""
-        entry = self.entry or Entry(self.law.name)
+        entry = self.entry or necessity.Necessity(self.law.name)
         return {
             "law": self.law.name,
             "clause": self.law.clause,
@@ -107,25 +95,25 @@ class Row:
         }
 
 
-def show_only(names: Sequence[str], form: str) -> Exit:
+def report_necessity(names: Sequence[str], form: str) -> Exit:
     """Recheck that each named invariant is the only one to catch its defect, and print a report.
 
     The defects are those of `necessity.toml`. With no names, all invariants are checked.
     """
-    known, standing = {law.name: law for law in to_list()}, tuple(apart(names))
+    known, standing = {law.name: law for law in invariants_to_list()}, tuple(exemptions(names))
     refuse_unknown(names, {*known, *(each.law for each in standing)}, "--only")
     chosen = [known[name] for name in dict.fromkeys(names or known) if name in known]
-    listed = entries()
+    listed = necessity.read_entries()
     to_try = [each for law in chosen if (each := listed.get(law.name)) is not None and each.change]
-    came, unsearched = on_two_cores(tried, to_try, lambda entry: entry.law)
+    came, unsearched = run_in_parallel(necessity.check_entry, to_try, lambda entry: entry.law)
     by_law = {one.entry.law: one for one in came.values()}
-    rows = [Row(law, listed.get(law.name), by_law.get(law.name)) for law in chosen]
+    rows = [NecessityRow(law, listed.get(law.name), by_law.get(law.name)) for law in chosen]
     wrong = [*(each for row in rows for each in row.problems), *(() if names else problems())]
     if form == "json":
         only = {"only": [row.as_json() for row in rows], "apart": [asdict(one) for one in standing]}
         write_json("defects", {"defects": [], "survivors": [], "unsearched": unsearched, **only})
     else:
-        for line in only_lines(rows, wrong, standing):
+        for line in necessity_lines(rows, wrong, standing):
             say(line)
     if wrong:
         return Exit.BROKEN
@@ -134,8 +122,8 @@ def show_only(names: Sequence[str], form: str) -> Exit:
     return Exit.OK if came else Exit.NOTHING
 
 
-def only_lines(
-    rows: Sequence[Row], wrong: Sequence[str], standing: Sequence[Apart]
+def necessity_lines(
+    rows: Sequence[NecessityRow], wrong: Sequence[str], standing: Sequence[Exempt]
 ) -> Iterator[str]:
     """Yield the lines of the text report of `defects --only`."""
     for row in rows:
@@ -152,29 +140,32 @@ def only_lines(
     yield f"{counted(len(rows), 'invariant')}: {said}{others}"
 
 
-def look() -> Exit:
+def rewrite_necessity() -> Exit:
     """For each invariant, look for a defect that no other catches; rewrite `necessity.toml`."""
     if not is_checkout():
         raise CommandError("--look rewrites necessity.toml, so it needs a checkout")
-    tasks = [(each, scope) for each in FAULTS.values() for scope in worlds_of(each)]
-    came, left = on_two_cores(_found, tasks, lambda task: f"{task[0].name} in {task[1]}")
+    tasks = [(each, scope) for each in FAULTS.values() for scope in necessity.scopes_to_try(each)]
+    came, left = run_in_parallel(_entry_task, tasks, lambda task: f"{task[0].name} in {task[1]}")
     if left:
         complain("interrupted: nothing is written")
         return Exit.UNFINISHED
-    chosen = first_of_each([each for (each,) in came.values() if each is not None])
-    kept = [chosen.get(law.name) or entries().get(law.name) for law in to_list()]
-    PAGE.write_text(written([each for each in kept if each is not None]), "utf-8")
+    chosen = necessity.first_of_each([each for (each,) in came.values() if each is not None])
+    kept = [
+        chosen.get(law.name) or necessity.read_entries().get(law.name)
+        for law in invariants_to_list()
+    ]
+    PAGE.write_text(necessity.format_entries([each for each in kept if each is not None]), "utf-8")
     missing = sum(each is None for each in kept)
     say(f"{counted(len(kept), 'invariant')}, {missing} without a defect or a reason")
     return Exit.BROKEN if missing else Exit.OK
 
 
-def _found(task: tuple[Defect, str]) -> tuple[Entry | None]:
-    return (found(*task),)
+def _entry_task(task: tuple[Defect, str]) -> tuple[necessity.Necessity | None]:
+    return (necessity.find_entry(*task),)
 
 
 @dataclass(frozen=True, slots=True)
-class Fell:
+class NegationResult:
     """The result of searching for a violation of one negated invariant."""
 
     law: str
@@ -191,16 +182,16 @@ class Fell:
         return f"{counted(self.steps, 'step')}, {counted(self.states, 'state')} in {self.scope}"
 
 
-def show_negated(names: Sequence[str], form: str) -> Exit:
+def report_negations(names: Sequence[str], form: str) -> Exit:
     """Check that the negation of each named invariant fails in some state, and print a report.
 
     That shows that the invariant is really evaluated. With no names, all invariants of the default
     check are tried.
     """
-    known = {each.law: each for each in to_negate()}
+    known = {each.law: each for each in necessity.invariants_to_negate()}
     refuse_unknown(names, known, "--negated")
     chosen = [known[name] for name in dict.fromkeys(names or known)]
-    came, unsearched = on_two_cores(_fell, chosen, lambda each: each.law)
+    came, unsearched = run_in_parallel(_search_negation, chosen, lambda each: each.law)
     fallen = sorted(came.values(), key=lambda each: each.law)
     standing = [each.law for each in fallen if each.steps is None]
     if form == "json":
@@ -215,10 +206,10 @@ def show_negated(names: Sequence[str], form: str) -> Exit:
     return Exit.UNFINISHED if unsearched else Exit.OK
 
 
-def _fell(negated: Negated) -> Fell:
+def _search_negation(negated: necessity.NegatedInvariant) -> NegationResult:
     report = negated.search()
     steps = None if report.trace is None else len(report.trace.moves)
-    return Fell(negated.law, negated.scope.name, steps, report.states)
+    return NegationResult(negated.law, negated.scope.name, steps, report.states)
 
 
 def refuse_unknown(names: Sequence[str], known: Collection[str], option: str) -> None:

@@ -12,9 +12,9 @@ from functools import cache
 from pathlib import Path
 from typing import Literal
 
-from malachi_model.checker.model.defects.seeding import judging
+from malachi_model.checker.model.defects.seeding import all_checks
 from malachi_model.checker.model.scopes.scopes import SCOPES
-from malachi_model.checker.report.citations import ROOT, needs_checkout, pages_of
+from malachi_model.checker.report.citations import ROOT, needs_checkout, python_files
 from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.search.model import Law, ProgressGoal
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -32,7 +32,7 @@ NAMED = re.compile(r"\b[SP]\d+\b")
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class Guarantee:
     """A property of the specification, with the checks that cover it."""
 
     name: str
@@ -54,18 +54,18 @@ class Kept:
             yield f"{self.name}: no invariant and no goal looks at a run, and only tests pin it"
 
 
-def table(root: Path = ROOT) -> tuple[Kept, ...]:
+def covered_properties(root: Path = ROOT) -> tuple[Guarantee, ...]:
     """Return each property with its checks. Raises `NoCheckoutError` if the tests are missing."""
     needs_checkout("spec --properties", root)
-    pinned = by_tests(pages_of(root, "tests"))
+    pinned = tests_by_property(python_files(root, "tests"))
     return tuple(
-        Kept(name, sentence, {**by_laws().get(name, {}), "pinned": pinned.get(name, ())})
+        Guarantee(name, sentence, {**by_invariants().get(name, {}), "pinned": pinned.get(name, ())})
         for name, sentence in properties().items()
     )
 
 
 @cache
-def by_laws() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
+def by_invariants() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
     """Return, for each property of the specification, the invariants and goals that check it.
 
     An invariant checks the properties whose ids, such as `S6`, its description cites. If it cites
@@ -74,7 +74,7 @@ def by_laws() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
     follows = {each.id: each.properties for each in clauses()}
     found: defaultdict[str, defaultdict[Kind, list[str]]] = defaultdict(lambda: defaultdict(list))
     for scope in SCOPES:
-        for law in judging(scope.build()):
+        for law in all_checks(scope.build()):
             for name in NAMED.findall(law.sentence) or follows.get(law.clause, ()):
                 known = found[name][kind_of(law)]
                 known += [] if law.name in known else [law.name]
@@ -91,7 +91,7 @@ def kind_of(law: object) -> Kind:
     return "always" if isinstance(law, Law) else "step"
 
 
-def by_tests(pages: Iterable[Path]) -> Mapping[str, tuple[str, ...]]:
+def tests_by_property(pages: Iterable[Path]) -> Mapping[str, tuple[str, ...]]:
     """Return, for each property, the tests whose docstrings name it."""
     found: defaultdict[str, list[str]] = defaultdict(list)
     for page in pages:
@@ -103,16 +103,16 @@ def by_tests(pages: Iterable[Path]) -> Mapping[str, tuple[str, ...]]:
     return {name: tuple(tests) for name, tests in found.items()}
 
 
-def as_text(kept: Iterable[Kept]) -> str:
+def as_text(kept: Iterable[Guarantee]) -> str:
     """Format the properties for a terminal, each followed by the checks that cover it."""
     lines: list[str] = []
     for each in kept:
         lines.append(f"{each.name} {each.sentence}")
-        lines += [f"  {kind:<11}{name}" for kind in each.kinds for name in shown(each, kind)]
+        lines += [f"  {kind:<11}{name}" for kind in each.kinds for name in check_names(each, kind)]
     return "\n".join(lines)
 
 
-def shown(kept: Kept, kind: Kind) -> tuple[str, ...]:
+def check_names(kept: Guarantee, kind: Kind) -> tuple[str, ...]:
     """Return a property's checks of one kind, for display.
 
     Of several tests, only the first is named, and the others are counted.
@@ -123,11 +123,11 @@ def shown(kept: Kept, kind: Kind) -> tuple[str, ...]:
     return (f"{checks[0]} and {len(checks) - 1} more",)
 
 
-def keep_properties(wanted: Sequence[str], form: str) -> Exit:
+def report_properties(wanted: Sequence[str], form: str) -> Exit:
     """Print what checks each named property, or each property; fail if one has no check."""
     if form != "text":
         raise CommandError("--properties has only the format text")
-    kept = table()
+    kept = covered_properties()
     names = {name.upper() for name in wanted}
     unknown = sorted(names - {each.name for each in kept})
     if unknown:

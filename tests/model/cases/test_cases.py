@@ -13,13 +13,13 @@ from malachi_model.checker.conform import suites
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import case_files as parsing
 from malachi_model.checker.model.cases.call_cases import run_case
-from malachi_model.checker.model.cases.case_files import load, parse, written
-from malachi_model.checker.model.cases.case_types import World as NamedWorld
-from malachi_model.checker.model.cases.case_types import WorldCase
+from malachi_model.checker.model.cases.case_files import load_case, parse, written
+from malachi_model.checker.model.cases.case_types import ScopeCase
+from malachi_model.checker.model.cases.case_types import Setup as NamedWorld
 from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.model.cases.request_faults import SHAPES, WORDS
-from malachi_model.checker.model.cases.scope_cases import Stage, case_of, run_world
+from malachi_model.checker.model.cases.scope_cases import CaseModel, case_of, run_scope_case
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import Exit
@@ -57,7 +57,7 @@ def name_of(path: Path) -> str:
 
 @pytest.mark.parametrize("path", STORED, ids=name_of)
 def test_a_stored_case_runs_as_it_says(path: Path) -> None:
-    result = run_case(load(path))
+    result = run_case(load_case(path))
 
     hint = f"; after a change of a world: malachi-model {path.parent.name} --out {path.parent}"
     departures = [each.text() for each in result.departures]
@@ -100,14 +100,14 @@ def test_the_page_names_every_call_key_and_answer() -> None:
 
 @pytest.mark.parametrize("path", STORED, ids=name_of)
 def test_a_case_that_is_written_reads_back_as_itself(path: Path) -> None:
-    case = load(path)
+    case = load_case(path)
 
     assert parse(written(case)) == case
 
 
 @pytest.mark.parametrize("path", WORLDS, ids=name_of)
 def test_a_counterexample_is_stored_as_it_is_written(path: Path) -> None:
-    assert written(load(path)) == path.read_text("utf-8")
+    assert written(load_case(path)) == path.read_text("utf-8")
 
 
 @pytest.mark.parametrize(
@@ -141,7 +141,7 @@ def test_what_never_comes_about_runs_as_a_case_too(model: Model) -> None:
     case = case_of(trace, NamedWorld("toy"), dict, "toy")
 
     assert parse(written(case)) == case
-    result = run_world(case, Stage(model, dict))
+    result = run_scope_case(case, CaseModel(model, dict))
     assert (result.verdict, len(result.taken)) == ("as expected", len(trace.moves))
 
 
@@ -150,7 +150,7 @@ def test_a_run_that_comes_to_its_goal_after_all_is_not_broken() -> None:
     assert trace is not None
     case = case_of(trace, NamedWorld("toy"), dict, "toy")
 
-    assert run_world(case, Stage(relay(losses=1), dict)).verdict == "unbroken"
+    assert run_scope_case(case, CaseModel(relay(losses=1), dict)).verdict == "unbroken"
 
 
 def changed(path: str, old: str, new: str, folder: Path) -> str:
@@ -402,9 +402,9 @@ def test_what_cannot_be_kept_is_one_line(
 
 
 def test_an_expected_step_and_a_stored_case_stay_apart() -> None:
-    case = load(DATA / D09)
+    case = load_case(DATA / D09)
 
-    assert isinstance(case, WorldCase)
+    assert isinstance(case, ScopeCase)
     assert case.breaks is not None
     assert case.breaks.step == len(case.steps)
 
@@ -413,7 +413,7 @@ def test_a_walk_that_breaks_no_law_is_kept_as_a_case_that_runs_again(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     walked = run(["simulate", "roll", "--walks", "3", "--steps", "20", "--out", str(tmp_path)])
-    case = load(tmp_path / "roll.toml")
+    case = load_case(tmp_path / "roll.toml")
     code = run(["run", str(tmp_path)])
 
     assert (walked, code) == (Exit.OK, Exit.OK)

@@ -8,20 +8,20 @@ import pytest
 
 from malachi_model.checker.commands.core import check_run as check_command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.cases.case_files import load, parse
+from malachi_model.checker.model.cases.case_files import load_case, parse
 from malachi_model.checker.model.cases.case_files import written as text_of
-from malachi_model.checker.model.cases.case_types import Heading, WorldCase
+from malachi_model.checker.model.cases.case_types import Heading, ScopeCase
 from malachi_model.checker.model.cases.counterexample_calls import transcript_of
 from malachi_model.checker.model.cases.exporting import (
-    Exported,
+    ExportedRun,
+    encode_value,
     export_case,
     export_trace,
-    expression,
-    lines,
+    itf_text,
     trace_in_itf,
 )
 from malachi_model.checker.model.cases.replaying import replay_paths
-from malachi_model.checker.model.cases.scope_cases import Stage, run_world
+from malachi_model.checker.model.cases.scope_cases import CaseModel, run_scope_case
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -40,7 +40,7 @@ def name_of(path: Path) -> str:
     return f"{path.parent.name}/{path.stem}"
 
 
-def trace_of(exported: Exported) -> dict[str, Any]:
+def trace_of(exported: ExportedRun) -> dict[str, Any]:
     """The states, if they keep to the format."""
     trace = json.loads(exported.states)
     validator("itf").validate(trace)
@@ -48,7 +48,7 @@ def trace_of(exported: Exported) -> dict[str, Any]:
     return trace
 
 
-def calls_of(exported: Exported) -> list[dict[str, Any]]:
+def calls_of(exported: ExportedRun) -> list[dict[str, Any]]:
     """The lines of the recording, but for the footer."""
     *lines, footer = map(json.loads, (exported.calls or "").splitlines())
     assert footer == {"footer": {"calls": len(lines) - 1}}
@@ -57,7 +57,7 @@ def calls_of(exported: Exported) -> list[dict[str, Any]]:
 
 @pytest.mark.parametrize("path", SMALL, ids=name_of)
 def test_every_state_of_a_case_is_a_state_of_the_trace_format(path: Path) -> None:
-    case = load(path)
+    case = load_case(path)
 
     trace = trace_of(export_case(case))
 
@@ -69,7 +69,7 @@ def test_every_state_of_a_case_is_a_state_of_the_trace_format(path: Path) -> Non
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("path", STORED, ids=name_of)
 def test_a_replay_agrees_with_every_call_of_a_case(path: Path, tmp_path: Path) -> None:
-    exported = export_case(load(path))
+    exported = export_case(load_case(path))
     assert exported.calls is not None
     (tmp_path / "calls.jsonl").write_text(exported.calls, "utf-8")
 
@@ -81,8 +81,8 @@ def test_a_replay_agrees_with_every_call_of_a_case(path: Path, tmp_path: Path) -
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("path", STORED, ids=name_of)
 def test_only_a_defect_leads_the_calls_away_from_its_case(path: Path) -> None:
-    case = load(path)
-    is_of_the_machine = isinstance(case, WorldCase) and path.stem in {"D09", "D25", "D41"}
+    case = load_case(path)
+    is_of_the_machine = isinstance(case, ScopeCase) and path.stem in {"D09", "D25", "D41"}
 
     departs_at = export_case(case).departs_at
 
@@ -91,7 +91,7 @@ def test_only_a_defect_leads_the_calls_away_from_its_case(path: Path) -> None:
 
 def test_the_calls_of_a_finding_lead_where_the_finding_leads() -> None:
     """[RNG-43] In the mode raft a frontend believes what was refused."""
-    calls = calls_of(export_case(load(DATA / "findings" / "F6.toml")))
+    calls = calls_of(export_case(load_case(DATA / "findings" / "F6.toml")))
 
     assert calls[0]["options"] == {"mode": "raft"}
     refused = [
@@ -105,7 +105,7 @@ def test_the_calls_of_a_finding_lead_where_the_finding_leads() -> None:
 
 def test_keys_fall_in_a_recording_where_they_fall_in_the_world() -> None:
     """[PRD-3] A broker hashes keys, where a world takes them by the number that they spell."""
-    exported = export_case(load(DATA / "findings" / "F11.toml"))
+    exported = export_case(load_case(DATA / "findings" / "F11.toml"))
 
     (planned,) = [call for call in calls_of(exported) if call.get("call") == "produce_plan"]
     assert planned["reply"]["ok"][0][0][0] == ["t", 3]
@@ -114,7 +114,7 @@ def test_keys_fall_in_a_recording_where_they_fall_in_the_world() -> None:
 
 def test_a_read_of_the_control_plane_is_remembered_until_it_is_installed() -> None:
     """[RFR-4] What is installed may be old."""
-    calls = calls_of(export_case(load(DATA / "findings" / "F3.toml")))[1:]
+    calls = calls_of(export_case(load_case(DATA / "findings" / "F3.toml")))[1:]
 
     names = [call["call"] for call in calls]
     at = names.index("refresh")
@@ -207,10 +207,10 @@ def test_a_call_with_two_answers_of_a_kind_has_no_place_in_a_recording(golden) -
     ids=lambda value: type(value).__name__,
 )
 def test_each_kind_of_value_has_its_expression(value: object, written: object) -> None:
-    trace = json.loads(lines(trace_in_itf([{"x": value}], [], "a test", "one value")))
+    trace = json.loads(itf_text(trace_in_itf([{"x": value}], [], "a test", "one value")))
 
     validator("itf").validate(trace)
-    assert expression(value) == written
+    assert encode_value(value) == written
     assert trace["states"][0]["x"] == written
 
 
@@ -277,9 +277,9 @@ def test_a_search_keeps_what_breaks_a_law(
     assert len(list(tmp_path.glob("*.itf.json"))) == len(kept)
     golden(command, capsys.readouterr().err)
     for name in kept:
-        case = load(tmp_path / name)
-        assert isinstance(case, WorldCase)
-        assert run_world(case, Stage(model, dict)).verdict == "as expected"
+        case = load_case(tmp_path / name)
+        assert isinstance(case, ScopeCase)
+        assert run_scope_case(case, CaseModel(model, dict)).verdict == "as expected"
 
 
 def test_a_case_that_is_run_can_be_kept_in_other_formats_too(

@@ -8,7 +8,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.call_cases import run_case
-from malachi_model.checker.model.cases.case_files import load, parse, written
+from malachi_model.checker.model.cases.case_files import load_case, parse, written
 from malachi_model.checker.model.cases.case_types import CaseResult
 from malachi_model.checker.model.cases.exporting import export_case, export_trace
 from malachi_model.checker.model.findings.findings import finding_named
@@ -136,7 +136,7 @@ def test_an_incident_that_harms_clients_exits_1_with_its_law_and_step(
     assert code == Exit.BROKEN
     assert f"  step {step} breaks {law} [{clause}]: " in said
     assert f"known finding {finding} " in said
-    assert run_case(load(INCIDENTS / f"{name}.toml")).broken[0].law == law
+    assert run_case(load_case(INCIDENTS / f"{name}.toml")).broken[0].law == law
 
 
 def test_the_report_of_incidents_keeps_to_its_schema(capsys: pytest.CaptureFixture[str]) -> None:

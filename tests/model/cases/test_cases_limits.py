@@ -9,7 +9,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform import configuration
 from malachi_model.checker.model.cases.case_files import written
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.inputs import UnreadableError, toml_of
+from malachi_model.checker.support.inputs import UnreadableError, parse_toml
 from tests.model.cases.test_cases_invariants import (
     SEGMENT,
     call,
@@ -104,9 +104,9 @@ def test_a_range_that_writes_again_gets_no_note():
     ],
 )
 def test_toml_that_is_nested_too_deep_is_refused_however_it_is_written(nested, depth, golden):
-    assert toml_of(nested(20))
+    assert parse_toml(nested(20))
     with golden.raises("run", UnreadableError):
-        toml_of(nested(depth))
+        parse_toml(nested(depth))
 
 
 @pytest.mark.parametrize("key", configuration.EXAMPLES)

@@ -8,10 +8,10 @@ import pytest
 
 from malachi_model.checker.model.cases.old_labels import is_same_value, wordings
 from malachi_model.checker.model.scopes.building import model_of
-from malachi_model.checker.model.scopes.naming import world_named
+from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.tools.explorer.screens import Request, screen_for
-from malachi_model.checker.tools.explorer.stages import WorldStage
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, screen_for
+from malachi_model.checker.tools.explorer.stages import ModelStepper
 from tests.support.releases import released
 
 BATCH = r"f\d\.\d"
@@ -20,8 +20,8 @@ STORED = re.compile(rf"({BATCH})\b.* stored at (\d+)(?: to (\d+))?")
 
 def walked(scope, batches):
     """Yield each state of seeded random walks, with its stage and the records of each batch."""
-    world = replace(world_named(scope), **{"batches": batches} if batches else {})
-    stage = WorldStage(model_of(scope, world), scope_named(scope).show)
+    world = replace(settings_named(scope), **{"batches": batches} if batches else {})
+    stage = ModelStepper(model_of(scope, world), scope_named(scope).show)
     for seed in range(60):
         path, chance = [stage.first], random.Random(seed)
         while len(path) < 20 and (choices := stage.choices(path)):
@@ -86,7 +86,7 @@ def test_an_older_value_names_the_last_offset_and_no_other():
 
 @pytest.mark.parametrize("name", ["lesson-1", "lesson-2", "lesson-3", "lesson-4"])
 def test_a_released_link_opens_in_the_new_wording_and_says_that_it_fits(name, golden):
-    screen = screen_for(Request(released("9734c5a", "links")[name]["link"]))
+    screen = screen_for(ScreenRequest(released("9734c5a", "links")[name]["link"]))
 
     assert any("is stored at" in each for each in screen.labels)
     (notice,) = screen.notices

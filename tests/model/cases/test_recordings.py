@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.cases.case_files import load
+from malachi_model.checker.model.cases.case_files import load_case
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.checker.model.cases.replaying import replay_paths
@@ -25,7 +25,7 @@ NUMBER = "189"
 @pytest.fixture(scope="module")
 def recording() -> bytes:
     """A recording that ends in a footer."""
-    return (export_case(load(CASE)).calls or "").encode()
+    return (export_case(load_case(CASE)).calls or "").encode()
 
 
 def put(folder: Path, content: bytes) -> str:

@@ -13,7 +13,7 @@ from malachi_model.checker.model.cases.deviations import (
     Deviation,
     Deviations,
     known_deviations,
-    load,
+    parse_deviations,
 )
 from malachi_model.checker.model.cases.replaying import ReplayResult, replay_paths
 from tests.support.recordings import TRACES, lines_of, path_of, put, written
@@ -192,7 +192,7 @@ def test_the_table_is_not_about_another_implementation(tmp_path: Path) -> None:
 )
 def test_a_table_of_another_shape_is_refused(document: str, golden) -> None:
     with golden.raises("replay", MalformedError):
-        load(document.encode())
+        parse_deviations(document.encode())
 
 
 def test_a_damaged_table_is_one_line_that_names_its_file(

@@ -12,7 +12,7 @@ import pytest
 
 from malachi_model.checker.model.calls.terms import Term
 from malachi_model.checker.model.cases.replaying import replay_paths
-from malachi_model.checker.model.cases.value_paths import MISSING, Difference, differences
+from malachi_model.checker.model.cases.value_paths import MISSING, Divergence, differences
 from tests.support.recordings import Line, changed, lines_of, put, written
 
 ROLL = "189"
@@ -299,7 +299,7 @@ def test_rows_in_another_order_are_a_difference_of_the_whole_list() -> None:
 
     found = list(differences("state.offsets", [*rows], rows[::-1]))
 
-    assert found == [Difference("state.offsets", rows, rows[::-1])]
+    assert found == [Divergence("state.offsets", rows, rows[::-1])]
 
 
 def test_rows_that_stand_twice_are_compared_by_their_places() -> None:
@@ -307,4 +307,4 @@ def test_rows_that_stand_twice_are_compared_by_their_places() -> None:
 
     found = list(differences("state.offsets", [*once], [*once, *once]))
 
-    assert found == [Difference("state.offsets[1]", MISSING, once[0])]
+    assert found == [Divergence("state.offsets[1]", MISSING, once[0])]

@@ -7,8 +7,8 @@ import pytest
 
 from malachi_model.checker.model.calls.environment import Environment
 from malachi_model.checker.model.cases.case_types import Plane
-from malachi_model.checker.model.cases.machine import Turn, entry_of, machine, make
-from malachi_model.checker.model.cases.recordings import Header
+from malachi_model.checker.model.cases.machine import CallContext, do_call, entry_of, new_testbed
+from malachi_model.checker.model.cases.recordings import Preamble
 from malachi_model.checker.model.cases.replaying import replay_paths
 from tests.support.recordings import Line, lines_of, put, written
 
@@ -119,12 +119,14 @@ def test_a_policy_that_is_no_policy_is_refused(tmp_path: Path) -> None:
 
 
 def test_an_exception_of_the_reference_is_a_reply_that_no_recording_has(golden) -> None:
-    def broken(_turn: Turn, _args: object) -> object:
+    def broken(_turn: CallContext, _args: object) -> object:
         raise ZeroDivisionError("by nought")
 
-    running = machine(Header("it", "it", Plane("memory")))
+    running = new_testbed(Preamble("it", "it", Plane("memory")))
 
-    reply = make(Turn(running, "a", Environment(running.world)), entry_of("restart"), {}, broken)
+    reply = do_call(
+        CallContext(running, "a", Environment(running.world)), entry_of("restart"), {}, broken
+    )
 
     assert list(reply) == ["raise"]
     golden("replay", reply["raise"], "ZeroDivisionError", "by nought")

@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from malachi_model.checker.model.cases.replaying import ReplayResult, replay_paths
-from malachi_model.checker.support.inputs import DEPTH, LINE_BYTES, UnreadableError, value_of
+from malachi_model.checker.support.inputs import DEPTH, LINE_BYTES, UnreadableError, parse_line
 from tests.support.recordings import Line, changed, lines_of, path_of, put, written
 
 NUMBER = "189"
@@ -191,14 +191,14 @@ def test_a_line_of_100_mb_is_refused_in_the_memory_of_a_short_one(tmp_path: Path
 def test_brackets_in_strings_are_not_depth() -> None:
     term = ["[" * 200, '"' + "[" * 200, ["\\", "]" * 100]]
 
-    assert value_of(json.dumps(term).encode()) == term
+    assert parse_line(json.dumps(term).encode()) == term
 
 
 def test_a_long_row_of_escapes_takes_no_long_time() -> None:
     began = time.process_time()
 
     with pytest.raises(UnreadableError):
-        value_of(b"[1]," * DEPTH + b'["' + b'\\"' * 1_000_000)
+        parse_line(b"[1]," * DEPTH + b'["' + b'\\"' * 1_000_000)
 
     assert time.process_time() - began < 5
 

@@ -8,8 +8,8 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases import replaying
-from malachi_model.checker.model.cases.recordings import recordings
-from malachi_model.checker.model.cases.replaying import judge, replay_paths
+from malachi_model.checker.model.cases.recordings import find_recordings
+from malachi_model.checker.model.cases.replaying import replay_call, replay_paths
 from tests.support.recordings import TRACES, lines_of, path_of, put, written
 
 RANDOM = TRACES / "random"
@@ -48,7 +48,7 @@ def test_links_to_folders_are_followed_and_no_folder_is_entered_twice(tmp_path: 
     (tmp_path / "near" / "link").symlink_to(tmp_path / "far")
     (tmp_path / "far" / "back").symlink_to(tmp_path / "near")
 
-    found = recordings(tmp_path / "near")
+    found = find_recordings(tmp_path / "near")
 
     assert found.files == [tmp_path / "near" / "b.jsonl", tmp_path / "near" / "link" / "a.jsonl"]
     assert (found.malformed, found.unselected) == ([], [])
@@ -69,7 +69,7 @@ def test_a_folder_named_as_a_recording_is_a_folder(tmp_path: Path) -> None:
     copied(tmp_path / "d.jsonl" / "a.jsonl")
 
     for given in (tmp_path, tmp_path / "d.jsonl"):
-        assert recordings(given).files == [tmp_path / "d.jsonl" / "a.jsonl"]
+        assert find_recordings(given).files == [tmp_path / "d.jsonl" / "a.jsonl"]
 
 
 def test_a_file_counts_once_by_whatever_name_it_is_reached(tmp_path: Path) -> None:
@@ -77,7 +77,7 @@ def test_a_file_counts_once_by_whatever_name_it_is_reached(tmp_path: Path) -> No
     copied(path, tmp_path / "d" / "b.jsonl")
     (tmp_path / "c.jsonl").symlink_to(path)
 
-    found = recordings([path, tmp_path / "d" / ".." / "a.jsonl", tmp_path / "c.jsonl"])
+    found = find_recordings([path, tmp_path / "d" / ".." / "a.jsonl", tmp_path / "c.jsonl"])
 
     assert found.files == [path]
 
@@ -136,14 +136,14 @@ def test_an_interrupt_between_files_keeps_what_was_judged() -> None:
 def test_an_interrupt_within_a_file_keeps_its_calls_and_finds_no_entry_stale(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    turns = iter([judge, judge, judge])
+    turns = iter([replay_call, replay_call, replay_call])
 
     def interrupted(*args: object) -> object:
         for real in turns:
             return real(*args)  # type: ignore[arg-type] # passed on
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(replaying, "judge", interrupted)
+    monkeypatch.setattr(replaying, "replay_call", interrupted)
 
     result = replay_paths([path_of("066")])
 

@@ -46,14 +46,14 @@ def test_a_recorded_state_comes_back_as_it_was_written(view: View) -> None:
     for path in PATHS:
         for call in calls_of(path):
             if call["state"] is not None:
-                assert STATE.encode(shown.frontend(call["state"], running)) == call["state"]
+                assert STATE.encode(shown.read_frontend(call["state"], running)) == call["state"]
 
 
 def test_a_recorded_store_comes_back_as_it_was_written() -> None:
     stores = [call["store"] for path in PATHS for call in calls_of(path) if "store" in call]
 
     for store in stores:
-        assert STORE.encode(shown.store(store, Map())) == store
+        assert STORE.encode(shown.read_logs(store, Map())) == store
 
 
 def test_a_recorded_command_comes_back_as_it_was_written() -> None:
@@ -110,8 +110,8 @@ def test_an_answer_to_a_command_comes_back(term: Term) -> None:
 
 def test_the_two_refusals_named_sealed_are_told_apart() -> None:
     """[ROL-2, RNG-16] One is a store's, with its end; the other a retired range's."""
-    assert recorded_calls.refusal("sealed", "it") == replies.RangeSealed()
-    assert recorded_calls.refusal(["sealed", 4], "it") == replies.Sealed(Offset(4))
+    assert recorded_calls.read_refusal("sealed", "it") == replies.RangeSealed()
+    assert recorded_calls.read_refusal(["sealed", 4], "it") == replies.Sealed(Offset(4))
 
 
 def test_what_happens_to_topics_on_their_way_is_not_in_the_format() -> None:
@@ -151,7 +151,7 @@ def test_a_recorded_view_keeps_what_recordings_do_not_show() -> None:
         "policy": None,
     }
 
-    [found] = shown.view(term, running, "it").vnodes.values()
+    [found] = shown.read_view(term, running, "it").vnodes.values()
 
     assert (found.ranges, found.segments) == (held.ranges, held.segments)
     assert found.migrating == {RANGE.topic}

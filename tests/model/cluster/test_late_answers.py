@@ -2,8 +2,8 @@
 
 import pytest
 
-from malachi_model.checker.model.calls.repairs import repaired
-from malachi_model.checker.model.calls.rules import RAFT, exchanged
+from malachi_model.checker.model.calls.repairs import add_repairs
+from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.model import scripted
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.search.explore import search
@@ -11,7 +11,9 @@ from malachi_model.checker.search.explore import search
 MUTE = "f2 refreshes, but the primary of r0 is mute"
 READ = "the consumer reads through f2"
 CAUGHT_UP = "no_consumer_is_caught_up_while_records_are_stored"
-both_protocols = pytest.mark.parametrize("rules", [RAFT, repaired(RAFT)], ids=["raft", "repaired"])
+both_protocols = pytest.mark.parametrize(
+    "rules", [RAFT, add_repairs(RAFT)], ids=["raft", "repaired"]
+)
 
 
 def broken(rules, *first, together=()):
@@ -54,14 +56,14 @@ def test_a_frontend_that_ends_the_wait_without_taking_the_end_is_caught():
     def without_the_end(seed, front, range_id, end, sequence):
         return seed(front, range_id, 0 if range_id in front.unrecovered else end, sequence)
 
-    rules = exchanged(RAFT, {"seed_range_state": without_the_end})
+    rules = with_changes(RAFT, {"seed_range_state": without_the_end})
 
     assert broken(rules, "f1 produces a0", MUTE, "f2 recovers") == CAUGHT_UP
 
 
 def test_a_frontend_that_serves_a_range_without_an_end_is_caught():
     """[RFR-22]"""
-    rules = exchanged(RAFT, {"seed_unrecovered_range": lambda _, front, *__: front})
+    rules = with_changes(RAFT, {"seed_unrecovered_range": lambda _, front, *__: front})
 
     assert broken(rules, "f1 produces a0", MUTE) == CAUGHT_UP
 
@@ -76,7 +78,7 @@ def test_a_frontend_that_takes_the_end_of_a_closed_segment_for_that_of_the_range
 
     first = "f1 produces a0", "f2 restarts, but the primary of r0 is mute"
     together = ("f2 produces c0",), ("f1 rolls at once", "f1 produces b0 at once", MUTE)
-    rules = exchanged(RAFT, {"adopt_offsets": from_any_segment})
+    rules = with_changes(RAFT, {"adopt_offsets": from_any_segment})
 
     assert broken(RAFT, *first, together=together) is None
     assert broken(rules, *first, together=together) == CAUGHT_UP

@@ -8,7 +8,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import with_needs
-from malachi_model.checker.model.calls.rules import RAFT, exchanged
+from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.choices import Situation
 from malachi_model.checker.model.cluster.model import scripted
 from malachi_model.checker.model.cluster.open_search import ACT
@@ -17,9 +17,9 @@ from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.harms import CLIENT_SCOPES, HARMS
 from malachi_model.checker.model.defects.seeding import world_with
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.holes import CAUSES, cause_of
+from malachi_model.checker.model.findings.holes import CAUSES, hole_of
 from malachi_model.checker.model.scopes.counts import recorded_counts
-from malachi_model.checker.model.scopes.naming import is_scripted, parsed, world_named
+from malachi_model.checker.model.scopes.naming import is_scripted, parse_name, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import Options, search
@@ -28,7 +28,7 @@ from malachi_model.checker.support.exits import Exit
 from tests.support.schemas import validator
 
 DEFAULT = [each for each in SCOPES if each.level is Level.QUICK and is_scripted(each.name)]
-OPEN = [each.name for each in DEFAULT if world_named(each.name).script.acts]
+OPEN = [each.name for each in DEFAULT if settings_named(each.name).script.acts]
 MECHANISMS = {
     "reshape": "split or merge",
     "stop": "broker failure",
@@ -87,28 +87,28 @@ def test_a_model_whose_steps_were_replaced_is_searched_in_the_general_way():
 
 
 def test_a_rule_that_raises_is_blamed_on_its_step():
-    rules = exchanged(RAFT, {"produce_plan": lambda *_: 1 // 0})
+    rules = with_changes(RAFT, {"produce_plan": lambda *_: 1 // 0})
 
     with pytest.raises(ModelError, match="step an act begins raises ZeroDivisionError"):
         search(scripted("", Script(acts=1, anytime=("produce",), frontends=1), 0, rules))
 
 
 def test_the_default_check_judges_harm_in_400_000_states_from_six_starts_in_both_protocols():
-    repaired = {parsed(each).world for each in OPEN if parsed(each).repairs}
+    repaired = {parse_name(each).world for each in OPEN if parse_name(each).repairs}
 
     assert sum(each.size.states for each in DEFAULT) >= 400_000
     assert len(repaired) >= 6
-    assert repaired == {each for each in OPEN if not parsed(each).repairs}
+    assert repaired == {each for each in OPEN if not parse_name(each).repairs}
     for name in OPEN:
-        assert (world_named(name).script.acts, world_named(name).faults) == (3, 1)
+        assert (settings_named(name).script.acts, settings_named(name).faults) == (3, 1)
         assert recorded_counts()[name].keys() >= HARMS
-        assert not parsed(name).repairs or "hole" not in " ".join(recorded_counts()[name])
+        assert not parse_name(name).repairs or "hole" not in " ".join(recorded_counts()[name])
 
 
 def test_every_kind_of_act_is_in_some_default_scope():
     methods = {name for name in vars(Situation) if not name.startswith("_")} - {"audit"}
 
-    assert {kind for each in OPEN for kind in world_named(each).script.anytime} == methods
+    assert {kind for each in OPEN for kind in settings_named(each).script.anytime} == methods
     assert methods == {*KINDS_OF_ACTS}
 
 
@@ -164,7 +164,7 @@ def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, caps
     "finding", [each for each in FINDINGS if is_scripted(each.scope)], ids=lambda each: each.name
 )
 def test_the_run_of_a_finding_is_let_pass_as_its_own_hole_and_is_gone_with_the_repairs(finding):
-    hole = cause_of(finding.name)
+    hole = hole_of(finding.name)
     others = [each.name for each in CAUSES if each is not hole and each.name != "missing-copy"]
 
     passed = search(world_with(finding.scope, {}, findings=[hole.name, "closed-head"]))

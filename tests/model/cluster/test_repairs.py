@@ -6,14 +6,19 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.core.check_run import scopes_named, with_repairs
-from malachi_model.checker.model.calls.repairs import REPAIRS, repaired
-from malachi_model.checker.model.calls.rules import RAFT, exchanged
+from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
+from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.holes import OPENINGS
 from malachi_model.checker.model.cluster.model import scripted
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
-from malachi_model.checker.model.scopes.naming import listed, parsed, rules_of, world_named
+from malachi_model.checker.model.scopes.naming import (
+    parse_name,
+    rules_of,
+    scope_entries,
+    settings_named,
+)
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import repairs
@@ -54,7 +59,7 @@ SHOWN_IN = {
 
 
 def strictly(name, rules=None):
-    world = world_named(name)
+    world = settings_named(name)
     return search(scripted(name, world.script, world.faults, rules or rules_of(name), WATCHFUL))
 
 
@@ -80,19 +85,21 @@ def test_a_refusal_that_brings_the_winner_is_not_enough(start):
 
     name = f"open-{start}-repaired:faults=0"
 
-    assert strictly(name, exchanged(repaired(RAFT), {"bring": on_refusal})).trace is not None
+    assert strictly(name, with_changes(add_repairs(RAFT), {"bring": on_refusal})).trace is not None
 
 
 @pytest.mark.slow
 def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys, golden):
     scopes = with_repairs(tuple(REPAIRS), scopes_named([]), are_named=False)
-    scripts = [each for each in scopes if not world_named(each.name).script.acts]
-    refused = {name: each["refused_by"] for name, each in listed().items() if "refused_by" in each}
+    scripts = [each for each in scopes if not settings_named(each.name).script.acts]
+    refused = {
+        name: each["refused_by"] for name, each in scope_entries().items() if "refused_by" in each
+    }
 
     assert len(scripts) > 60
     assert [each.name for each in scripts if strictly(each.name).verdict != "holds"] == []
     assert {
-        parsed(each.name).world: "".join(REPAIRS.keys() - parsed(each.name).repairs)
+        parse_name(each.name).world: "".join(REPAIRS.keys() - parse_name(each.name).repairs)
         for each in scripts
         if "without" in each.name
     } == refused
@@ -123,7 +130,7 @@ class Played:
 
     def __init__(self, *acts, together=(), last=(), **settings):
         script = Script(first=acts, together=together, last=last, **settings)
-        model = scripted("", script, 0, repaired(RAFT))
+        model = scripted("", script, 0, add_repairs(RAFT))
         assert search(model).trace is None
         self.parts, self.said = dict(model.initial), []
         while ways := [way for step in model.steps for way in step.rule(*self.parts.values())]:
@@ -165,7 +172,7 @@ def test_a_refresh_keeps_a_newer_topic_and_replays_nothing():
 
 def test_a_command_that_undoes_another_outlasts_an_older_read():
     """[REP-2]"""
-    script = world_named("client-unjournaled").script
+    script = settings_named("client-unjournaled").script
 
     run = Played(*script.first, together=script.together, last=script.last)
 
@@ -174,7 +181,7 @@ def test_a_command_that_undoes_another_outlasts_an_older_read():
 
 def test_a_commit_for_a_range_that_the_view_lacked_outlasts_an_older_read():
     """[REP-1, REP-2]"""
-    script = world_named("client-unknown-range").script
+    script = settings_named("client-unknown-range").script
 
     run = Played(*script.first, together=script.together, last=script.last)
 
@@ -183,14 +190,14 @@ def test_a_commit_for_a_range_that_the_view_lacked_outlasts_an_older_read():
 
 def test_a_commit_shows_in_a_view_that_was_read_during_a_migration():
     """[REP-1]"""
-    script = world_named("client-held-view").script
+    script = settings_named("client-held-view").script
 
     assert "g in r0 of t: 0.1" in Played(*script.first, last=script.last).last
 
 
 def test_a_topic_stays_when_its_new_vnode_is_silent():
     """[REP-3]"""
-    script = world_named("client-new-vnode").script
+    script = settings_named("client-new-vnode").script
 
     run = Played(*script.first, last=script.last, vnodes=script.vnodes)
 
@@ -239,7 +246,7 @@ def test_a_recovery_takes_only_an_end_that_no_silent_replica_can_change():
 
 def test_a_late_seal_hides_no_record():
     """[REP-7]"""
-    script = world_named("client-late-seal-no-head").script
+    script = settings_named("client-late-seal-no-head").script
 
     assert (
         Played(*script.first, together=script.together, last=script.last).last == "r0 gives p0 q0"
@@ -300,7 +307,7 @@ def test_a_head_does_not_follow_the_move_of_its_sealed_segment():
     heard = "f2 tries to move r0.s1 to b1 b2 b4"
     first = ("f1 produces p0", "f2 refreshes", "f2 produces q0", *moved, heard, "f2 produces b0")
 
-    report = search(scripted("it", Script(first, brokers=4, replicas=3), 0, repaired(RAFT)))
+    report = search(scripted("it", Script(first, brokers=4, replicas=3), 0, add_repairs(RAFT)))
 
     assert report.verdict == "holds"
 
@@ -368,7 +375,7 @@ def test_a_failed_fence_excuses_produces_if_an_earlier_one_has_closed_the_segmen
     again = "f1 rolls, but the fence fails", "f1 produces b0"
     script = Script(("f1 produces p0",), (("f1 produces a0",), ("f1 rolls",), again))
 
-    assert search(scripted("", script, 0, repaired(RAFT))).verdict == "holds"
+    assert search(scripted("", script, 0, add_repairs(RAFT))).verdict == "holds"
 
 
 def test_a_head_with_a_fenced_follower_is_sealed():

@@ -13,9 +13,9 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import scopes_file
 from malachi_model.checker.model.scopes.building import model_of, refuse_unmet_faults
-from malachi_model.checker.model.scopes.naming import worlds
-from malachi_model.checker.support.exits import Exit, explained
-from malachi_model.checker.support.wording import MistakeError
+from malachi_model.checker.model.scopes.naming import settings_by_name
+from malachi_model.checker.support.exits import Exit, error_line
+from malachi_model.checker.support.wording import DataFileError
 
 HEAD = '[mine]\nsentence = "first"\n[mine.world.script]\n'
 
@@ -61,10 +61,10 @@ def built(tmp_path, monkeypatch):
     ],
 )
 def test_a_mistake_is_one_line_with_its_place(built, line, golden):
-    with golden.raises("check", MistakeError, "scopes.toml:4") as raised:
+    with golden.raises("check", DataFileError, "scopes.toml:4") as raised:
         built(f"{HEAD}{line}\n")
 
-    assert explained(raised.value) == (str(raised.value), Exit.USAGE)
+    assert error_line(raised.value) == (str(raised.value), Exit.USAGE)
 
 
 def test_blanks_line_ends_and_a_byte_order_mark_change_nothing(built):
@@ -88,8 +88,8 @@ def test_what_may_be_unreliable_is_what_the_acts_ask_for():
 
 def test_check_refuses_a_script_whose_fault_never_happens(monkeypatch, capsys):
     script = Script(last=("f1 refreshes, but the batch is lost",))
-    world = replace(worlds()["client-roll"], script=script, faults=0)
-    monkeypatch.setitem(worlds(), "client-mine", world)
+    world = replace(settings_by_name()["client-roll"], script=script, faults=0)
+    monkeypatch.setitem(settings_by_name(), "client-mine", world)
 
     assert run(["check", "client-forgotten", "client-mine", "--no-cache"]) == Exit.USAGE
     out, err = capsys.readouterr()

@@ -8,7 +8,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import with_needs
 from malachi_model.checker.model.calls.rules import RAFT
-from malachi_model.checker.model.calls.todays_rules import as_today
+from malachi_model.checker.model.calls.todays_rules import with_todays_behaviour
 from malachi_model.checker.model.cluster.model import ScriptSpace, scripted
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.stepping import Stepper
@@ -31,7 +31,9 @@ def told(*acts, callers="today", **settings):
     """Return what the trace says of each act, when they happen one after the other."""
     script = Script(first=acts, last=(), callers=callers, **settings)
     space = ScriptSpace(
-        script, 0, Stepper(script.setup, as_today(RAFT) if callers == "today" else RAFT)
+        script,
+        0,
+        Stepper(script.setup, with_todays_behaviour(RAFT) if callers == "today" else RAFT),
     )
     state, labels = space.first, []
     while moves := space.moves(state):
@@ -120,7 +122,9 @@ def test_the_old_cursor_of_f29_is_refused_until_the_new_log_reaches_it():
 def test_reads_of_one_node_overlap_only_with_the_documented_callers(callers, is_broken):
     together = (("f1 refreshes",), ("f1 refreshes",), ("f1 commits r0 at 0.1 for g",))
     script = Script(together=together, last=("f1 is asked",), frontends=1, callers=callers)
-    model = scripted("overlap", script, 0, as_today(RAFT) if callers == "today" else RAFT)
+    model = scripted(
+        "overlap", script, 0, with_todays_behaviour(RAFT) if callers == "today" else RAFT
+    )
 
     assert (search(model).trace is not None) == is_broken
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.spec.clauses import clause_of
@@ -18,7 +18,7 @@ def test_a_named_defect_is_caught_by_its_law_at_its_known_length(defect: Defect)
     assert trace is not None
     assert (trace.law.name, len(trace.moves)) == (defect.caught_by, defect.steps)
     assert clause_of(trace.law.clause).sentence
-    assert verdict_of(trace, World(defect.scope, defect=defect.name)) == "as expected"
+    assert verdict_of(trace, Setup(defect.scope, defect=defect.name)) == "as expected"
 
 
 def test_a_defect_is_found_by_its_name_and_by_its_title() -> None:

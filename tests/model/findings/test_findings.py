@@ -13,18 +13,18 @@ from malachi_model.checker.model.calls.rules import Rules as SharedRules
 from malachi_model.checker.model.findings.assumptions import assumption_named
 from malachi_model.checker.model.findings.findings import (
     FINDINGS,
-    Fallen,
     Finding,
     Remedy,
+    StillFails,
     finding_named,
+    model_with_invariant,
     try_remedy,
-    whole,
 )
-from malachi_model.checker.model.findings.holes import cause_of
-from malachi_model.checker.model.findings.suspicions import PLACES, Searched
+from malachi_model.checker.model.findings.holes import hole_of
+from malachi_model.checker.model.findings.suspicions import PLACES, SuspectedArea
 from malachi_model.checker.model.mechanisms.goals import every_batch_is_acknowledged
 from malachi_model.checker.model.scopes.building import model_of as shared_world
-from malachi_model.checker.model.scopes.naming import world_named
+from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Goal
@@ -82,7 +82,7 @@ def test_a_remedy_is_tried_in_scopes_that_there_are(finding: Finding) -> None:
 
 
 def test_every_finding_has_a_remedy_or_belongs_to_a_hole_with_repairs() -> None:
-    assert all(each.remedy or cause_of(each.name).repairs for each in FINDINGS)
+    assert all(each.remedy or hole_of(each.name).repairs for each in FINDINGS)
 
 
 def small(name: str) -> Finding:
@@ -107,7 +107,7 @@ def problems_of(finding: Finding) -> tuple[str, ...]:
 
 def test_a_law_that_is_declared_to_fall_and_holds_is_a_problem(golden) -> None:
     finding = small("F29")
-    held = Fallen("only_a_sealed_segment_is_removed", "a test")
+    held = StillFails("only_a_sealed_segment_is_removed", "a test")
 
     (given_up,) = problems_of(with_remedy(finding, gives_up=(held,)))
     left = problems_of(with_remedy(finding, leaves=(held,)))
@@ -118,7 +118,7 @@ def test_a_law_that_is_declared_to_fall_and_holds_is_a_problem(golden) -> None:
 
 def test_a_remedy_that_does_not_close_its_finding_is_a_problem(golden) -> None:
     finding = small("F29")
-    nothing = partial(whole, finding.law, "authoritative", {}, {})
+    nothing = partial(model_with_invariant, finding.law, "authoritative", {}, {})
 
     (problem,) = problems_of(with_remedy(finding, build=nothing))
 
@@ -131,7 +131,9 @@ def test_a_remedy_that_breaks_another_law_is_a_problem() -> None:
     frozen = {"install": lambda _, front, *_read: front}
 
     problems = problems_of(
-        with_remedy(finding, build=partial(whole, finding.law, "authoritative", frozen, {}))
+        with_remedy(
+            finding, build=partial(model_with_invariant, finding.law, "authoritative", frozen, {})
+        )
     )
 
     assert any(each.startswith("it breaks a_refresh_empties_the_journal") for each in problems)
@@ -157,7 +159,7 @@ def test_remedies_are_tried_and_told(capsys: pytest.CaptureFixture[str]) -> None
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("place", PLACES, ids=lambda place: place.name)
 def test_a_place_names_findings_assumptions_and_worlds_that_are_searched_whole(
-    place: Searched,
+    place: SuspectedArea,
 ) -> None:
     sizes = {scope.name: scope.size for scope in SCOPES}
 
@@ -234,9 +236,9 @@ def test_a_refused_frontend_that_is_told_nothing_cannot_write_until_it_refreshes
     """[RNG-43] So the smaller rule is no remedy for F6 to F8, though it breaks no law."""
     found = finding_named("F6")
     assert found is not None
-    world = world_named("batches-raft")
+    world = settings_named("batches-raft")
     assert world is not None
-    slots = world.slots
+    slots = world.batch_variables
     goal = Goal("all", slots, lambda *values: every_batch_is_acknowledged(values))
     told = replace(remedy_of(found).build("batches-raft"), goals=(goal,), expected_dead=frozenset())
     less = shared_world("batches-raft", world, SharedRules(bring=only_what_took))

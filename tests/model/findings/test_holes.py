@@ -11,7 +11,7 @@ from malachi_model.checker.model.defects.seeding import judged_by, world_with
 from malachi_model.checker.model.findings.findings import FINDINGS, finding_named
 from malachi_model.checker.model.findings.holes import ASSUMED, CAUSES, FOREMOST, Likelihood
 from malachi_model.checker.model.findings.today import HOLES
-from malachi_model.checker.report.hole_overview import assumed, in_short, overview
+from malachi_model.checker.report.hole_overview import assumed_findings, overview, short_description
 from malachi_model.checker.search.breadth_first import search
 
 
@@ -40,7 +40,9 @@ def test_a_cause_that_is_told_of_production_shows_in_its_mode(cause):
 
 
 def test_what_rests_on_an_assumption_breaks_the_same_invariant_as_giving_it_up():
-    assert [name for name, each in assumed().items() if finding_named(name).law != each.law] == []
+    assert [
+        name for name, each in assumed_findings().items() if finding_named(name).law != each.law
+    ] == []
 
 
 def test_the_overview_tells_the_foremost_causes_in_full_and_names_every_finding(golden):
@@ -85,7 +87,7 @@ def test_a_corrected_finding_names_the_defect_that_it_became(capsys):
 
 @pytest.mark.parametrize("cause", CAUSES, ids=lambda cause: cause.name)
 def test_the_short_text_of_every_hole_names_a_repair(cause):
-    named = " ".join(in_short(cause)).partition("Repair: ")[2].replace(",", " ").split()
+    named = " ".join(short_description(cause)).partition("Repair: ")[2].replace(",", " ").split()
 
     assert named
     assert {*named} <= REPAIRS.keys()

@@ -10,17 +10,17 @@ from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.calls.rules import REFERENCE
 from malachi_model.checker.model.invariants import table
 from malachi_model.checker.model.invariants.bindings import all_invariants, bindings_of
-from malachi_model.checker.model.invariants.for_search import connected
+from malachi_model.checker.model.invariants.for_search import as_search_invariant
 from malachi_model.checker.model.invariants.known_findings import RECOGNISERS
-from malachi_model.checker.model.invariants.run_history import Moment
+from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge
 from malachi_model.checker.model.invariants.subjects import kind_of
 from malachi_model.checker.model.mechanisms import state_access, stepping
-from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane, unmarked
+from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane, without_guesses
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import TOPIC, record_of, segment_of
-from malachi_model.checker.model.scopes.building import first_frontend, first_view
-from malachi_model.checker.model.scopes.naming import is_scripted, world_named
+from malachi_model.checker.model.scopes.building import initial_frontend, initial_view
+from malachi_model.checker.model.scopes.naming import is_scripted, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import search
@@ -36,7 +36,7 @@ from malachi_model.spec.values import replace
 DEEP = [
     each.name
     for each in SCOPES
-    if each.level is Level.QUICK and not is_scripted(each.name) and world_named(each.name)
+    if each.level is Level.QUICK and not is_scripted(each.name) and settings_named(each.name)
 ]
 
 
@@ -60,7 +60,7 @@ def test_a_step_declares_its_events_and_they_explain_what_it_does_to_a_frontend(
     for step, outcome, before, after in outcomes_in(scope_named(name).build()):
         events = getattr(outcome, "events", ())
         is_at_once = "left" in step.reads  # a whole act of the writer in the scopes `read-*`
-        assert is_at_once or {*map(kind_of, events)} <= stepping.calls_of(step), step.name
+        assert is_at_once or {*map(kind_of, events)} <= stepping.event_kinds(step), step.name
         fronts = {each: before[each] for each in ("f1", "f2", "f3") if each in before}
         for event in events:
             if isinstance(event, Event):
@@ -73,7 +73,7 @@ def test_a_step_declares_its_events_and_they_explain_what_it_does_to_a_frontend(
 
 def plain(front):
     """Return a frontend without what a scope drops to keep its states few."""
-    return replace(unmarked(front), journal=front.journal or None)
+    return replace(without_guesses(front), journal=front.journal or None)
 
 
 def test_a_step_that_declares_events_and_carries_none_is_an_error_of_the_model():
@@ -118,10 +118,10 @@ def test_a_new_invariant_is_judged_without_a_line_in_the_table():
         return len(listing) < 2
 
     model = scope_named("age").build()
-    source = state_access.source_of(model, world_named("age"), REFERENCE)
+    source = state_access.adapter_of(model, settings_named("age"), REFERENCE)
     of_steps, of_states = (
-        connected(source, no_seal_is_empty),
-        connected(source, no_range_has_two_segments),
+        as_search_invariant(source, no_seal_is_empty),
+        as_search_invariant(source, no_range_has_two_segments),
     )
 
     assert "records" in search(replace(model, step_laws=(of_steps,))).trace.moves[-1].label
@@ -131,19 +131,19 @@ def test_a_new_invariant_is_judged_without_a_line_in_the_table():
 
 def acknowledged_run():
     """Return a judge after one acknowledged record that b1 and b2 hold, and the moment."""
-    judge, plane = RunJudge("authoritative"), ControlPlane(REFERENCE, first_view())
-    calls, front = Recorder(REFERENCE, "f1"), first_frontend(World(), plane.view, is_reader=False)
-    first = Moment(plane.view)
+    judge, plane = RunJudge("authoritative"), ControlPlane(REFERENCE, initial_view())
+    calls, front = Recorder(REFERENCE, "f1"), initial_frontend(World(), plane.view, is_reader=False)
+    first = Instant(plane.view)
     front, planned = calls.produce_plan(front, TOPIC, (record_of("f1", 1, 1),), plane.tell)
     (sent,) = planned.dispatches
     reached = frozenset(sent.replica_set[1:2])
     copies, reply = store.append_with_quorum(Map(), sent.replica_set, 0, sent.records, reached)
-    calls.operate(
+    calls.add_outer(
         "store_append", reply, segment=sent.segment_id, records=sent.records, is_planned=True
     )
     calls.adopt_answer(front, sent, reply.last)
-    stored = Moment(plane.view, Map({sent.segment_id: copies}))
-    moments = [first, Moment(plane.view), stored, stored]
+    stored = Instant(plane.view, Map({sent.segment_id: copies}))
+    moments = [first, Instant(plane.view), stored, stored]
     for at, event in enumerate(calls.events):
         assert judge.take(event, moments[at], moments[at + 1]) == []
     return judge, stored

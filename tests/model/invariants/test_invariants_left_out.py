@@ -13,10 +13,10 @@ from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.model.cases.case_judge import why_not_in_cases
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.invariants.bindings import all_invariants
-from malachi_model.checker.model.invariants.run_history import Moment
+from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge
 from malachi_model.checker.model.promises import harm
-from malachi_model.checker.observe.simulation.implementations import Local
+from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.monitor import violations_in, why_not_in_cluster
 from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import create_topics, open_frontends, play
@@ -117,7 +117,7 @@ def first_violations(member, seeds, **shape):
 
 @pytest.mark.slow
 def test_one_frontend_of_the_reference_without_faults_breaks_no_invariant_in_a_cluster():
-    assert first_violations(Local(), range(6), actions=40, faults=()) == set()
+    assert first_violations(LocalMember(), range(6), actions=40, faults=()) == set()
 
 
 @pytest.mark.slow
@@ -129,7 +129,7 @@ def test_one_frontend_of_the_reference_without_faults_breaks_no_invariant_in_a_c
     ],
 )
 def test_the_events_of_a_cluster_show_a_defect_by_the_invariant_of_check(defect, invariant):
-    member = Local(faulty_broker_named(defect))
+    member = LocalMember(faulty_broker_named(defect))
 
     assert invariant in first_violations(member, range(6), actions=40, faults=())
 
@@ -137,19 +137,19 @@ def test_the_events_of_a_cluster_show_a_defect_by_the_invariant_of_check(defect,
 @cache
 def told_run():
     """Return a run in which a0 expires, b0 and c0 are acknowledged, and one page has all that."""
-    cluster = Simulation(schedule_of("1", Shape(1, 0, faults=())), [Local()])
+    cluster = Simulation(schedule_of("1", Shape(1, 0, faults=())), [LocalMember()])
     create_topics(cluster)
     open_frontends(cluster)
-    cluster.do("f1 produces a0 and waits", "f1 rolls", "f1 produces b0 and waits")
-    cluster.do("f1 produces c0 and waits", "things settle", "f1 deletes r0.s0")
-    cluster.do("a new consumer reads t in pages of 3 through f1")
+    cluster.run_lines("f1 produces a0 and waits", "f1 rolls", "f1 produces b0 and waits")
+    cluster.run_lines("f1 produces c0 and waits", "things settle", "f1 deletes r0.s0")
+    cluster.run_lines("a new consumer reads t in pages of 3 through f1")
     return cluster.run.begun.authority, cluster.events
 
 
 def harm_in(call, change):
     """Return the invariants of harm that break if the first reply to a call is changed."""
     (plane, events), judge, found = told_run(), RunJudge("raft"), set()
-    before, first = Moment(plane), next(it.event for it in events if it.event.call == call)
+    before, first = Instant(plane), next(it.event for it in events if it.event.call == call)
     for event, after, also in events:
         shown = event._replace(reply=change(event.reply)) if event is first else event
         found |= {each.invariant.__name__ for each in judge.take(shown, before, after, also)}

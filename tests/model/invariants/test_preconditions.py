@@ -11,19 +11,27 @@ from types import FrameType
 
 import pytest
 
-from malachi_model.checker.commands.core.check_report import law_lines, problem_of
+from malachi_model.checker.commands.core.check_report import invariant_lines, problem_of
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.defects.seeding import judging
+from malachi_model.checker.model.defects.seeding import all_checks
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
-from malachi_model.checker.model.scopes.vacuity import idle_problems, may_be_idle, reasons, why_idle
+from malachi_model.checker.model.scopes.vacuity import (
+    idle_problems,
+    idle_reasons,
+    why_idle,
+    why_unmet,
+)
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, StepLaw
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explain.by_name import explanation_of
-from malachi_model.checker.tools.traceability.necessity import Negated, to_negate
+from malachi_model.checker.tools.traceability.necessity import (
+    NegatedInvariant,
+    invariants_to_negate,
+)
 from malachi_model.spec.premises import premise_of, premises
 from tests.support.law_cases_whole import CASES
 from tests.support.search_models import counters
@@ -40,7 +48,7 @@ SIZEABLE = 1_000
 """A progress goal takes the whole graph of a world: in larger ones, only the command turns it."""
 TURNED = [
     each
-    for each in to_negate()
+    for each in invariants_to_negate()
     if each.scope.size is None
     or each.scope.size.states < SIZEABLE
     or each.law not in progress_of(each.scope.name)
@@ -95,9 +103,9 @@ def test_every_law_says_when_it_speaks() -> None:
 @pytest.mark.slow
 def test_what_is_listed_as_idle_judges_that_world() -> None:
     """Each pair of a scope and a law, so that no reason outlives what it explains."""
-    laws = {scope.name: {law.name for law in judging(scope.build())} for scope in SCOPES}
+    laws = {scope.name: {law.name for law in all_checks(scope.build())} for scope in SCOPES}
 
-    assert [pair for pair in reasons() if pair[1] not in laws.get(pair[0], ())] == []
+    assert [pair for pair in idle_reasons() if pair[1] not in laws.get(pair[0], ())] == []
 
 
 @pytest.mark.slow_except(every=5)
@@ -112,9 +120,9 @@ def test_the_laws_that_are_idle_in_a_world_are_those_listed(name: str, golden) -
     report = found(scope)
 
     assert list(idle_problems(scope, report)) == []
-    idle = [law.name for law in report.laws if law.met == 0 and not may_be_idle(law.name)]
+    idle = [law.name for law in report.laws if law.met == 0 and not why_unmet(law.name)]
     assert idle == [law.name for law in report.laws if why_idle(name, law.name)] != []
-    golden("check", list(law_lines(scope, report)), why_idle(name, idle[0]))
+    golden("check", list(invariant_lines(scope, report)), why_idle(name, idle[0]))
 
 
 def test_a_law_that_is_idle_without_a_reason_fails_the_check(golden) -> None:
@@ -141,20 +149,20 @@ def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further(golden) ->
     report = search(counters(30, laws=(law,)))
 
     assert (report.laws[0].cases, report.laws[0].met, report.laws[0].is_all) == (961, 512, False)
-    golden("check", next(law_lines(scope, report)), "961", "512")
+    golden("check", next(invariant_lines(scope, report)), "961", "512")
 
 
 @pytest.mark.slow
 def test_every_law_speaks_in_some_default_world() -> None:
     """Where it is turned round; there it is listed as idle nowhere."""
-    laws = {law.name for scope in DEFAULT for law in judging(scope.build())}
+    laws = {law.name for scope in DEFAULT for law in all_checks(scope.build())}
 
-    assert {each.law for each in to_negate()} == laws
+    assert {each.law for each in invariants_to_negate()} == laws
 
 
 @pytest.mark.slow_except(every=12)
 @pytest.mark.parametrize("negated", TURNED, ids=lambda each: f"{each.law}-{each.scope.name}")
-def test_a_law_that_is_negated_falls_at_once(negated: Negated) -> None:
+def test_a_law_that_is_negated_falls_at_once(negated: NegatedInvariant) -> None:
     """Its conclusion is denied where its premise is met; it falls on a shortest way there."""
     report = negated.search()
 

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 
 import pytest
 
-from malachi_model.checker.model.mechanisms.formatting import of_one_range
-from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.formatting import format_one_range
+from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Answered, Failed, Held, Reading
 from malachi_model.checker.model.scopes.building import model_of
-from malachi_model.checker.model.scopes.naming import world_named
+from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scope_types import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search import textbook
@@ -42,12 +42,12 @@ class Run:
 
     def shown(self) -> Mapping[str, object]:
         """The state in words."""
-        return of_one_range(self.parts)
+        return format_one_range(self.parts)
 
 
 def run(scope: str) -> Run:
     """The world of a scope, at its start."""
-    bounds = world_named(scope)
+    bounds = settings_named(scope)
     assert bounds is not None
     return Run(model_of(scope, bounds))
 
@@ -305,18 +305,18 @@ def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing() -> No
     ],
 )
 def test_another_size_of_a_world_has_a_name(name: str, bounds: World) -> None:
-    assert world_named(name) == bounds
+    assert settings_named(name) == bounds
 
 
 @pytest.mark.parametrize(
     "name", ["rol", "roll:", "roll:faults", "roll:faults=x", "roll:segments=0", "roll:batches=1"]
 )
 def test_a_name_that_names_no_world_finds_none(name: str) -> None:
-    assert world_named(name) is None
+    assert settings_named(name) is None
 
 
 def test_the_bounds_say_in_words_what_makes_a_world_finite(golden) -> None:
-    words = World(refreshes=(0, 1), faults=1, kinds=frozenset({Fault.LOSS})).in_words()
+    words = World(refreshes=(0, 1), faults=1, kinds=frozenset({FaultKind.LOSS})).in_words()
 
     assert words["batches"] == "f1: 1 record; f2: 1 record"
     assert words["refreshes"] == "f1: 0; f2: 1"

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.calls.rules import REFERENCE, Rules, exchanged
+from malachi_model.checker.model.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.mechanisms.progress import FAIR
 from malachi_model.checker.model.mechanisms.settings import World
@@ -105,8 +105,8 @@ def test_a_frontend_stays_behind_where_one_kind_of_step_may_be_put_off(
 @pytest.mark.parametrize(
     ("rules", "stays"),
     [
-        (exchanged(REFERENCE, FAULTS["D04"].changes), {LEAVES}),
-        (exchanged(REFERENCE, FAULTS["D32"].changes), {HEARS}),
+        (with_changes(REFERENCE, FAULTS["D04"].changes), {LEAVES}),
+        (with_changes(REFERENCE, FAULTS["D32"].changes), {HEARS}),
         (Rules(seed_range_state=recovered_silently), {READS}),
     ],
     ids=["D04", "D32", "silent"],
@@ -138,6 +138,6 @@ def test_a_batch_stays_held_where_one_kind_of_step_may_be_put_off(rule: str) -> 
 
 def test_a_fence_that_is_never_sent_again_leaves_its_roll_owed_for_ever() -> None:
     """[ROL-38, P1, P7] D44: where the fence is lost, no way leads to the end of the roll."""
-    rules = exchanged(REFERENCE, FAULTS["D44"].changes)
+    rules = with_changes(REFERENCE, FAULTS["D44"].changes)
 
     assert broken(settling(rules)) == {"f1_can_still_be_settled", "f1_is_settled_at_last"}

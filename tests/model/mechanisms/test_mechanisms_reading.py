@@ -11,7 +11,7 @@ from malachi_model.checker.model.mechanisms.formatting import of_reader
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import Consumer, Left, Troubles
 from malachi_model.checker.model.scopes.building import model_of
-from malachi_model.checker.model.scopes.naming import rules_of, world_named
+from malachi_model.checker.model.scopes.naming import rules_of, settings_named
 from malachi_model.checker.model.scopes.scope_types import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search import textbook
@@ -62,7 +62,7 @@ def read(future: Left, **settings: object) -> World:
 
 def run(scope: str) -> Run:
     """The world of a scope, at its start."""
-    bounds = world_named(scope)
+    bounds = settings_named(scope)
     assert bounds is not None
     return Run(model_of(scope, bounds, rules_of(scope)))
 
@@ -169,11 +169,11 @@ def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing(bounds:
 
 @pytest.mark.parametrize("name", ["rea", "read:", "read:keys", "read:bits=2", "read-empty:x"])
 def test_a_name_that_names_no_world_finds_none(name: str) -> None:
-    assert world_named(name) is None
+    assert settings_named(name) is None
 
 
 def test_another_size_of_a_world_has_a_name() -> None:
-    bounds = world_named("read:keys=2,rolls=0,spares=1,expiries=2,failures=0,restarts=1")
+    bounds = settings_named("read:keys=2,rolls=0,spares=1,expiries=2,failures=0,restarts=1")
 
     assert bounds == read(
         Left(keys=(0, 1), spares=1, shapes=((0,),), expiries=2), troubles=Troubles(restarts=1)

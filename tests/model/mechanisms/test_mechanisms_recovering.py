@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.model.invariants.projection import seen_by
-from malachi_model.checker.model.mechanisms.formatting import of_one_range
+from malachi_model.checker.model.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import (
     RANGE,
@@ -15,7 +15,7 @@ from malachi_model.checker.model.mechanisms.variables import (
     listing_of,
 )
 from malachi_model.checker.model.scopes.building import model_of
-from malachi_model.checker.model.scopes.naming import model_of_scope, world_named
+from malachi_model.checker.model.scopes.naming import model_of_scope, settings_named
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search import textbook
@@ -122,7 +122,7 @@ def test_a_state_is_shown_in_words() -> None:
     walk = Run(model_of_scope("expire"))
     walk.take("f2.1 opens a segment", "f2 restarts")
 
-    words = of_one_range(walk.parts)
+    words = format_one_range(walk.parts)
 
     assert words["batch f2.1"] == "on its way to s0, and nobody waits"
     assert (words["gone"], words["f2 counter"]) == ("none", None)
@@ -155,4 +155,4 @@ def test_a_scope_says_what_needs_its_bounds(scope: Scope) -> None:
     "name", ["recove", "recover-rft", "recover:", "recover:restarts=1+1", "recover:batches=1"]
 )
 def test_a_name_that_names_no_world_of_restarts_finds_none(name: str) -> None:
-    assert world_named(name) is None
+    assert settings_named(name) is None

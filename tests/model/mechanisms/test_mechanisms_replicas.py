@@ -5,9 +5,9 @@ from collections.abc import Mapping
 import pytest
 
 from malachi_model.checker.model.mechanisms.formatting import of_copies
-from malachi_model.checker.model.mechanisms.settings import Duty, Fault, World
+from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.scopes.building import model_of
-from malachi_model.checker.model.scopes.naming import model_named, world_named
+from malachi_model.checker.model.scopes.naming import model_named, settings_named
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Outcome
@@ -211,7 +211,7 @@ def test_the_search_agrees_with_a_loop_that_remembers_nothing() -> None:
         batches=((1,), ()),
         segments=1,
         faults=1,
-        kinds=frozenset({Fault.STOP}),
+        kinds=frozenset({FaultKind.STOP}),
         duties=frozenset({Duty.FAILOVER, Duty.ORPHANS, Duty.OVERRUNS}),
     )
     model = model_of("small", bounds)
@@ -238,7 +238,7 @@ def test_a_range_that_is_judged_on_its_end_is_writable_or_healed() -> None:
 
 
 def test_another_size_of_a_world_has_a_name() -> None:
-    bounds = world_named("failover:batches=2+0,segments=2,faults=0")
+    bounds = settings_named("failover:batches=2+0,segments=2,faults=0")
 
     assert bounds is not None
     assert bounds.batches == ((1, 1), ())
@@ -246,11 +246,11 @@ def test_another_size_of_a_world_has_a_name() -> None:
 
 
 def test_a_name_may_add_a_fault_or_a_duty() -> None:
-    bounds = world_named("quiet:breaks=1,cuts=1,late=1")
+    bounds = settings_named("quiet:breaks=1,cuts=1,late=1")
 
     assert bounds is not None
-    assert bounds.may(Fault.BREAK)
-    assert bounds.does(Duty.OVERRUNS)
+    assert bounds.may(FaultKind.BREAK)
+    assert bounds.has_duty(Duty.OVERRUNS)
     assert bounds.is_late
 
 
@@ -266,4 +266,4 @@ def test_a_name_may_add_a_fault_or_a_duty() -> None:
     ],
 )
 def test_a_name_that_names_no_world_finds_none(name: str) -> None:
-    assert world_named(name) is None
+    assert settings_named(name) is None

@@ -12,15 +12,15 @@ from malachi_model.checker.model.mechanisms.formatting import of_ranges
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import Failed, Reshaping
 from malachi_model.checker.model.scopes.building import model_of
-from malachi_model.checker.model.scopes.naming import rules_of, world_named, worlds
+from malachi_model.checker.model.scopes.naming import rules_of, settings_by_name, settings_named
 from malachi_model.checker.model.scopes.scope_types import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model, Outcome
 
-LOST = worlds()["split-lost"]
-SMALL = replace(worlds()["split"], batches=(("0",), ("1",)), refreshes=(0, 1))
+LOST = settings_by_name()["split-lost"]
+SMALL = replace(settings_by_name()["split"], batches=(("0",), ("1",)), refreshes=(0, 1))
 
 
 class Run:
@@ -48,7 +48,7 @@ class Run:
 
 def run(scope: str) -> Run:
     """The world of a scope, at its start."""
-    bounds = world_named(scope)
+    bounds = settings_named(scope)
     assert bounds is not None
     return Run(model_of(scope, bounds, rules_of(scope)))
 
@@ -158,7 +158,7 @@ def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing(bounds:
 
 def test_without_a_coordinator_an_orphaned_fence_stays() -> None:
     """[ROL-39, P2] The range takes no writes for ever, unless somebody splits it."""
-    report = search(model_of("small", replace(worlds()["split-again"], is_healed=False)))
+    report = search(model_of("small", replace(settings_by_name()["split-again"], is_healed=False)))
 
     assert report.trace is not None
     assert report.trace.law.name == "a_closed_head_is_recorded_at_last"
@@ -188,11 +188,11 @@ def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
 
 @pytest.mark.parametrize("name", ["spl", "split:", "split:tries", "split:tries=0", "merge:bits=2"])
 def test_a_name_that_names_no_world_finds_none(name: str) -> None:
-    assert world_named(name) is None
+    assert settings_named(name) is None
 
 
 def test_another_size_of_a_world_has_a_name() -> None:
-    bounds = world_named("split:faults=2,tries=3,segments=1,refreshes=0+1")
+    bounds = settings_named("split:faults=2,tries=3,segments=1,refreshes=0+1")
 
     assert bounds == replace(LOST, is_healed=False, faults=2, tries=3, segments=1)
 

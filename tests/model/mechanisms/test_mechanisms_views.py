@@ -5,11 +5,11 @@ import pytest
 from malachi_model.checker.model.mechanisms.calling import commanded
 from malachi_model.checker.model.mechanisms.formatting import of_calls
 from malachi_model.checker.model.mechanisms.orders import OTHER, Bind, Commit, Create, Open
-from malachi_model.checker.model.mechanisms.settings import Fault, World
+from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import TOPIC, Reads, Told
 from malachi_model.checker.model.scopes.building import model_of
 from malachi_model.checker.model.scopes.naming import model_named as built
-from malachi_model.checker.model.scopes.naming import world_named
+from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search import textbook
@@ -27,7 +27,7 @@ QUICK = [
     scope
     for scope in SCOPES
     if scope.level is Level.QUICK
-    if (world := world_named(scope.name)) and world.is_commanded
+    if (world := settings_named(scope.name)) and world.is_commanded
 ]
 
 
@@ -96,7 +96,7 @@ def test_an_own_command_survives_a_read_that_began_before_it() -> None:
 
 def test_a_read_without_a_vnode_takes_nothing_from_what_is_held() -> None:
     """[RFR-2] The topic on the silent vnode is still there."""
-    kinds = frozenset({Fault.UNREAD})
+    kinds = frozenset({FaultKind.UNREAD})
     walk = run(commanded(orders=((),), refreshes=(1,), faults=1, kinds=kinds))
 
     walk.take("f1 reads a part", way=1)
@@ -108,7 +108,7 @@ def test_a_read_without_a_vnode_takes_nothing_from_what_is_held() -> None:
 
 def test_a_command_is_lost_or_done_without_an_answer_and_its_caller_cannot_tell() -> None:
     """[RNG-40] Both leave the frontend as it was, and only one the control plane."""
-    kinds = frozenset({Fault.UNTOLD, Fault.UNANSWERED})
+    kinds = frozenset({FaultKind.UNTOLD, FaultKind.UNANSWERED})
     walk = run(commanded(orders=((Create(),),), refreshes=(1,), faults=1, kinds=kinds))
 
     lost, silent = walk.outcomes("f1.1 is unheard")
@@ -122,7 +122,7 @@ def test_a_command_is_lost_or_done_without_an_answer_and_its_caller_cannot_tell(
 def test_a_command_that_was_given_up_may_land_later() -> None:
     """[RNG-40] Behind one that was sent after it."""
     orders = ((Commit(Cursor(0, Offset(1))),), (Commit(Cursor(0, Offset(2))),))
-    kinds = frozenset({Fault.LATENESS})
+    kinds = frozenset({FaultKind.LATENESS})
     walk = run(commanded(orders=orders, refreshes=(0, 0), faults=1, kinds=kinds))
 
     walk.take("f1.1 is late", "f2.1 is called", "a command lands late")
@@ -135,7 +135,7 @@ def test_a_command_that_was_given_up_may_land_later() -> None:
 
 def test_a_restart_forgets_the_journal_and_reads_anew() -> None:
     """[RFR-28] Only the options and the view that is read are there."""
-    kinds = frozenset({Fault.RESTART})
+    kinds = frozenset({FaultKind.RESTART})
     walk = run(commanded(orders=((Open(),),), refreshes=(1,), faults=1, kinds=kinds))
 
     walk.take("f1.1 is called", "f1 begins to read", "f1 restarts")
@@ -193,7 +193,7 @@ def test_a_scope_says_what_needs_its_bounds(scope: Scope) -> None:
     "name", ["journa", "journal:", "journal:atonce=0", "journal:refreshes=1", "journal:x=1"]
 )
 def test_a_name_that_names_no_world_of_views_finds_none(name: str) -> None:
-    assert world_named(name) is None
+    assert settings_named(name) is None
 
 
 def test_a_state_is_shown_in_words() -> None:

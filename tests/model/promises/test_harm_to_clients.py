@@ -24,7 +24,7 @@ from malachi_model.checker.model.defects.harms import (
 )
 from malachi_model.checker.model.defects.seeding import judged_by
 from malachi_model.checker.model.promises.facts import size_of
-from malachi_model.checker.model.scopes.naming import world_named
+from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.sequence_diagrams import scene_of
 from malachi_model.checker.search.explore import search
@@ -40,7 +40,7 @@ HARMFUL = [each for each in DEFECTS if not why_harmless(each)]
 
 
 def tasks_in(scope):
-    return [task for tasks in actors_of(world_named(scope).script).values() for task in tasks]
+    return [task for tasks in actors_of(settings_named(scope).script).values() for task in tasks]
 
 
 def searched_with_labels(scope):

@@ -2,8 +2,8 @@
 
 import pytest
 
-from malachi_model.checker.model.calls.repairs import repaired
-from malachi_model.checker.model.calls.rules import RAFT, exchanged
+from malachi_model.checker.model.calls.repairs import add_repairs
+from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.model import scripted
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.search.explore import search
@@ -64,7 +64,7 @@ def hiding(read, *given):
 
 def broken(changes, *acts, together=()):
     script = Script(first=(*WRITTEN, *acts), together=together, last=(), brokers=3, replicas=3)
-    trace = search(scripted("", script, 0, exchanged(repaired(RAFT), changes))).trace
+    trace = search(scripted("", script, 0, with_changes(add_repairs(RAFT), changes))).trace
     return trace and trace.law.name
 
 

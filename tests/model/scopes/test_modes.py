@@ -7,10 +7,10 @@ import pytest
 
 from bench.faults_in_raft import defaults_for
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.cases.case_types import World
+from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import judged_by, names_of, world_with
-from malachi_model.checker.model.scopes.naming import mode_of, model_named, parsed, rules_of
+from malachi_model.checker.model.scopes.naming import mode_of, model_named, parse_name, rules_of
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.vacuity import idle_problems
@@ -27,7 +27,9 @@ def test_every_world_of_the_released_default_is_searched_in_raft_and_no_fewer_st
     old = [row for row in released("b3ba119", "scopes")["scopes"] if row["default"]]
     today = [scope for scope in DEFAULT if scope.mode == "raft"]
 
-    assert {parsed(row["name"]).world for row in old} <= {parsed(each.name).world for each in today}
+    assert {parse_name(row["name"]).world for row in old} <= {
+        parse_name(each.name).world for each in today
+    }
     assert sum(each.size.states for each in today) >= sum(row["states"] for row in old)
 
 
@@ -131,4 +133,4 @@ def test_the_report_names_the_mode_and_the_finding(capsys):
 def test_a_saved_case_that_expects_the_breach_still_sees_it():
     trace = search(model_named(SHOWS_F6)).trace
 
-    assert verdict_of(trace, World(SHOWS_F6)) == "as expected"
+    assert verdict_of(trace, Setup(SHOWS_F6)) == "as expected"

@@ -5,7 +5,7 @@ from functools import cache
 import pytest
 
 from malachi_model.checker.model.scopes import naming, scopes, scopes_file
-from malachi_model.checker.support.wording import MistakeError
+from malachi_model.checker.support.wording import DataFileError
 
 
 @pytest.mark.parametrize(
@@ -33,12 +33,12 @@ def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, golde
     file = tmp_path / "scopes.toml"
     file.write_text(f'[mine]\nsentence = "first"\nworld.bits = 1\n{line}\n', "utf-8")
     monkeypatch.setattr(scopes_file, "_file", lambda: file)
-    monkeypatch.setattr(naming, "worlds", cache(naming.worlds.__wrapped__))
-    monkeypatch.setattr(naming, "_unsized", scopes_file.read_entries)
+    monkeypatch.setattr(naming, "settings_by_name", cache(naming.settings_by_name.__wrapped__))
+    monkeypatch.setattr(naming, "_no_sizes", scopes_file.read_entries)
     for module in (naming, scopes):
-        monkeypatch.setattr(module, "listed", scopes_file.read_entries)
+        monkeypatch.setattr(module, "scope_entries", scopes_file.read_entries)
 
-    with golden.raises("check", MistakeError, "scopes.toml:4"):
+    with golden.raises("check", DataFileError, "scopes.toml:4"):
         [each.build() for each in scopes.listed_scopes()]
 
 

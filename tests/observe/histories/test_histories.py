@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.histories.anomalies import Verdict
+from malachi_model.checker.observe.histories.anomalies import HistoryVerdict
 from malachi_model.checker.observe.histories.history_judge import judge
 from malachi_model.checker.observe.histories.native import FORMAT, read
 from malachi_model.checker.support.exits import Exit
@@ -20,7 +20,7 @@ DATA = Path(__file__).parents[2] / "data" / "histories"
 SCHEMA = validator("history")
 
 
-def judged(*lines: Line) -> Verdict:
+def judged(*lines: Line) -> HistoryVerdict:
     """What comes of events."""
     return judge(read(enumerate(whole(*lines), 1)))
 

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.histories.envelopes import parts
+from malachi_model.checker.observe.histories.envelopes import split_line
 from tests.observe.histories.test_history_formats import (
     ALL,
     SENT,
@@ -262,7 +262,7 @@ def test_an_object_is_found_as_it_was_printed_in_any_nest_of_envelopes(seed):
         for at, name in enumerate(random.choices([*ENVELOPES], k=random.randrange(4))):
             line = ENVELOPES[name]("c-1", at, line)
 
-        found = parts(line.encode(), lambda each: "wanted" in each)
+        found = split_line(line.encode(), lambda each: "wanted" in each)
 
         assert [each for each, _ in found if isinstance(each, dict)] == [wanted], line
-        assert all(parts(line.encode()[: random.randrange(len(line))] + b"\xff", bool))
+        assert all(split_line(line.encode()[: random.randrange(len(line))] + b"\xff", bool))

@@ -14,7 +14,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.histories import edn
 from malachi_model.checker.observe.histories.anomalies import Effort
-from malachi_model.checker.observe.histories.history_files import Cutoff, HistoryError, Source
+from malachi_model.checker.observe.histories.history_files import Cutoff, HistoryError, HistoryFile
 from tests.observe.histories.test_histories import sent
 from tests.observe.histories.test_history_formats import (
     ALL,
@@ -483,7 +483,7 @@ def drawn(random, depth=0):
 
 @pytest.mark.parametrize("seed", range(20))
 def test_forms_and_entries_are_read_as_the_libraries_read_them(tmp_path, seed):
-    random, source = Random(seed), Source(tmp_path / "h", "h")
+    random, source = Random(seed), HistoryFile(tmp_path / "h", "h")
     values = [{"n": n, "v": drawn(random)} for n in range(random.randint(1, 9))]
     forms = "".join(
         edn_format.dumps(each) + random.choice([" ", "\n", ' ; ]"\n']) for each in values
@@ -492,7 +492,7 @@ def test_forms_and_entries_are_read_as_the_libraries_read_them(tmp_path, seed):
 
     for text in (forms, f"[{forms}\n]"):
         source.path.write_text(text)
-        assert [each for _, each in edn.forms(source)] == edn_format.loads_all(forms)
+        assert [each for _, each in edn.read_forms(source)] == edn_format.loads_all(forms)
     source.path.write_text(array)
     assert [each for _, each in source.values()] == values
     source.path.write_text(array[: random.randrange(3, len(array))])

@@ -18,14 +18,14 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.observe.live_runner import server_tls
 from malachi_model.checker.observe.live import fault_commands
 from malachi_model.checker.observe.live import frames as codec
-from malachi_model.checker.observe.live.appends import Opened
+from malachi_model.checker.observe.live.appends import ProducerStream
 from malachi_model.checker.observe.live.connections import Access, Address, CallError, Nodes
 from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.demo.g1 import G1Session
 from malachi_model.checker.observe.live.demo.g3 import G3Session
 from malachi_model.checker.observe.live.demo.real_time import RequestError, RunningCluster
-from malachi_model.checker.observe.live.demo.sessions import Session
-from malachi_model.checker.observe.live.frames import Key
+from malachi_model.checker.observe.live.demo.sessions import DemoSession
+from malachi_model.checker.observe.live.frames import ApiKey
 from tests.support.live_clusters import (
     QUICK,
     SECRET,
@@ -82,7 +82,7 @@ def test_a_calm_run_detects_the_protocol_uses_every_node_and_can_be_judged_again
             return {"version": 0, "streams_on": 0, "brokers": [], "vnodes": []}
 
         monkeypatch.setattr(G1Session, "handlers", lambda self: served(self) | {24: state})
-    logins = spy(monkeypatch, Session, "_log_in")
+    logins = spy(monkeypatch, DemoSession, "_log_in")
     with demo("G3" if generation == "G3" else "G1") as cluster:
         code, out, _ = against(cluster, "--format", "json")
         topics = [name for each in cluster.cluster.control.vnodes.values() for name in each.topics]
@@ -125,14 +125,14 @@ def test_tls_is_verified_and_a_client_certificate_logs_in(against, capsys, tmp_p
     context.load_verify_locations(cert)
     context.verify_mode = ssl.CERT_REQUIRED
     monkeypatch.setattr(
-        "malachi_model.checker.observe.live.demo.sessions.FIRST_FRAME", {Key.MTLS_AUTH: ""}
+        "malachi_model.checker.observe.live.demo.sessions.FIRST_FRAME", {ApiKey.MTLS_AUTH: ""}
     )
 
     async def log_in(self, _):
         self._handlers = self.handlers()
         return {"token": "t"}
 
-    monkeypatch.setattr(Session, "_log_in", log_in)
+    monkeypatch.setattr(DemoSession, "_log_in", log_in)
     with demo(tls=context) as cluster:
         assert_refused(against(cluster), "--tls")
         assert_refused(against(cluster, "--tls"), "certificate", "--ca")
@@ -146,7 +146,7 @@ def test_tls_is_verified_and_a_client_certificate_logs_in(against, capsys, tmp_p
 
 
 def test_a_wrong_password_is_sent_once(against, monkeypatch, tmp_path):
-    logins = spy(monkeypatch, Session, "_log_in")
+    logins = spy(monkeypatch, DemoSession, "_log_in")
     with demo(login=("app", "another")) as cluster:
         assert_refused(against(cluster), "invalid_credentials", "MALACHI_PASSWORD")
 
@@ -155,7 +155,7 @@ def test_a_wrong_password_is_sent_once(against, monkeypatch, tmp_path):
 
 
 def test_reconnecting_keeps_within_the_limit_of_logins(monkeypatch, golden):
-    logins = spy(monkeypatch, Session, "_log_in")
+    logins = spy(monkeypatch, DemoSession, "_log_in")
     monkeypatch.setattr("malachi_model.checker.observe.live.connections.RETRY_SECONDS", 0)
 
     async def reconnect(address):
@@ -188,8 +188,8 @@ def says(*frames, is_endless=False):
         says(),
         says(b"\x15\x03\x03\0\2\2\n"),
         says(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
-        says(codec.framed(b"\0\0\0\1\0\0\7")),
-        says(codec.framed(b"\0\0\0\x09\0\0\0")),
+        says(codec.with_length(b"\0\0\0\1\0\0\7")),
+        says(codec.with_length(b"\0\0\0\x09\0\0\0")),
         says(b"\xff\xff\xff\xff", is_endless=True),
         says(b"\0\0\xff\xff", is_endless=True),
         says(codec.error(1, "rate_limit_exceeded")),
@@ -315,13 +315,13 @@ def test_an_error_counts_as_not_stored_only_where_that_is_certain(
 
 def test_an_error_in_an_ack_fails_its_append_although_a_later_ack_passes_it():
     async def answers():
-        stream = Opened(None)
+        stream = ProducerStream(None)
         stream.under_way = {at: asyncio.get_running_loop().create_future() for at in range(4)}
         ack = {"kind": 0, "appends": 9}
-        stream.take({**ack, "n": 0, "errors": []})
-        stream.take({**ack, "n": 2, "errors": [{"sequence": 1, "reason": "sealed"}]})
-        stream.take({"kind": 1})
-        stream.take({**ack, "n": 3, "errors": []})
+        stream.on_push({**ack, "n": 0, "errors": []})
+        stream.on_push({**ack, "n": 2, "errors": [{"sequence": 1, "reason": "sealed"}]})
+        stream.on_push({"kind": 1})
+        stream.on_push({**ack, "n": 3, "errors": []})
         return [each.done() and str(each.exception()) for each in stream.under_way.values()]
 
     assert asyncio.run(answers()) == ["None", "sealed", "None", False]
@@ -374,7 +374,7 @@ def test_an_empty_page_before_the_markers_is_not_the_end(against, monkeypatch):
 def test_a_cluster_that_forgets_the_topic_at_a_restart_is_told_so_first(
     generation, against, monkeypatch, tmp_path
 ):
-    listed, known = RunningCluster.listed, RunningCluster.known_ranges
+    listed, known = RunningCluster.metadata, RunningCluster.known_ranges
     is_restarted = (tmp_path / "restarted").exists
     path = fault_file(tmp_path, f"[kill]\ndo = 'true'\nundo = 'touch {tmp_path}/restarted'", 0.2)
 
@@ -387,7 +387,7 @@ def test_a_cluster_that_forgets_the_topic_at_a_restart_is_told_so_first(
         pass
 
     produce_with(monkeypatch, lambda _: "no_such_topic" * is_restarted())
-    monkeypatch.setattr(RunningCluster, "listed", forgetting)
+    monkeypatch.setattr(RunningCluster, "metadata", forgetting)
     monkeypatch.setattr(G3Session, "_end_if_moved", stay)
     monkeypatch.setattr(
         RunningCluster, "known_ranges", lambda *given: () if is_restarted() else known(*given)
@@ -465,8 +465,8 @@ def test_faults_get_their_variables_are_noted_and_are_undone(against, tmp_path):
 
 
 def test_a_seed_gives_one_schedule_in_which_each_fault_has_its_turn():
-    plan = fault_commands.Plan(
-        [fault_commands.Fault(each, None) for each in "abc"], ["n1", "n2"], 10, 5
+    plan = fault_commands.FaultPlan(
+        [fault_commands.LiveFault(each, None) for each in "abc"], ["n1", "n2"], 10, 5
     )
     first, again, other = (
         list(islice(fault_commands.schedule(plan, each), 9)) for each in (1, 1, 2)

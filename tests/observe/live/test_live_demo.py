@@ -21,7 +21,7 @@ from malachi_model.checker.observe.histories.native import events
 from malachi_model.checker.observe.live import live_report
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.observe.live.live_page import LETTER, SCREENS, labels_of
-from malachi_model.checker.observe.live.timeline import Span
+from malachi_model.checker.observe.live.timeline import FaultSpan
 from tests.project.test_docs import BLOCK, ROOT, is_shown, typed
 from tests.support.live_clusters import MARKUP, history_in, live
 from tests.support.schemas import validator
@@ -92,7 +92,7 @@ def test_a_failing_run_is_reported_in_short_lines_without_advice_on_a_header(cap
 
 
 def test_a_record_cannot_start_a_wrapped_line_with_a_command_of_github():
-    parts = live_report.wrapped("line 1: phantom: " + "a ::error " * 40)
+    parts = live_report.wrap_line("line 1: phantom: " + "a ::error " * 40)
 
     assert len(parts) > 1
     assert not [each for each in parts if each.lstrip().startswith("::")]
@@ -180,7 +180,7 @@ def test_the_page_shades_the_faults_and_shows_the_life_of_a_record_as_text(actio
 @pytest.mark.parametrize("width", SCREENS.values())
 def test_the_names_of_crowded_faults_neither_overlap_nor_leave_the_chart(width):
     names = ["kill", "lose-messages", "split", "a name that is far too long"] * 20
-    faults = [Span(name, "n1", at, at + 0.5, "") for at, name in enumerate(names)]
+    faults = [FaultSpan(name, "n1", at, at + 0.5, "") for at, name in enumerate(names)]
     labels = list(labels_of(faults, 80, width))
 
     def end(label):

@@ -11,7 +11,7 @@ import pytest
 from malachi_model.checker.observe.live import frames, positions
 from malachi_model.checker.observe.live.connections import Address
 from malachi_model.checker.observe.live.demo import servers
-from malachi_model.checker.observe.live.frames import Key, Push, Start
+from malachi_model.checker.observe.live.frames import ApiKey, Push, Start
 from tests.support.live_clusters import Wire, demo, recorded
 
 RECORD = {"key": b"a", "value": b"1", "timestamp": 7, "headers": [{"name": b"h", "value": b"v"}]}
@@ -21,7 +21,7 @@ READ = {"max": 0, "max_bytes": 1000, "accept": 1}
 @pytest.mark.parametrize("name", ["01-ordinary", "02-groups"])
 def test_a_recorded_conversation_gets_the_answers_of_the_real_node(name, monkeypatch):
     # The real node has no repairs: it lets a commit move a group back.
-    monkeypatch.setattr(servers, "repaired", lambda rules: rules)
+    monkeypatch.setattr(servers, "add_repairs", lambda rules: rules)
     with demo(login=None) as cluster, ExitStack() as stack:
         wires = {}
         for line in (each for each in recorded(name) if "hex" in each):
@@ -36,7 +36,7 @@ def test_a_recorded_conversation_gets_the_answers_of_the_real_node(name, monkeyp
 
 def logged_in(stack, address, wait=None):
     wire = stack.enter_context(closing(Wire(address, wait)))
-    assert wire.ask(Key.AUTH, user=None, password=None)["token"]
+    assert wire.ask(ApiKey.AUTH, user=None, password=None)["token"]
     return wire
 
 
@@ -44,27 +44,29 @@ def test_a_subscriber_is_pushed_what_its_window_allows_and_an_ack_commits():
     member = {"topic": "t", "group": "g", "member": None}
     with demo(login=None) as cluster, ExitStack() as stack:
         wire, other = (logged_in(stack, cluster.addresses[0]) for _ in range(2))
-        other.ask(Key.CREATE_TOPIC, topic="t", bits=8)
-        other.ask(Key.PRODUCE, topic="t", records=[RECORD] * 3)
-        wire.send(Key.SUBSCRIBE, **member, window=2, max=9)
+        other.ask(ApiKey.CREATE_TOPIC, topic="t", bits=8)
+        other.ask(ApiKey.PRODUCE, topic="t", records=[RECORD] * 3)
+        wire.send(ApiKey.SUBSCRIBE, **member, window=2, max=9)
         first = wire.next(frames.FETCHED)
 
         assert first["records"] == [RECORD] * 2
-        assert wire.ask(Key.CREATE_TOPIC, topic="u", bits=8) == "unexpected_frame"
-        wire.send(Key.STREAM_ACK, **member, cursor=first["cursor"], count=2)
+        assert wire.ask(ApiKey.CREATE_TOPIC, topic="u", bits=8) == "unexpected_frame"
+        wire.send(ApiKey.STREAM_ACK, **member, cursor=first["cursor"], count=2)
         assert wire.next(frames.FETCHED)["records"] == [RECORD]
-        assert other.ask(Key.FETCH, **member, cursor=None, max=9, wait_ms=0)["records"] == [RECORD]
+        assert other.ask(ApiKey.FETCH, **member, cursor=None, max=9, wait_ms=0)["records"] == [
+            RECORD
+        ]
 
 
 def test_bad_frames_are_refused_as_the_real_node_refuses_them():
     with demo(login=None) as cluster, ExitStack() as stack:
         stranger = stack.enter_context(closing(Wire(cluster.addresses[0])))
-        assert (stranger.ask(Key.CLUSTER_STATE), stranger.frame()) == ("auth_required", b"")
+        assert (stranger.ask(ApiKey.CLUSTER_STATE), stranger.frame()) == ("auth_required", b"")
         wire = logged_in(stack, cluster.addresses[0])
-        assert wire.ask(Key.CREATE_TOPIC, topic="a/b", bits=8) == "invalid_topic_name"
-        assert wire.ask(Key.PRODUCE, topic="none", records=[RECORD]) == "no_such_topic"
-        assert wire.ask(Key.COMMIT, topic="t", group="g", cursor="nonsense") == "invalid_cursor"
-        wire.write(frames.framed(b"\0\1\0\0\0\1\1") + (17 << 20).to_bytes(4))
+        assert wire.ask(ApiKey.CREATE_TOPIC, topic="a/b", bits=8) == "invalid_topic_name"
+        assert wire.ask(ApiKey.PRODUCE, topic="none", records=[RECORD]) == "no_such_topic"
+        assert wire.ask(ApiKey.COMMIT, topic="t", group="g", cursor="nonsense") == "invalid_cursor"
+        wire.write(frames.with_length(b"\0\1\0\0\0\1\1") + (17 << 20).to_bytes(4))
         assert [wire.next(), wire.next(), wire.frame()] == [
             "malformed_request",
             "frame_too_large",
@@ -76,9 +78,11 @@ def test_routes_have_the_version_of_the_newest_encoder():
     (line,) = (each for each in recorded("newest-frames") if "a new topic" in each["what"])
     with demo("G3", login=None) as cluster, ExitStack() as stack:
         wire = logged_in(stack, cluster.addresses[0])
-        wire.ask(Key.CREATE_TOPIC, topic="orders", bits=8)
+        wire.ask(ApiKey.CREATE_TOPIC, topic="orders", bits=8)
 
-        assert wire.ask(Key.TOPIC_ROUTES, topic="orders")["version"] == line["decoded"]["version"]
+        assert (
+            wire.ask(ApiKey.TOPIC_ROUTES, topic="orders")["version"] == line["decoded"]["version"]
+        )
 
 
 @pytest.fixture
@@ -87,13 +91,13 @@ def g3():
     with demo("G3", login=None, roll_ms=10**9) as cluster, ExitStack() as stack:
         wires = {f"b{at}": logged_in(stack, each) for at, each in enumerate(cluster.addresses, 1)}
         first = logged_in(stack, cluster.addresses[0])
-        first.ask(Key.CREATE_TOPIC, topic="t", bits=8)
+        first.ask(ApiKey.CREATE_TOPIC, topic="t", bits=8)
         assert append(first, open_stream(first)["stream"], 0)["errors"] == []
-        routes = wires["b1"].ask(Key.TOPIC_ROUTES, topic="t")
+        routes = wires["b1"].ask(ApiKey.TOPIC_ROUTES, topic="t")
         primary = wires.pop(routes["ranges"][0]["seg"]["primary"])
         while True:  # until it has heard of the record
             page = primary.ask(
-                Key.FETCH_RANGE, **routed(primary), **READ, start={"kind": 0}, wait_ms=99
+                ApiKey.FETCH_RANGE, **routed(primary), **READ, start={"kind": 0}, wait_ms=99
             )
             if isinstance(page, dict) and page["page"]["batch"]:
                 break
@@ -101,7 +105,7 @@ def g3():
 
 
 def routed(wire):
-    version = wire.ask(Key.TOPIC_ROUTES, topic="t")["version"]
+    version = wire.ask(ApiKey.TOPIC_ROUTES, topic="t")["version"]
     return {"topic": "t", "range": 0, "routes_version": version}
 
 
@@ -113,12 +117,12 @@ def open_stream(wire, **changes):
         "producer_id": None,
         "label": None,
     }
-    return wire.ask(Key.OPEN_STREAM, **routed(wire) | fields | changes)
+    return wire.ask(ApiKey.OPEN_STREAM, **routed(wire) | fields | changes)
 
 
 def append(wire, stream, sequence, flags=0):
     wire.send(
-        Key.APPEND, stream=stream, sequence=sequence, batch=[{"flags": flags, "record": RECORD}]
+        ApiKey.APPEND, stream=stream, sequence=sequence, batch=[{"flags": flags, "record": RECORD}]
     )
     return wire.next()
 
@@ -143,11 +147,11 @@ def test_a_consume_stream_is_pushed_the_next_page_after_an_ack(g3):
     primary = g3[0]
     append(primary, open_stream(primary)["stream"], 0)
     start = {"kind": Start.EARLIEST}
-    stream = primary.ask(Key.OPEN_CONSUME, **routed(primary), **READ, start=start, window=1)[
+    stream = primary.ask(ApiKey.OPEN_CONSUME, **routed(primary), **READ, start=start, window=1)[
         "stream"
     ]
     first = primary.next()
-    primary.send(Key.CONSUME_ACK, stream=stream, pos=first["page"]["ack"], window=0)
+    primary.send(ApiKey.CONSUME_ACK, stream=stream, pos=first["page"]["ack"], window=0)
     pushes = [first, primary.next()]
 
     assert [(each["kind"], each["page"]["backlog"], each["page"]["batch"]) for each in pushes] == [
@@ -162,19 +166,19 @@ def test_only_the_member_that_holds_a_range_commits_it(g3):
     def commit(member, generation, topic="t"):
         at = [{"range": 0, "token": positions.token_of(topic, 0, (0, 1))}]
         return wire.ask(
-            Key.COMMIT_OFFSETS, **group, member=member, generation=generation, positions=at
+            ApiKey.COMMIT_OFFSETS, **group, member=member, generation=generation, positions=at
         )
 
     assert commit("a", 0) == "unknown_member"
-    first, second = (wire.ask(Key.JOIN_GROUP, **group, member=each) for each in "ab")
+    first, second = (wire.ask(ApiKey.JOIN_GROUP, **group, member=each) for each in "ab")
     assert (first["ranges"], second["ranges"]) == ([0], [0])
-    assert wire.ask(Key.GROUP_HEARTBEAT, **group, member="a", generation=0)["ranges"] == []
+    assert wire.ask(ApiKey.GROUP_HEARTBEAT, **group, member="a", generation=0)["ranges"] == []
     assert commit("a", second["generation"]) == "not_assigned"
     assert commit("b", first["generation"]) == "stale_generation"
     assert commit("b", second["generation"], "other") == "invalid_position"
     assert commit("b", second["generation"]) == {}
     start = {"kind": Start.COMMIT, "group": "g"}
-    opened = wire.ask(Key.OPEN_CONSUME, **routed(wire), **READ, start=start, window=1)
+    opened = wire.ask(ApiKey.OPEN_CONSUME, **routed(wire), **READ, start=start, window=1)
     assert positions.position_in(opened["token"], "t") == (0, (0, 1))
 
 
@@ -188,7 +192,7 @@ def test_the_server_alone_prints_its_addresses_and_ends_with_ctrl_c():
             addresses = [Address(host, int(port)) for host, port in printed]
             with asyncio.Runner() as runner, ExitStack() as stack:
                 wire = logged_in(stack, addresses[2], runner.run)
-                brokers = wire.ask(Key.CLUSTER_STATE)["brokers"]
+                brokers = wire.ask(ApiKey.CLUSTER_STATE)["brokers"]
         finally:
             server.send_signal(signal.SIGINT)
 

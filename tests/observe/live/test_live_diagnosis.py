@@ -10,7 +10,7 @@ from malachi_model.checker.observe.histories.history_judge import judge
 from malachi_model.checker.observe.histories.native import FORMAT, events
 from malachi_model.checker.observe.live import live_page, live_report
 from malachi_model.checker.observe.live.diagnosis import GONE, SKIPPED, UNDELIVERED, Diagnosis
-from malachi_model.checker.observe.live.live_run import Ran
+from malachi_model.checker.observe.live.live_run import RunFacts
 
 
 class Run:
@@ -48,9 +48,9 @@ class Run:
         """Judge the history as a run of 20 seconds."""
         lines = {"format": FORMAT}, *self._lines, {"footer": {"events": len(self._lines)}}
         self._path.write_bytes(b"".join(orjson.dumps(each) + b"\n" for each in lines))
-        verdict, ran = judge(events(self._path)), Ran("t", "G1", ["n1"], 1, 20)
+        verdict, ran = judge(events(self._path)), RunFacts("t", "G1", ["n1"], 1, 20)
         diagnosis = Diagnosis(self._path, verdict.anomalies)
-        return live_report.Result(ran, verdict, diagnosis, self._path, self._path)
+        return live_report.LiveResult(ran, verdict, diagnosis, self._path, self._path)
 
 
 @pytest.fixture

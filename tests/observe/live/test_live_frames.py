@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from malachi_model.checker.observe.live import frames, positions
-from malachi_model.checker.observe.live.frames import Key
+from malachi_model.checker.observe.live.frames import ApiKey
 from tests.support.live_clusters import WIRE, recorded
 
 CONVERSATIONS = sorted(each.name.split(".")[0] for each in WIRE.glob("0*"))
@@ -21,13 +21,13 @@ def in_vectors(layout, value):  # noqa: PLR0911 - one for each kind of layout
             return None
         case frames.Maybe():
             return in_vectors(layout.inner, value)
-        case frames.Row():
+        case frames.RowLayout():
             return {name: in_vectors(each, value[name]) for name, each in layout.fields.items()}
         case frames.Kinds():
             return {"kind": value["kind"], **in_vectors(layout.rows[value["kind"]], value)}
         case frames.List():
             return [in_vectors(layout.item, each) for each in value]
-        case frames.Batch():
+        case frames.BatchLayout():
             size = sum(len(layout.entry.write(each)) for each in value)
             entries = [in_vectors(layout.entry, each) for each in value]
             return {
@@ -54,12 +54,12 @@ def read(frame, *, is_request, layout):
     if is_request:
         key, correlation, payload = frames.split(frames.REQUEST, frame[4:])
         layout = frames.LAYOUTS[key][0]
-        fields = frames.decoded(layout, payload)
+        fields = frames.decode_payload(layout, payload)
         assert frames.request(key, correlation, fields) == frame
         return {"api_key": key, "correlation": correlation}, layout, fields
     correlation, code, payload = frames.split(frames.RESPONSE, frame[4:])
     layout = frames.ERROR if code else layout
-    fields = frames.decoded(layout, payload)
+    fields = frames.decode_payload(layout, payload)
     again = (
         frames.error(correlation, **fields) if code else frames.success(layout, correlation, fields)
     )
@@ -149,7 +149,7 @@ def values_of(layout):  # noqa: PLR0911 - one for each kind of layout
             return st.binary(max_size=9).map(lambda data: data.decode(errors="surrogateescape"))
         case frames.Maybe():
             return st.none() | values_of(layout.inner)
-        case frames.List() | frames.Batch():
+        case frames.List() | frames.BatchLayout():
             return st.lists(values_of(layout[0]), max_size=3)
         case frames.Kinds():
             return st.one_of(
@@ -170,14 +170,14 @@ def test_a_payload_comes_back_and_a_damaged_one_is_refused_or_is_another_payload
     layout, fields = drawn
     payload = layout.write(fields)
 
-    assert frames.decoded(layout, payload) == fields
+    assert frames.decode_payload(layout, payload) == fields
     at %= len(payload) or 1
     for wrong in {payload + bytes([byte]), payload[:at]} - {payload}:
         with pytest.raises(frames.FrameError):
-            frames.decoded(layout, wrong)
+            frames.decode_payload(layout, wrong)
     damaged = payload[:at] + bytes([byte]) + payload[at + 1 :]
     with suppress(frames.FrameError):
-        assert layout.write(frames.decoded(layout, damaged)) == damaged
+        assert layout.write(frames.decode_payload(layout, damaged)) == damaged
 
 
 NUMBERS = st.integers(0, (1 << 31) - 1)
@@ -197,4 +197,4 @@ def test_a_cursor_comes_back_and_other_text_is_no_cursor(places, text, cut):
 
 def test_a_list_that_claims_billions_of_items_is_refused_at_once():
     with pytest.raises(frames.FrameError):
-        frames.decoded(frames.LAYOUTS[Key.FETCH][1], b"\xff\xff\xff\xff")
+        frames.decode_payload(frames.LAYOUTS[ApiKey.FETCH][1], b"\xff\xff\xff\xff")

@@ -4,7 +4,7 @@ import pytest
 
 from malachi_model.checker.observe.logs import delivery, segments
 from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS
-from malachi_model.checker.observe.simulation.event_log import log_of
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from tests.observe.logs.test_judge_logs import (
     OPENED,
     S0,
@@ -191,7 +191,7 @@ def test_no_run_in_which_a_consumer_misses_a_record_passes():
     runs = map(run_of, range(2015, 2065))
     missed = [each for each in runs if any(harm.kind == "lost" for harm in each.harm)]
 
-    reports = [judged(log_of(each)) for each in missed]
+    reports = [judged(event_log_lines(each)) for each in missed]
 
     assert {each.exit() for each in reports} == {HARM, UNDECIDED}
     assert any(harm.clause == "RDG-18" for each in reports for harm in each.harm)

@@ -18,9 +18,9 @@ from malachi_model.checker.conform.faulty import FAULTY_BROKERS
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.observe.logs.lines import LogFile, Numbering
 from malachi_model.checker.observe.logs.log_format import FORMAT, range_id_of
-from malachi_model.checker.observe.logs.log_judge import Judge, judge_events
-from malachi_model.checker.observe.logs.log_report import Report
-from malachi_model.checker.observe.simulation.event_log import log_of
+from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
 from tests.observe.logs.test_judge_logs import OPENED, SEALED, append
 from tests.support.client_histories import consume, page, produce, rec, whole
@@ -246,7 +246,7 @@ def test_a_listed_kind_that_never_comes_is_named_where_a_broken_law_needs_it(jud
 
 def test_what_a_cluster_writes_keeps_to_the_schema():
     schema = jsonschema.Draft202012Validator(json.loads(schema_text("events")))
-    lines = list(log_of(run_of(1)))
+    lines = list(event_log_lines(run_of(1)))
 
     for line in (lines[0], *{each.get("event"): each for each in lines}.values()):
         schema.validate(line)
@@ -273,7 +273,7 @@ def damaged(term, random):
 @pytest.mark.parametrize("seed", range(4))
 def test_damaged_events_are_told_and_never_crash_the_judge(seed):
     random = Random(seed)
-    header, *events = log_of(run_of(seed, actions=40))
+    header, *events = event_log_lines(run_of(seed, actions=40))
 
     report = judged([header, *(damaged(each, random) for each in events)])
 
@@ -285,7 +285,7 @@ def test_damaged_events_are_told_and_never_crash_the_judge(seed):
 def test_reading_ahead_changes_no_report(seed):
     random = Random(seed)
     faulty = random.choice(FAULTY_BROKERS)
-    header, *events, footer = log_of(run_of(seed, faulty, actions=40))
+    header, *events, footer = event_log_lines(run_of(seed, faulty, actions=40))
     for at in random.sample(range(len(events)), 4 * (seed % 2)):
         events[at] = damaged(events[at], random)
     half = len(events) // 2
@@ -293,11 +293,11 @@ def test_reading_ahead_changes_no_report(seed):
     lines = list(enumerate(text.splitlines(keepends=True), 1))
 
     def told(size, beyond):
-        report = Report()
+        report = LogReport()
         numbering = Numbering(report)
         batches = [lines[at : at + size] for at in range(0, len(lines), size)]
-        read = numbering.checked(LogFile("log", report, numbering).events(batches))
-        judge_events(read, Judge(report), beyond)
+        read = numbering.deduplicate(LogFile("log", report, numbering).events(batches))
+        judge_events(read, EventLogJudge(report), beyond)
         return report.content(), list(report.lines(100))
 
     for beyond in (None, 0):
@@ -305,7 +305,7 @@ def test_reading_ahead_changes_no_report(seed):
 
 
 def test_a_produce_is_held_to_the_options_of_its_turn():
-    header, *events, _ = log_of(run_of(2, actions=12, frontends=2, faults=()))
+    header, *events, _ = event_log_lines(run_of(2, actions=12, frontends=2, faults=()))
     at, produce = next(each for each in enumerate(events) if "options" in each[1])
     told = {name: produce[name] for name in ("node", "time", "incarnation")}
     stamp = {"journal": produce["before"]["journal"]}

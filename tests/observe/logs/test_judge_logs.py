@@ -6,16 +6,16 @@ from functools import cache
 
 import pytest
 
-from malachi_model.checker.conform.faulty import READS, faulty_broker_named, seen
+from malachi_model.checker.conform.faulty import READS, broker_with_bug, faulty_broker_named
 from malachi_model.checker.model.calls.terms import write_line
 from malachi_model.checker.observe.logs import controlplane, log_judge, segments, stamps, stores
-from malachi_model.checker.observe.logs.continuity import SETS, unexplained, unseen
+from malachi_model.checker.observe.logs.continuity import SETS, unexplained_field, unlogged_calls
 from malachi_model.checker.observe.logs.lines import events_in
 from malachi_model.checker.observe.logs.log_format import FORMAT, KIND_OF, KINDS, RECOMMENDED
-from malachi_model.checker.observe.logs.log_judge import Judge
-from malachi_model.checker.observe.logs.log_report import Report
-from malachi_model.checker.observe.simulation.event_log import log_of
-from malachi_model.checker.observe.simulation.run_types import Called
+from malachi_model.checker.observe.logs.log_judge import EventLogJudge
+from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
+from malachi_model.checker.observe.simulation.run_types import CallRecord
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.frontend import Frontend
 from tests.support.cluster_logs import (
@@ -107,7 +107,7 @@ def test_the_call_that_departs_is_named_with_the_recommended_kinds(name):
     run = departing(faulty_broker_named(name), actions=30)
     step = run.steps[run.departure.step]
 
-    first = judged(log_of(run, RECOMMENDED)).impossible[0].place
+    first = judged(event_log_lines(run, RECOMMENDED)).impossible[0].place
 
     assert (first.time, first.node, first.name) == (step.time, "f1", step.op)
 
@@ -115,14 +115,17 @@ def test_the_call_that_departs_is_named_with_the_recommended_kinds(name):
 def test_a_page_over_its_budget_breaks_the_clause_of_the_budget():
     run = departing(faulty_broker_named("P1"), actions=30)
 
-    assert judged(log_of(run, RECOMMENDED)).impossible[0].clause == "RDG-9"
+    assert judged(event_log_lines(run, RECOMMENDED)).impossible[0].clause == "RDG-9"
 
 
 def with_a_free_reader(*faults):
     """Return the first run whose log a free reader changes, with that log and the correct one."""
     for seed in range(50):
-        run = run_of(seed, seen("free", "", READS, careful), faults=faults)
-        lines, correct = list(log_of(run)), list(log_of(run_of(seed, faults=faults)))
+        run = run_of(seed, broker_with_bug("free", "", READS, careful), faults=faults)
+        lines, correct = (
+            list(event_log_lines(run)),
+            list(event_log_lines(run_of(seed, faults=faults))),
+        )
         if lines != correct:
             return run, lines, correct
     raise AssertionError("the reader changes no log")
@@ -151,7 +154,7 @@ def test_the_first_call_that_differs_in_an_allowed_way_is_named_and_fails_nothin
 def test_a_fault_is_found_without_stamps():
     run = departing(faulty_broker_named("D58"), actions=20)
 
-    assert judged(log_of(run, has_stamps=False)).impossible[0].law == "read"
+    assert judged(event_log_lines(run, has_stamps=False)).impossible[0].law == "read"
 
 
 def test_a_stamp_has_a_place_for_all_that_a_frontend_holds():
@@ -162,15 +165,15 @@ def test_a_stamp_has_a_place_for_all_that_a_frontend_holds():
 
 @pytest.mark.slow
 def test_the_reference_changes_by_each_kind_only_what_the_judge_allows_for_it():
-    calls = [one for seed in range(6) for one in run_of(seed).steps if isinstance(one, Called)]
+    calls = [one for seed in range(6) for one in run_of(seed).steps if isinstance(one, CallRecord)]
     for call in (each for each in calls if KIND_OF.get(each.op) in SETS):
-        may = unseen(frozenset(KINDS) - {KIND_OF[call.op]})
+        may = unlogged_calls(frozenset(KINDS) - {KIND_OF[call.op]})
         assert "view" in may.sets or call.before.view == call.after.view
         assert "journal" in may.sets or call.before.journal == call.after.journal
         for one in call.after.sequences:
-            held = (stamps.held_of(each, one) for each in (call.before, call.after))
+            held = (stamps.local_fields(each, one) for each in (call.before, call.after))
             both = [stamps.RangeStamp(*each, None, ()) for each in held]
-            assert unexplained(*both, may, has_view=False) is None, call.op
+            assert unexplained_field(*both, may, has_view=False) is None, call.op
 
 
 def test_a_change_without_a_call_is_impossible_unless_lines_or_kinds_are_missing():
@@ -253,7 +256,7 @@ def test_a_missing_answer_counts_only_once_the_store_is_logged_beyond_the_skew()
 
 def test_a_claim_that_nothing_can_decide_holds_up_no_other():
     judge, header = (
-        Judge(Report()),
+        EventLogJudge(LogReport()),
         {"format": FORMAT, "kinds": ["fence"], "skew_ms": 0, "since": 0},
     )
     events = enumerate([*OPENED, adopted(1), SEALED, fence(3)], 1)

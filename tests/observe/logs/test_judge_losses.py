@@ -8,9 +8,9 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.logs.lines import events_in
 from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS, RECOMMENDED
-from malachi_model.checker.observe.logs.log_judge import Judge, judge_events
-from malachi_model.checker.observe.logs.log_report import Report
-from malachi_model.checker.observe.simulation.event_log import log_of, with_hashes
+from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.simulation.event_log import event_log_lines, with_hashes
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.hashing import position_of
 from tests.observe.logs.test_judge_input import correct, lines_of, text_of
@@ -146,7 +146,7 @@ def timed(events, **header):
 @pytest.mark.parametrize("events", [(adopted(2), SEALED), (SEALED, adopted(2))])
 def test_a_loss_is_announced_before_the_log_ends(events):
     heard = []
-    judge = Judge(Report(announce=lambda word, _: heard.append(word)))
+    judge = EventLogJudge(LogReport(announce=lambda word, _: heard.append(word)))
     text = text_of(timed([*OPENED, *events, SEALED | {"index": 4}]))
 
     for event in events_in(text.splitlines(), judge.report):
@@ -192,9 +192,9 @@ def test_what_a_header_promises_and_the_log_lacks_is_no_pass(golden):
 )
 def test_what_an_elixir_logger_writes_around_events_is_no_damage(form):
     lines = [{"until": None, "after": None, **each} for each in lines_of(correct())]
-    text, report = b"".join(form % json.dumps(each).encode() for each in lines), Report()
+    text, report = b"".join(form % json.dumps(each).encode() for each in lines), LogReport()
 
-    judge_events(events_in(text.splitlines(keepends=True), report), Judge(report))
+    judge_events(events_in(text.splitlines(keepends=True), report), EventLogJudge(report))
 
     assert (report.exit(), report.events) == (Exit.OK, len(lines) - 2)
 
@@ -218,7 +218,7 @@ def test_the_recommended_kinds_show_journals_counters_and_placements(name, law):
     (broker,) = (each for each in FAULTY_BROKERS if each.name == name)
     runs = (run_of(seed, broker, actions=20, frontends=1) for seed in range(50))
 
-    report = judged(log_of(next(each for each in runs if each.departure), RECOMMENDED))
+    report = judged(event_log_lines(next(each for each in runs if each.departure), RECOMMENDED))
 
     assert report.impossible[0].law == law
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from malachi_model.checker.conform.ways import Way
-from malachi_model.checker.model.calls.environment import CommandEffect, Exchange, ReadEffect
-from malachi_model.checker.observe.logs.logged_calls import Observed, mismatch, of_effects
+from malachi_model.checker.conform.ways import Behaviour
+from malachi_model.checker.model.calls.environment import CommandEffect, ReadEffect, RoundTrip
+from malachi_model.checker.observe.logs.logged_calls import LoggedCall, effects_mismatch, mismatch
 from malachi_model.spec.commands import DeleteSegment
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
@@ -35,10 +35,12 @@ def test_short_pages_are_shown_whole():
 
 def test_an_effect_of_another_kind_names_both_kinds():
     segment = SegmentId(RangeId("t", 0), 0)
-    way = Way((Exchange(ReadEffect("b", segment, 0, 1), None, None),), None, None)
-    seen = Observed("record_seal", {}, [(CommandEffect(DeleteSegment(segment)), None)], "ok", None)
+    way = Behaviour((RoundTrip(ReadEffect("b", segment, 0, 1), None, None),), None, None)
+    seen = LoggedCall(
+        "record_seal", {}, [(CommandEffect(DeleteSegment(segment)), None)], "ok", None
+    )
 
-    made, allowed = str(of_effects(way, seen)).split("; allowed: ")
+    made, allowed = str(effects_mismatch(way, seen)).split("; allowed: ")
 
     assert made.startswith("effect (command) is delete_segment")
     assert allowed.startswith("read ")

@@ -7,11 +7,11 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
 from malachi_model.checker.model.cases.case_types import Plane
-from malachi_model.checker.model.cases.machine import Caller, written
-from malachi_model.checker.model.cases.recordings import Header
+from malachi_model.checker.model.cases.machine import CaseCaller, recording_lines
+from malachi_model.checker.model.cases.recordings import Preamble
 from malachi_model.checker.observe.logs.log_format import RECOMMENDED
-from malachi_model.checker.observe.simulation.event_log import log_of
-from malachi_model.checker.observe.simulation.implementations import Local
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
+from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import play
 from malachi_model.checker.support.exits import Exit
@@ -22,8 +22,8 @@ ALL = tuple(REPAIRS)
 
 def log_with(repairs, seed, actions=30):
     schedule = schedule_of(str(seed), Shape(repairs=repairs, actions=actions))
-    members = [Local(repairs=repairs) for _ in range(schedule.shape.frontends)]
-    return list(log_of(play(schedule, members)))
+    members = [LocalMember(repairs=repairs) for _ in range(schedule.shape.frontends)]
+    return list(event_log_lines(play(schedule, members)))
 
 
 def saved(path, lines):
@@ -80,8 +80,8 @@ def test_a_frontend_that_lacks_a_named_repair_is_impossible_unless_calls_are_mis
 
 def recording_with(repairs):
     """Return a recording in which a frontend commits backward, after another has split a range."""
-    header = Header("backward", "ours", Plane("raft"), repairs=frozenset(repairs))
-    caller = Caller(header)
+    header = Preamble("backward", "ours", Plane("raft"), repairs=frozenset(repairs))
+    caller = CaseCaller(header)
     caller.call("f1", "open", {"brokers": ["b1"], "placement_policy": None})
     caller.call("f1", "create_topic", {"name": "t", "bits": 2})
     caller.call("f1", "authority_command", {"command": ["split_range", ["t", 0]]})
@@ -89,7 +89,7 @@ def recording_with(repairs):
         at = {"group": "g", "topic": "t", "offsets": [[["t", 1], [1, offset]]]}
         caller.call("f1", "commit_offset", at)
     caller.call("f1", "active_range_ids", {"topic": "t"})
-    return written(header, caller.called)
+    return recording_lines(header, caller.called)
 
 
 def test_a_recording_is_judged_with_the_repairs_of_the_option_or_the_header(tmp_path):

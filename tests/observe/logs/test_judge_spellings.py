@@ -10,11 +10,11 @@ import pytest
 
 from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.observe.logs.json_documents import one_a_line
+from malachi_model.checker.observe.logs.json_documents import one_object_per_line
 from malachi_model.checker.observe.logs.log_format import FORMAT
-from malachi_model.checker.observe.logs.patterns import pattern_of
-from malachi_model.checker.observe.logs.times import converted, time_of
-from malachi_model.checker.observe.simulation.event_log import log_of
+from malachi_model.checker.observe.logs.patterns import compile_pattern
+from malachi_model.checker.observe.logs.times import time_of, to_milliseconds
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import BROKERS
 from malachi_model.checker.support.exits import Exit
 from tests.observe.logs.test_judge_input import correct, judge, lines_of, text_of, typed
@@ -101,7 +101,7 @@ def renamed(term, shape):
 @cache
 def simulated(seed, faulty):
     return json.dumps(
-        list(log_of(run_of(seed, faulty and faulty_broker_named(faulty), actions=40)))
+        list(event_log_lines(run_of(seed, faulty and faulty_broker_named(faulty), actions=40)))
     )
 
 
@@ -205,9 +205,11 @@ def test_a_cut_record_may_be_an_event_unless_the_footer_counts_them(judge):
 
 
 def test_the_unit_of_the_header_does_not_apply_to_converted_times(golden):
-    assert time_of(converted(str(NOW * 10**6), "ns"), "time", "us") == pytest.approx(NOW, abs=0.01)
+    assert time_of(to_milliseconds(str(NOW * 10**6), "ns"), "time", "us") == pytest.approx(
+        NOW, abs=0.01
+    )
     with golden.raises("judge", MalformedError):
-        time_of(converted(NOW * 10**6, "us"), "time")
+        time_of(to_milliseconds(NOW * 10**6, "us"), "time")
 
 
 def test_a_folder_does_not_hide_the_mapping_that_ships(judge, tmp_path, monkeypatch):
@@ -273,7 +275,9 @@ def test_the_objects_of_any_array_come_out_as_they_went_in(seed):
         text = json.dumps(objects, indent=random.choice([None, 0, 2]), ensure_ascii=False).encode()
         batches = [[each] for each in enumerate(text.splitlines(keepends=True), 1)]
 
-        assert [json.loads(raw) for some in one_a_line(batches) for _, raw in some] == objects
+        assert [
+            json.loads(raw) for some in one_object_per_line(batches) for _, raw in some
+        ] == objects
 
 
 @pytest.mark.parametrize(
@@ -287,7 +291,7 @@ def test_the_objects_of_any_array_come_out_as_they_went_in(seed):
     ],
 )
 def test_a_pattern_may_be_written_as_for_pcre(pattern, said, groups):
-    assert pattern_of(pattern, "match").fullmatch(said).groupdict() == groups
+    assert compile_pattern(pattern, "match").fullmatch(said).groupdict() == groups
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -301,7 +305,7 @@ def test_a_pattern_of_python_keeps_its_meaning(seed):
             re.compile(pattern)
         except re.error:
             continue
-        assert pattern_of(pattern, "match").pattern == pattern
+        assert compile_pattern(pattern, "match").pattern == pattern
 
 
 @pytest.mark.parametrize(

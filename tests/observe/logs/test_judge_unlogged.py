@@ -10,7 +10,7 @@ from malachi_model.checker.conform.ways import alternatives
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.observe.logs.continuity import SETS
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
-from malachi_model.checker.observe.simulation.event_log import log_of
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
 from tests.observe.logs.test_judge_logs import log
 from tests.observe.logs.test_judge_losses import RANGE
@@ -82,8 +82,8 @@ def test_unlogged_calls_may_use_freedoms_and_remedies(seed):
 
     free = FaultyBroker("free", "", {op: partial(call, Random(seed), op) for op in OPERATIONS})
     run = run_of(seed, free, actions=40, frontends=2)
-    lines = list(log_of(run))
+    lines = list(event_log_lines(run))
 
-    assert thinned(lines, RECOMMENDED)[1:] == list(log_of(run, RECOMMENDED))[1:]
+    assert thinned(lines, RECOMMENDED)[1:] == list(event_log_lines(run, RECOMMENDED))[1:]
     for kinds in (RECOMMENDED[:3], *(KINDS.keys() - {each} for each in SETS)):
         assert not judged(thinned(lines, kinds)).impossible

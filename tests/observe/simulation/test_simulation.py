@@ -20,7 +20,7 @@ from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.session import KEY
 from malachi_model.checker.conform.suite_run import Bench
-from malachi_model.checker.conform.ways import remedied
+from malachi_model.checker.conform.ways import remedied_calls
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster import consuming, producing
 from malachi_model.checker.model.cluster.cluster import TIMEOUT
@@ -31,12 +31,12 @@ from malachi_model.checker.observe.simulation.campaign import (
     SERVICE,
     Campaign,
     Damage,
+    harm_kinds,
     harm_of,
-    kinds_in,
 )
-from malachi_model.checker.observe.simulation.coverage import Coverage
-from malachi_model.checker.observe.simulation.event_log import log_of
-from malachi_model.checker.observe.simulation.implementations import Local, Remote
+from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
+from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
 from malachi_model.checker.observe.simulation.monitor import judge_events, violations_in
 from malachi_model.checker.observe.simulation.schedule import OF_NODES, WORK, Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import history_of, play
@@ -84,8 +84,8 @@ def test_steering_does_not_depend_on_the_order_of_a_map():
     head, scores = Segment(RangeId("t", 0), ("b",), 0), set()
     listed = [(0, replace(head, state=State.SEALED, length=0)), (1, head)]
     for order in (listed, listed[::-1]):
-        coverage = Coverage()
-        with coverage.taken():
+        coverage = ReferenceCoverage()
+        with coverage.measuring():
             controlplane.active_segment(controlplane.Metadata(segments=dict(order)), head.range_id)
         scores.add(coverage.score)
 
@@ -114,9 +114,11 @@ def test_a_departure_is_shrunk_and_its_case_fails_that_broker_alone(tmp_path, ca
 )
 def test_a_fault_shows_its_harm_in_a_few_actions(name, kind):
     def shrunk(first):
-        campaign = Campaign([Local(faulty_broker_named(name))] * 2, Shape(2, 20, faults=("lose",)))
-        if any(campaign.damage is Damage.PROMISE for _ in campaign.played(first, 60)):
-            yield campaign.shrunk(max(campaign.departures.values(), key=lambda each: each.damage))
+        campaign = Campaign(
+            [LocalMember(faulty_broker_named(name))] * 2, Shape(2, 20, faults=("lose",))
+        )
+        if any(campaign.damage is Damage.PROMISE for _ in campaign.play_seeds(first, 60)):
+            yield campaign.shrink(max(campaign.departures.values(), key=lambda each: each.damage))
 
     found = (each for first in range(1, 600, 100) for each in shrunk(str(first)))
 
@@ -179,8 +181,8 @@ def test_a_broken_invariant_is_attributed_to_its_hole(capsys, seed, invariant, f
 @pytest.mark.slow
 @pytest.mark.parametrize("other", ["lost", "acknowledged_records_lie_below_the_edge"])
 def test_a_breach_of_closed_head_is_reported_and_hides_no_other(other, capsys):
-    campaign, kinds = Campaign([Local()] * 3, Shape()), {"futile retry", other}
-    played = next(each for each in campaign.played("1", 99) if each.reported.keys() == kinds)
+    campaign, kinds = Campaign([LocalMember()] * 3, Shape()), {"futile retry", other}
+    played = next(each for each in campaign.play_seeds("1", 99) if each.reported.keys() == kinds)
 
     _, report = reported(capsys, "--seed", played.schedule.seed)
 
@@ -229,14 +231,14 @@ def test_worse_service_is_shrunk_although_the_run_also_breaks_a_promise_by_chanc
     def is_by_chance(failure):
         return failure.damage is Damage.SERVICE and harm_of(failure.run).kind != SERVICE
 
-    members = [Local(faulty_broker_named("D02")), Local()]
+    members = [LocalMember(faulty_broker_named("D02")), LocalMember()]
     for seed in range(99):
         campaign = Campaign(members, Shape(2))
-        list(campaign.played(str(seed), 1))
+        list(campaign.play_seeds(str(seed), 1))
         if found := next(filter(is_by_chance, campaign.departures.values()), None):
             break
 
-    shrunk = campaign.shrunk(found)
+    shrunk = campaign.shrink(found)
 
     assert shrunk.harm.kind == SERVICE
     assert len(shrunk.run.schedule.actions) <= 10
@@ -245,7 +247,7 @@ def test_worse_service_is_shrunk_although_the_run_also_breaks_a_promise_by_chanc
 @pytest.mark.slow
 def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys, golden):
     runs = (run_of(n, actions=40, faults=("migrate",)) for n in range(500))
-    seed = next(e.schedule.seed for e in runs if kinds_in(e) == {"position"})
+    seed = next(e.schedule.seed for e in runs if harm_kinds(e) == {"position"})
     run(["cluster", "--seed", seed, "--actions=40", "--faults=migrate", "--out", str(tmp_path)])
     said, (case,) = capsys.readouterr().out, tmp_path.glob("holes/*")
 
@@ -257,7 +259,7 @@ def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys, gol
 
 @pytest.mark.slow
 def test_a_broker_that_closes_a_hole_does_not_depart():
-    calls = {op: several[-1].operation.run for op, several in remedied().items()}
+    calls = {op: several[-1].operation.run for op, several in remedied_calls().items()}
     runs = [run_of(seed, FaultyBroker("mended", "", calls), actions=50) for seed in range(3)]
 
     assert [each.departure for each in runs] == [None] * 3
@@ -290,12 +292,14 @@ class OwnHash:
 
 @pytest.mark.slow
 def test_an_adapter_with_its_own_hash_runs_beside_the_reference():
-    seed = next(n for n in range(99) if "split_range" in str(list(log_of(run_of(n, actions=25)))))
-    own = Remote(Bench(lambda: InProcess(OwnHash()), Limits()))
+    seed = next(
+        n for n in range(99) if "split_range" in str(list(event_log_lines(run_of(n, actions=25))))
+    )
+    own = AdapterMember(Bench(lambda: InProcess(OwnHash()), Limits()))
 
-    played = play(schedule_of(str(seed), Shape(actions=25)), [own, Local(), own])
+    played = play(schedule_of(str(seed), Shape(actions=25)), [own, LocalMember(), own])
 
-    assert (played.departure, judged(log_of(played)).impossible) == (None, [])
+    assert (played.departure, judged(event_log_lines(played)).impossible) == (None, [])
 
 
 def test_an_adapter_without_the_calls_of_a_cluster_is_told_which_it_lacks(capsys, golden):
@@ -309,7 +313,7 @@ def without_state(adapter):
             said = adapter.handle(message, effect)
             return said | {"level": "L2"} if said["type"] == "welcome" else said
 
-    return Remote(Bench(lambda: InProcess(Shy()), Limits()))
+    return AdapterMember(Bench(lambda: InProcess(Shy()), Limits()))
 
 
 @pytest.mark.slow
@@ -320,7 +324,7 @@ def test_an_adapter_that_shows_no_state_is_judged_by_replies_and_effects():
 
     assert play(schedule, [without_state(replace(faulty, calls={}).adapter())]).departure is None
     assert departure.op != "adopt_offsets"
-    assert play(schedule, [Local(faulty)]).departure.op == "adopt_offsets"
+    assert play(schedule, [LocalMember(faulty)]).departure.op == "adopt_offsets"
 
 
 @pytest.mark.slow
@@ -330,7 +334,7 @@ def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mo
         schedule = schedule_of(str(seed), Shape(mode=mode))
         member = without_state(reference_adapter())
 
-        played, twin = play(schedule, [member] * 3), play(schedule, [Local()] * 3)
+        played, twin = play(schedule, [member] * 3), play(schedule, [LocalMember()] * 3)
 
         assert (played.departure, played.unjudged) == (None, set())
         assert list(history_of(played)) == list(history_of(twin))
@@ -344,7 +348,7 @@ def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mo
 )
 def test_a_run_without_steps_is_judged_as_the_detailed_run_is(shape):
     def essence(seed, *, needs_steps):
-        members = [Local(repairs=shape.repairs)] * 3
+        members = [LocalMember(repairs=shape.repairs)] * 3
         played = play(schedule_of(seed, shape), members, needs_steps=needs_steps)
         judge_events(played, members)
         assert bool(played.steps) == needs_steps
@@ -412,12 +416,14 @@ def test_a_long_run_judges_less_often_and_still_finds_harm_that_lasts(monkeypatc
 
 @pytest.mark.slow
 def test_steering_mutates_seeds_and_tells_what_it_never_reached():
-    code, campaign = rolling.record_seal.__code__, Campaign([Local()] * 3, Shape(actions=15))
+    code, campaign = rolling.record_seal.__code__, Campaign([LocalMember()] * 3, Shape(actions=15))
 
-    last = list(campaign.played("1", 10, needs_steps=True))[-1]
+    last = list(campaign.play_seeds("1", 10, needs_steps=True))[-1]
 
     assert "." in last.schedule.seed
-    assert list(log_of(last)) == list(log_of(run_of(last.schedule.seed, actions=15)))
+    assert list(event_log_lines(last)) == list(
+        event_log_lines(run_of(last.schedule.seed, actions=15))
+    )
     assert "ROL-3" in campaign.coverage.clauses
     assert "RNG-23" in campaign.coverage.missed_clauses
     assert rolling.record_seal.__code__ is code

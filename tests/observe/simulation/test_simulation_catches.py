@@ -7,7 +7,7 @@ import pytest
 
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS
 from malachi_model.checker.observe.simulation.campaign import Campaign
-from malachi_model.checker.observe.simulation.implementations import Local
+from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape
 from tests.support import more_brokers, unseen_brokers
 
@@ -20,8 +20,8 @@ BROKERS = {
 
 def departs(broker, first, seeds):
     """Return whether one of so many steered seeds shows a mismatch of a broker."""
-    campaign = Campaign([Local(broker), Local(broker), Local()], Shape())
-    return any(campaign.departures for _ in campaign.played(first, seeds))
+    campaign = Campaign([LocalMember(broker), LocalMember(broker), LocalMember()], Shape())
+    return any(campaign.departures for _ in campaign.play_seeds(first, seeds))
 
 
 @pytest.mark.slow_except("D10")

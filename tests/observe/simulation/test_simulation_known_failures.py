@@ -2,7 +2,12 @@
 
 import pytest
 
-from malachi_model.checker.observe.logs.logged_calls import UNSAID, Mismatch, Observed, of_reply
+from malachi_model.checker.observe.logs.logged_calls import (
+    UNSAID,
+    LoggedCall,
+    Mismatch,
+    reply_mismatch,
+)
 from malachi_model.checker.observe.simulation.known_failures import key_of
 from malachi_model.spec.replies import Ok
 
@@ -30,6 +35,6 @@ def test_a_read_that_was_left_out_counts_as_the_reply_without_its_records(
 
 
 def test_an_error_that_is_not_allowed_is_reported_with_the_clause_that_names_it():
-    seen = Observed("record_fence", {}, (), {"error": "no_such_segment"}, "raft")
+    seen = LoggedCall("record_fence", {}, (), {"error": "no_such_segment"}, "raft")
 
-    assert of_reply(Ok(), seen).clause == "ROL-28"
+    assert reply_mismatch(Ok(), seen).clause == "ROL-28"

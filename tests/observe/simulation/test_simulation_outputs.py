@@ -4,8 +4,8 @@ from itertools import islice, pairwise
 
 import pytest
 
-from malachi_model.checker.observe.simulation.event_log import log_of
-from malachi_model.checker.observe.simulation.run_types import Stored
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
+from malachi_model.checker.observe.simulation.run_types import StoreStep
 from malachi_model.checker.observe.simulation.schedule import FAULTS
 from malachi_model.checker.support.exits import Exit
 from tests.support.cluster_logs import (
@@ -33,7 +33,9 @@ def test_an_anomaly_in_the_history_of_a_run_is_harm_in_that_run(faults):
 
 @pytest.mark.slow
 def test_the_log_of_a_run_without_faults_passes():
-    reports = [judged(log_of(run)) for n in range(8) if not (run := run_of(n, faults=())).harm]
+    reports = [
+        judged(event_log_lines(run)) for n in range(8) if not (run := run_of(n, faults=())).harm
+    ]
 
     assert [each.impossible + each.harm for each in reports] == [[]] * len(reports)
     assert Exit.OK in [each.exit() for each in reports]
@@ -42,7 +44,7 @@ def test_the_log_of_a_run_without_faults_passes():
 @pytest.mark.slow
 def test_a_copy_that_healing_replaces_is_logged_as_dropped():
     def is_replacing(run):
-        stored = [each for each in run.steps if isinstance(each, Stored)]
+        stored = [each for each in run.steps if isinstance(each, StoreStep)]
         return any(
             (one.name, other.name) == ("drop", "copy") and one[:2] == other[:2]
             for one, other in pairwise(stored)
@@ -50,7 +52,7 @@ def test_a_copy_that_healing_replaces_is_logged_as_dropped():
 
     runs = (run_of(seed, faults=("stop", "move", "delay")) for seed in range(300))
 
-    assert judged(log_of(next(filter(is_replacing, runs)))).impossible == []
+    assert judged(event_log_lines(next(filter(is_replacing, runs)))).impossible == []
 
 
 @pytest.mark.slow

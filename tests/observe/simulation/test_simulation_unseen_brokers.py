@@ -2,7 +2,7 @@
 
 import pytest
 
-from malachi_model.checker.observe.simulation.implementations import Crashed, Local
+from malachi_model.checker.observe.simulation.implementations import Crashed, LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import play
 from tests.support.unseen_brokers import FAULTY_BROKERS
@@ -11,7 +11,7 @@ from tests.support.unseen_brokers import FAULTY_BROKERS
 @pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("faulty", FAULTY_BROKERS, ids=lambda each: each.name)
 def test_some_seed_shows_a_departure_in_a_faulty_call(faulty):
-    members = [Local(faulty), Local(faulty), Local()]
+    members = [LocalMember(faulty), LocalMember(faulty), LocalMember()]
     runs = (play(schedule_of(str(n), Shape()), members, until_departure=True) for n in range(150))
 
     run = next(each for each in runs if each.departure)

@@ -266,7 +266,7 @@ def test_a_full_queue_ends_the_log_with_a_gap(node, environment, tmp_path, golde
 @pytest.mark.usefixtures("command")
 def test_the_tracer_detaches_from_a_reader_that_is_stuck(node, monkeypatch):
     monkeypatch.setattr(attaching, "DELAY_SECONDS", 1)
-    settings = attaching.Settings(None, 1 << 30, 0, has_values=False)
+    settings = attaching.TracerSettings(None, 1 << 30, 0, has_values=False)
     node.wait_until_clean()
 
     def write(_lines):

@@ -10,29 +10,29 @@ from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Guard, Law, Model, Outcome, Step, StepLaw
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.changed_scopes import changes_of
-from malachi_model.checker.tools.compare.comparison import Task, attempt
-from malachi_model.checker.tools.compare.comparison_report import COMMENT, Report
+from malachi_model.checker.tools.compare.comparison import CompareTask, run_task
+from malachi_model.checker.tools.compare.comparison_report import COMMENT, ComparisonReport
 from malachi_model.checker.tools.compare.product import Product
 from malachi_model.checker.tools.compare.results import (
-    Cause,
-    Difference,
-    Ending,
+    Comparison,
     Gap,
-    Result,
-    Verdicts,
+    Origin,
+    ScenarioVerdicts,
+    VersionDifference,
+    VersionEnding,
 )
-from malachi_model.checker.tools.compare.structural import Values
-from malachi_model.checker.tools.compare.versions import opened
+from malachi_model.checker.tools.compare.structural import ValueComparer
+from malachi_model.checker.tools.compare.versions import open_versions
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 
 def parted(old, new, laws=()):
     """By kind of parting, how many steps lead to the nearest."""
-    product = Product(old, new, Values(), set(), laws)
+    product = Product(old, new, ValueComparer(), set(), laws)
     search(product.model)
     kinds = [each.kind for each in product.partings.values()]
     groups = {key: kinds.index(each.kind) for key, each in product.partings.items()}
-    return {parting.kind: len(run) for _, run, parting in product.shortest(groups)}
+    return {parting.kind: len(run) for _, run, parting in product.shortest_runs(groups)}
 
 
 def graph(edges):
@@ -112,7 +112,7 @@ def value(name, **held):
 
 
 def test_values_are_compared_by_the_fields_that_both_have():
-    values = Values()
+    values = ValueComparer()
     old = {value("Id", seq=1): value("Head", start=0, end=1)}
     new = {value("Id", seq=1): value("Head", end=2, start=0, epoch=5)}
 
@@ -125,8 +125,8 @@ def test_values_are_compared_by_the_fields_that_both_have():
     [(value("Ok"), value("Eof")), (1, True), ((1,), (1, 2)), ({1}, {2}), ({}, {1: None}), (len, 0)],
 )
 def test_unlike_values_differ(old, new):
-    assert Values().places(old, new)
-    assert Values().places(new, old)
+    assert ValueComparer().places(old, new)
+    assert ValueComparer().places(new, old)
 
 
 RULE = '''MOST = 9
@@ -146,7 +146,7 @@ def folders(tmp_path, was, now, path="reference/toy.py"):
             (tmp_path / side / each).mkdir(parents=True)
             (tmp_path / side / each / "__init__.py").touch()
         (tmp_path / side / path).write_text(text, "utf-8")
-    return opened(str(tmp_path / "old"), str(tmp_path / "new"))
+    return open_versions(str(tmp_path / "old"), str(tmp_path / "new"))
 
 
 @pytest.mark.parametrize(
@@ -224,7 +224,9 @@ def test_a_task_that_raises_or_never_ends_is_a_gap(tmp_path, line, golden):
     with folders(tmp_path, "return 0", line) as pair:
         rule = pair.new.module("reference.toy").rule
 
-        found = attempt(pair, 0.1 if "while" in line else 60, Task("scope", "s", lambda: rule(10)))
+        found = run_task(
+            pair, 0.1 if "while" in line else 60, CompareTask("scope", "s", lambda: rule(10))
+        )
 
     (gap,) = found.gaps
     assert (found.verdict, gap) == ("undetermined", Gap("scope", "s", gap.reason))
@@ -232,7 +234,9 @@ def test_a_task_that_raises_or_never_ends_is_a_gap(tmp_path, line, golden):
 
 
 def difference(kind, text="x"):
-    return Difference(kind, Cause(text, text), (text,), Ending(text), Ending(None))
+    return VersionDifference(
+        kind, Origin(text, text), (text,), VersionEnding(text), VersionEnding(None)
+    )
 
 
 @pytest.mark.parametrize(
@@ -243,17 +247,17 @@ def difference(kind, text="x"):
         (["added", "removed"], [], "neither"),
         (["replaced"], [], "neither"),
         (["free"], [], None),
-        (["added"], [Verdicts("s", "new", "fail/reply", "pass")], "neither"),
+        (["added"], [ScenarioVerdicts("s", "new", "fail/reply", "pass")], "neither"),
     ],
 )
 def test_the_direction_follows_from_runs_and_verdicts(kinds, verdicts, direction):
-    assert Result([*map(difference, kinds)], verdicts).direction == direction
+    assert Comparison([*map(difference, kinds)], verdicts).direction == direction
 
 
 def test_text_stays_text_and_the_page_fits_in_a_comment():
     text = "<b>[a](b) ``` \x1b[2J\n# *c*"
-    result = Result([difference("removed", text)], gaps=[Gap("code", text, text)])
-    report = Report(text, text, result, {})
+    result = Comparison([difference("removed", text)], gaps=[Gap("code", text, text)])
+    report = ComparisonReport(text, text, result, {})
 
     page = MarkdownIt().render(report.markdown())
     result.differences *= 1000
@@ -271,7 +275,9 @@ def test_differing_values_are_printed_in_words_and_a_subclass_by_the_fields_that
     old = {first: plain(("b1",), 1)}
     new = {first: moved(("b1",), 1, 2), second: plain(("b1", "b2"), None)}
 
-    assert [(e.name, e.old, e.new) for e in changes_of(Values().places(old, new, "listed"))] == [
+    assert [
+        (e.name, e.old, e.new) for e in changes_of(ValueComparer().places(old, new, "listed"))
+    ] == [
         ("listed[t.0.0].moves", "nothing", "2"),
         ("listed[t.0.1]", "nothing", "segment (replicas [b1, b2], length none)"),
     ]

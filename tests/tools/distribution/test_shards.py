@@ -12,7 +12,7 @@ from malachi_model.checker.commands.tools.shared_check import RecordSearch, Scop
 from malachi_model.checker.model.defects.seeding import world_with
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.observe.simulation.campaign import Campaign, ranges_of
-from malachi_model.checker.observe.simulation.implementations import Local
+from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape
 from malachi_model.checker.report.expectations import expected_records
 from malachi_model.checker.search import report as reports
@@ -202,8 +202,8 @@ def test_the_shards_of_a_campaign_play_the_runs_of_the_whole(capsys):
 @pytest.mark.slow
 def test_ranges_that_are_added_up_show_what_one_campaign_of_their_seeds_does():
     def campaign(first, runs):
-        found = Campaign([Local()] * 3, Shape(actions=15))
-        list(found.played(first, runs, is_steered=False))
+        found = Campaign([LocalMember()] * 3, Shape(actions=15))
+        list(found.play_seeds(first, runs, is_steered=False))
         return found
 
     def essence(found):

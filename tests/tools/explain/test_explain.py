@@ -11,16 +11,21 @@ from malachi_model.checker.commands.tools import explain as explain_command
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.prove.obligations import law_names
-from malachi_model.checker.report.citations import keeping, place_of_law
-from malachi_model.checker.report.explanations import changes_of, laws
-from malachi_model.checker.report.sequence_diagrams import Event, safe, scene_of, sequence_diagram
-from malachi_model.checker.report.stories import Row, Told, markdown, plain
+from malachi_model.checker.prove.obligations import invariant_names
+from malachi_model.checker.report.citations import implementers, place_of_invariant
+from malachi_model.checker.report.explanations import replaced_functions, searched_invariants
+from malachi_model.checker.report.sequence_diagrams import (
+    DiagramEvent,
+    escape_mermaid,
+    scene_of,
+    sequence_diagram,
+)
+from malachi_model.checker.report.stories import DisplayedRun, FieldChange, markdown, plain_lines
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.explain.by_name import explanation_of, known_names, proved_alone
+from malachi_model.checker.tools.explain.by_name import explanation_of, known_names, only_proved
 from tests.support.diagram_grammar import faults_of
 from tests.support.schemas import validator
 from tests.support.toy_models import diners, relay
@@ -88,7 +93,9 @@ def test_a_law_that_no_named_change_breaks_says_so(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     unbroken = [
-        name for name in laws() if (found := explanation_of(name)) and found.shown_by is None
+        name
+        for name in searched_invariants()
+        if (found := explanation_of(name)) and found.shown_by is None
     ]
 
     said = explained(unbroken[0], "text", capsys)
@@ -125,7 +132,7 @@ def test_the_page_holds_tables_and_the_diagram(capsys: pytest.CaptureFixture[str
 def test_a_terminal_is_shown_tables(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(explain_command, "is_watched", lambda: True)
+    monkeypatch.setattr(explain_command, "is_terminal", lambda: True)
     monkeypatch.setenv("COLUMNS", "120")
 
     said = explained("D41", "text", capsys)
@@ -179,7 +186,7 @@ def test_every_name_can_be_explained_and_its_law_is_known() -> None:
     found = [explanation_of(name) for name in known_names()]
 
     assert None not in found
-    known = {*laws(), *proved_alone()}
+    known = {*searched_invariants(), *only_proved()}
     assert all(each.law.name in known for each in found if each is not None)
 
 
@@ -201,7 +208,7 @@ def test_a_law_that_the_prover_alone_judges_is_explained_too(
 
 
 def test_every_law_that_is_proved_can_be_explained() -> None:
-    assert [name for name in law_names() if explanation_of(name) is None] == []
+    assert [name for name in invariant_names() if explanation_of(name) is None] == []
 
 
 def test_a_goal_of_progress_is_told_with_where_it_stands() -> None:
@@ -217,7 +224,7 @@ def test_a_goal_of_progress_is_told_with_where_it_stands() -> None:
 
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
 def test_the_change_of_every_defect_is_found_where_it_stands(defect: Defect) -> None:
-    places = list(changes_of(defect))
+    places = list(replaced_functions(defect))
 
     assert places
     for place in places:
@@ -227,17 +234,17 @@ def test_the_change_of_every_defect_is_found_where_it_stands(defect: Defect) -> 
 
 def test_a_clause_is_kept_where_it_is_cited() -> None:
     """[ROL-6] The code that a reader is sent to."""
-    (place,) = keeping("ROL-6")
+    (place,) = implementers("ROL-6")
 
     line = (ROOT / place.file).read_text("utf-8").splitlines()[place.line - 1]
     assert (place.file, place.function) == ("reference/rolling.py", "record_seal")
     assert line.startswith("def record_seal(")
-    assert place_of_law("no_such_law") is None
+    assert place_of_invariant("no_such_law") is None
 
 
 def test_what_the_reference_leaves_to_its_callers_is_kept_by_them() -> None:
     """[PRD-18] Nothing is done with a batch that failed."""
-    assert [place.file for place in keeping("PRD-18")] == ["reference/calling.py"]
+    assert [place.file for place in implementers("PRD-18")] == ["reference/calling.py"]
 
 
 PLANE = "control plane"
@@ -253,47 +260,47 @@ FAULTS = [
         (
             FAULTS,
             [
-                Event("loses", "f1", "store", "2. f1.1 is lost on its way"),
-                Event("answers", "f1", "client", "f1.1 failed"),
+                DiagramEvent("loses", "f1", "store", "2. f1.1 is lost on its way"),
+                DiagramEvent("answers", "f1", "client", "f1.1 failed"),
             ],
         ),
         (
             [FAULTS[0], ("f1.1 reaches s0", None), ("f1.1 is lost", None)],
             [
-                Event("loses", "s0", "f1", "3. the answer to f1.1 is lost"),
-                Event("answers", "f1", "client", "f1.1 failed"),
+                DiagramEvent("loses", "s0", "f1", "3. the answer to f1.1 is lost"),
+                DiagramEvent("answers", "f1", "client", "f1.1 failed"),
             ],
         ),
         (
             [("f1.1 opens unheard", None)],
             [
-                Event("says", "f1", PLANE, "1. f1 registers a segment and gets no answer"),
-                Event("loses", PLANE, "f1", "the answer is lost"),
+                DiagramEvent("says", "f1", PLANE, "1. f1 registers a segment and gets no answer"),
+                DiagramEvent("loses", PLANE, "f1", "the answer is lost"),
             ],
         ),
         (
             [FAULTS[0], ("s0 fails over", None)],
-            [Event("does", PLANE, "s0", "2. a failover seals s0 at 0")],
+            [DiagramEvent("does", PLANE, "s0", "2. a failover seals s0 at 0")],
         ),
         (
             [FAULTS[0], ("f1 fences s0", None)],
-            [Event("does", "f1", "f1", "2. f1 sends the fence of s0")],
+            [DiagramEvent("does", "f1", "f1", "2. f1 sends the fence of s0")],
         ),
         (
             [FAULTS[0], ("f1 fences s0", None), ("f1/s0 is lost", None)],
-            [Event("loses", "f1", "store", "3. f1's fence of s0 is lost")],
+            [DiagramEvent("loses", "f1", "store", "3. f1's fence of s0 is lost")],
         ),
         (
             [FAULTS[0], ("f1.1 reaches s0", None), ("f1.1 is answered", None)],
             [
-                Event("answers", "s0", "f1", "3. f1 hears that f1.1 is stored at 0"),
-                Event("answers", "f1", "client", "f1.1 acknowledged"),
+                DiagramEvent("answers", "s0", "f1", "3. f1 hears that f1.1 is stored at 0"),
+                DiagramEvent("answers", "f1", "client", "f1.1 acknowledged"),
             ],
         ),
     ],
 )
 def test_the_last_step_of_a_trace_is_what_happens_between_participants(
-    steps: list[tuple[str, str | None]], events: list[Event]
+    steps: list[tuple[str, str | None]], events: list[DiagramEvent]
 ) -> None:
     model, trace = taken("faults", steps)
 
@@ -330,17 +337,19 @@ def test_nothing_in_a_text_means_anything_in_a_diagram() -> None:
     diagram = sequence_diagram(scene_of(model, trace), ["the end; #2"])
 
     assert faults_of(diagram) == []
-    assert safe("end; #1\nEnd") == '"end"#59; #35;1 "End"'
+    assert escape_mermaid("end; #1\nEnd") == '"end"#59; #35;1 "End"'
 
 
 def test_a_story_that_goes_round_says_from_where(golden) -> None:
     found = explanation_of("D41")
     assert found is not None
-    steps = (("one", (Row("x", "0", "1"),)), ("two", ()))
+    steps = (("one", (FieldChange("x", "0", "1"),)), ("two", ()))
 
-    told = Told("In a toy", steps, loop=1, remark="It may stay so.", diagram="sequenceDiagram\n")
+    told = DisplayedRun(
+        "In a toy", steps, loop=1, remark="It may stay so.", diagram="sequenceDiagram\n"
+    )
 
-    lines = list(plain(found, told))
+    lines = list(plain_lines(found, told))
     assert lines.index("And for ever:") == lines.index("2. two") - 1
     assert "     nothing changes" in lines
     page = markdown(found, told)
@@ -348,7 +357,7 @@ def test_a_story_that_goes_round_says_from_where(golden) -> None:
 
 
 def test_all_findings_have_a_law_that_is_known() -> None:
-    assert {finding.law for finding in FINDINGS} <= set(laws())
+    assert {finding.law for finding in FINDINGS} <= set(searched_invariants())
 
 
 @pytest.mark.parametrize("form", ["text", "markdown"])

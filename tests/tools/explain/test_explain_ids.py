@@ -7,7 +7,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools import explain
-from malachi_model.checker.commands.tools.explain import resolved
+from malachi_model.checker.commands.tools.explain import look_up
 from malachi_model.checker.conform.faulty import ACCEPTED, FAULTY_BROKERS
 from malachi_model.checker.conform.messages import LEVELS
 from malachi_model.checker.conform.scenarios import shipped_names
@@ -27,7 +27,7 @@ from malachi_model.checker.observe.live.live_run import Generation
 from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.log_report import LAWS
 from malachi_model.checker.prove.durability.invariant import PARTS
-from malachi_model.checker.prove.obligations import law_names
+from malachi_model.checker.prove.obligations import invariant_names
 from malachi_model.checker.report.citations import laws_written
 from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
@@ -50,7 +50,7 @@ IDS = {
     "property|law": properties(),
     "law": [
         *laws_written(),
-        *law_names(),
+        *invariant_names(),
         *HARMS,
         *(each.law for each in (*FINDINGS, *ASSUMPTIONS) if each.law),
         *(each.caught_by for each in DEFECTS),
@@ -90,7 +90,7 @@ IDS = {
 def test_every_id_resolves_in_any_letter_case(kinds):
     assert IDS[kinds]
     for name in dict.fromkeys(IDS[kinds]):
-        found, entries = resolved(name.swapcase())
+        found, entries = look_up(name.swapcase())
 
         meanings = {each.kind for each in (found, *entries) if each}
         assert meanings & {*kinds.split("|")}, name
@@ -102,7 +102,7 @@ def test_every_id_resolves_in_any_letter_case(kinds):
     [("d2", "D02"), ("F06", "F6"), ("rol-06", "ROL-6"), ("A01", "A1"), ("lesson-01", "lesson-1")],
 )
 def test_leading_zeros_do_not_matter(typed, meant):
-    (found, entries), (expected, others) = resolved(typed), resolved(meant)
+    (found, entries), (expected, others) = look_up(typed), look_up(meant)
 
     assert (found, entries) == (expected, others)
 
@@ -115,17 +115,17 @@ def test_an_id_with_several_meanings_gets_all_in_every_format(capsys, monkeypatc
     kinds = [each["kind"] for each in report["entries"]]
     assert {"scope", "call", "check of event logs"} <= {*kinds}
     for form, is_watched in (("markdown", False), ("text", False), ("text", True)):
-        monkeypatch.setattr(explain, "is_watched", lambda found=is_watched: found)
+        monkeypatch.setattr(explain, "is_terminal", lambda found=is_watched: found)
         assert run(["explain", "read", "--format", form]) == Exit.OK
         said = capsys.readouterr().out
         assert all(f"read ({kind})" in said for kind in kinds)
 
 
 def test_a_clause_with_several_invariants_or_none_is_explained_itself():
-    (_, (several,)), (_, (none,)) = resolved("plc-15"), resolved("[HEA-27]")
+    (_, (several,)), (_, (none,)) = look_up("plc-15"), look_up("[HEA-27]")
 
     invariants = dict(several.facts)["invariants"].split(", ")
-    assert [resolved(each)[0].law.clause for each in invariants] == ["PLC-15"] * 2
+    assert [look_up(each)[0].law.clause for each in invariants] == ["PLC-15"] * 2
     assert (none.kind, none.name) == ("clause", "HEA-27")
 
 

@@ -19,8 +19,8 @@ from hypothesis import strategies as st
 from malachi_model.checker.commands.main import run as main
 from malachi_model.checker.commands.tools.explore import link_to
 from malachi_model.checker.model.cases import call_cases, scope_cases
-from malachi_model.checker.model.cases.case_files import load, parse
-from malachi_model.checker.model.cases.case_types import WorldCase
+from malachi_model.checker.model.cases.case_files import load_case, parse
+from malachi_model.checker.model.cases.case_types import ScopeCase
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.lessons import lessons
@@ -34,9 +34,9 @@ from malachi_model.checker.tools.explorer.links import (
     version,
 )
 from malachi_model.checker.tools.explorer.open_run import Walk, broken_on
-from malachi_model.checker.tools.explorer.screens import Request, answer, screen_for
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, answer, screen_for
 from malachi_model.checker.tools.explorer.snapshots import OTHERS, cluster_of
-from malachi_model.checker.tools.explorer.terminal import drawn
+from malachi_model.checker.tools.explorer.terminal import box_lines
 
 DATA = Path(__file__).parents[2] / "data"
 CASES = sorted([*DATA.glob("cases/*/*.toml"), *DATA.glob("incidents/*.toml")])
@@ -45,7 +45,7 @@ END = MOST_STEPS
 
 
 def look(link, **asked):
-    return screen_for(Request(str(link), **asked))
+    return screen_for(ScreenRequest(str(link), **asked))
 
 
 def after(link, *beginnings):
@@ -62,7 +62,7 @@ def finished(name):
 
 
 def picture(screen, side=0):
-    return "\n".join(drawn(screen.sides[side].picture))
+    return "\n".join(box_lines(screen.sides[side].picture))
 
 
 def verdict_when_saved(screen):
@@ -72,9 +72,9 @@ def verdict_when_saved(screen):
 @pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("path", CASES, ids=lambda path: path.stem)
 def test_a_stored_case_plays_as_run_plays_it(path):
-    case = load(path)
-    is_of_world = isinstance(case, WorldCase)
-    run = scope_cases.run_of(case) if is_of_world else call_cases.begun(case)
+    case = load_case(path)
+    is_of_world = isinstance(case, ScopeCase)
+    run = scope_cases.new_scope_run(case) if is_of_world else call_cases.begun(case)
     result = run.result()
 
     screen = look(link_to(str(path)), at=END)
@@ -305,7 +305,7 @@ def test_a_file_that_windows_saved_opens_in_the_page():
 
     reply = json.loads(answer(json.dumps({"file": b64encode(content).decode()})))
 
-    assert reply["screen"]["title"] == load(INCIDENT).heading.name
+    assert reply["screen"]["title"] == load_case(INCIDENT).heading.name
 
 
 def test_the_terminal_steps_searches_compares_and_saves(tmp_path, monkeypatch, capsys):
@@ -318,7 +318,7 @@ def test_the_terminal_steps_searches_compares_and_saves(tmp_path, monkeypatch, c
     said = " ".join(capsys.readouterr().out.split())
     for each in ("Choose a number from 1", "Yes, in 2 steps", "Step 3 breaks", "File exists"):
         assert each in said
-    assert load(file).breaks.step == 3
+    assert load_case(file).breaks.step == 3
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from malachi_model.checker.commands.main import run as main
 from malachi_model.checker.commands.tools.explore import link_to, link_to_log
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
-from malachi_model.checker.observe.simulation.event_log import log_of
+from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, packed
 from malachi_model.checker.tools.explorer.log_excerpts import EVENTS
@@ -79,7 +79,9 @@ def test_a_log_that_is_not_refused_says_how_little_was_judged():
 )
 def test_the_log_of_a_faulty_frontend_opens_where_judge_refuses_it(kinds, has_stamps):
     faulty = next(each for each in FAULTY_BROKERS if each.name == "D02")
-    lines = thinned(list(log_of(departing(faulty, actions=12))), kinds, has_stamps=has_stamps)
+    lines = thinned(
+        list(event_log_lines(departing(faulty, actions=12))), kinds, has_stamps=has_stamps
+    )
     due = judged(lines).impossible[0]
 
     screen = opened(lines)

@@ -19,7 +19,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer import bundle
 from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.checker.tools.explorer.screens import answer, link_to_text
-from malachi_model.checker.tools.explorer.server import Server
+from malachi_model.checker.tools.explorer.server import ExplorerServer
 from tests.tools.explorer.test_explorer_logs import night, text_of
 
 INCIDENT = Path(__file__).parents[2] / "data" / "incidents" / "range-starts-again.toml"
@@ -27,7 +27,7 @@ INCIDENT = Path(__file__).parents[2] / "data" / "incidents" / "range-starts-agai
 
 @pytest.fixture(scope="module")
 def server():
-    with Server() as running:
+    with ExplorerServer() as running:
         Thread(target=running.serve_forever, daemon=True).start()
         yield running
         running.shutdown()
@@ -158,7 +158,7 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
     if shutil.which("npm") is None:
         pytest.skip("needs npm, which fetches Pyodide")
     traces = {"D02": search(defect_named("D02").build()).trace}
-    bundle.write_explorer(tmp_path, bundle.pyodide(), traces)
+    bundle.write_explorer(tmp_path, bundle.pyodide_files(), traces)
 
     page.context.set_offline(True)
     page.goto(f"{tmp_path.as_uri()}/index.html#open=D02&at=3")

@@ -15,9 +15,9 @@ from malachi_model.checker.tools.mutants.mutants import (
     Mutant,
     NoTypesError,
     Survivor,
-    misnamed,
     mutants_of,
-    sampled,
+    outdated_survivors,
+    sample_of,
     survivors,
     well_typed,
 )
@@ -25,13 +25,13 @@ from malachi_model.checker.tools.mutants.mutation_run import (
     ROOT,
     Journal,
     JournalError,
-    Result,
-    Sites,
+    MutantScore,
+    MutantSets,
     as_json,
     is_importable,
     is_named,
 )
-from malachi_model.checker.tools.mutants.operators import Page
+from malachi_model.checker.tools.mutants.operators import Module
 from malachi_model.reference import rolling
 from tests.support.schemas import validator
 
@@ -63,12 +63,12 @@ CHANGES = {
 """For each operator that changes an expression: one, and all that it is changed into."""
 
 
-def page(folder: Path, source: str) -> Page:
+def page(folder: Path, source: str) -> Module:
     """A module of a house of its own."""
     path = folder / "reference" / "some.py"
     path.parent.mkdir(exist_ok=True)
     path.write_text(source, "utf-8")
-    return Page("some", path)
+    return Module("some", path)
 
 
 def changed(folder: Path, source: str, operator: str) -> set[str]:
@@ -155,12 +155,12 @@ def test_names_are_unique_and_each_is_another_program() -> None:
 
 
 def test_a_sample_of_some_keeps_the_others_when_one_is_gone() -> None:
-    some = sampled(ALL, 300, seed=0)
+    some = sample_of(ALL, 300, seed=0)
 
-    without = sampled([mutant for mutant in ALL if mutant != some[0]], 299, seed=0)
+    without = sample_of([mutant for mutant in ALL if mutant != some[0]], 299, seed=0)
 
     assert without == some[1:]
-    assert sampled(ALL, 300, seed=1) != some
+    assert sample_of(ALL, 300, seed=1) != some
 
 
 def test_a_mutant_is_asked_for_by_its_name_or_how_it_begins() -> None:
@@ -208,19 +208,19 @@ def test_a_constant_that_breaks_its_module_does_not_import(tmp_path: Path) -> No
 
 
 def test_each_listed_survivor_is_a_mutant_of_the_reference_with_a_reason() -> None:
-    assert misnamed(survivors(), ALL) == []
+    assert outdated_survivors(survivors(), ALL) == []
     assert [each.name for each in survivors() if len(each.reason) < 20] == []
 
 
 def test_a_journal_goes_on_behind_its_last_whole_line(tmp_path: Path) -> None:
     path = tmp_path / "journal"
     kept = Journal(path, "these", resume=False)
-    kept.keep("tried", {"name": "a"})
+    kept.append_line("tried", {"name": "a"})
     with path.open("a", encoding="utf-8") as stream:
         stream.write('["tried", {"name": "b"')
 
     again = Journal(path, "these", resume=True)
-    again.keep("tried", {"name": "c"})
+    again.append_line("tried", {"name": "c"})
 
     assert Journal(path, "these", resume=True).of("tried") == [{"name": "a"}, {"name": "c"}]
 
@@ -241,12 +241,12 @@ ENTRIES: Mapping[str, Mapping[str, object]] = {
     RAISES.name: {"verdict": "raised", "by": "a test", "how": "exception"},
 }
 LISTED = Survivor(SURVIVES.name, SURVIVES.change, "nobody sees it")
-SITES = Sites((KILLED, SURVIVES, RAISES), frozenset(), (KILLED, SURVIVES, RAISES))
-RESULT = Result(SITES, ENTRIES, (LISTED,), is_whole=True)
+SITES = MutantSets((KILLED, SURVIVES, RAISES), frozenset(), (KILLED, SURVIVES, RAISES))
+RESULT = MutantScore(SITES, ENTRIES, (LISTED,), is_whole=True)
 
 
 def test_what_only_raises_counts_in_no_share(golden) -> None:
-    assert RESULT.share() == 0.5
+    assert RESULT.kill_rate() == 0.5
     golden("mutants", RESULT.problems())
 
 
@@ -291,7 +291,9 @@ def test_a_run_that_did_not_come_to_all_is_unfinished() -> None:
 
 
 def test_nothing_chosen_is_nothing_selected() -> None:
-    assert exit_of(Result(Sites((), frozenset(), ()), {}, (), is_whole=True)) is Exit.NOTHING
+    assert (
+        exit_of(MutantScore(MutantSets((), frozenset(), ()), {}, (), is_whole=True)) is Exit.NOTHING
+    )
 
 
 def test_a_run_says_which_survived_and_the_share_of_each_module(
@@ -345,33 +347,33 @@ def test_a_mutant_is_judged_by_the_most_specific_tests_that_it_can_afford() -> N
     mutant = mutant_named("rolling:_is_open:comparison_changed:1")
     probe = ("rolling", mutant.line)
     entries = [("broad", 1.0, 9), ("narrow", 1.0, 1), ("long", 99.0, 1), ("quick", 0.1, 2)]
-    reaches = running.by_probe(
+    reaches = running.catchers_by_probe(
         [
             {"name": name, "seconds": seconds, "reached": [probe] + [("rolling", 0)] * more}
             for name, seconds, more in entries
         ]
     )
 
-    judges = running.reaching(mutant, reaches)
+    judges = running.catchers_of(mutant, reaches)
 
     assert [judge.name for judge in judges] == ["quick", "narrow", "broad", "long"]
-    assert [judge.name for judge in running.affordable(judges)] == ["quick", "narrow", "broad"]
+    assert [judge.name for judge in running.within_budget(judges)] == ["quick", "narrow", "broad"]
 
 
 def test_a_constant_is_judged_by_all_that_reach_its_module() -> None:
     mutant = mutant_named("vnodes:constants:off_by_one:1")
-    reaches = running.by_probe(
+    reaches = running.catchers_by_probe(
         [
             {"name": "here", "seconds": 1.0, "reached": [("vnodes", 66)]},
             {"name": "elsewhere", "seconds": 1.0, "reached": [("rolling", 66)]},
         ]
     )
 
-    assert [judge.name for judge in running.reaching(mutant, reaches)] == ["here"]
+    assert [judge.name for judge in running.catchers_of(mutant, reaches)] == ["here"]
 
 
 def test_the_files_that_judge_speak_of_the_reference() -> None:
-    files = running.judging_files(ROOT)
+    files = running.relevant_test_files(ROOT)
 
     assert "tests/reference/test_rolling.py" in files
     assert not [name for name in files if "test_mutants" in name or "test_search" in name]

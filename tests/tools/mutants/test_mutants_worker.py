@@ -11,30 +11,30 @@ from typing import Any
 import psutil
 import pytest
 
-from malachi_model.checker.commands.tools.mutants import finished
+from malachi_model.checker.commands.tools.mutants import run_to_end
 from malachi_model.checker.model.scopes.scope_types import Size
 from malachi_model.checker.model.scopes.scopes import fencecore_scope
 from malachi_model.checker.tools.mutants import mutation_run as running
 from malachi_model.checker.tools.mutants.mutant_worker import (
-    Failures,
+    FailureRecorder,
     Overtime,
-    by_scope,
+    catch_by_scope,
+    cpu_time_limit,
     in_a_fork,
-    within,
 )
 from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
 from malachi_model.checker.tools.mutants.mutation_run import (
     ROOT,
     Answer,
     Journal,
+    MutationRun,
     Plan,
     Pool,
     PoolError,
-    Run,
-    judging_scopes,
+    scopes_for_mutants,
 )
-from malachi_model.checker.tools.mutants.operators import pages
-from malachi_model.checker.tools.mutants.patches import Probing, install_mutant, probe_of
+from malachi_model.checker.tools.mutants.operators import modules_in
+from malachi_model.checker.tools.mutants.patches import CoverageProbes, install_mutant, probe_of
 from malachi_model.reference import hashing, rolling, store, vnodes
 from malachi_model.spec.vocabulary import Offset
 
@@ -53,7 +53,7 @@ def changed(name: str, old: str, new: str) -> Callable[[object], Answer]:
     """Plant a change of one module and answer what a few calls then say."""
 
     def answer(_: object) -> Answer:
-        page = next(page for page in pages(ROOT / "reference") if page.name == name)
+        page = next(page for page in modules_in(ROOT / "reference") if page.name == name)
         assert old in page.source
         install_mutant(name, compile(page.source.replace(old, new), str(page.path), "exec"))
         return {
@@ -97,7 +97,7 @@ def test_probes_say_which_statements_ran() -> None:
     mutant = ALL["store:fence:operand_dropped:1"]
 
     def reached(_: object) -> Answer:
-        probing = Probing(pages(ROOT / "reference"))
+        probing = CoverageProbes(modules_in(ROOT / "reference"))
         probing.start()
         store.fence(store.Log(Offset(0)))
         return {"reached": [list(probe) for probe in probing.reached()]}
@@ -216,14 +216,14 @@ def is_in_group(number: int, leader: int) -> bool:
 
 
 def test_an_interrupt_ends_a_run_with_what_it_found() -> None:
-    class Interrupted(Run):
+    class Interrupted(MutationRun):
         def __init__(self) -> None:
             """Nothing is looked for."""
 
-        def go(self) -> None:
+        def try_mutants(self) -> None:
             raise KeyboardInterrupt
 
-    assert not finished(Interrupted())
+    assert not run_to_end(Interrupted())
 
 
 def test_a_fork_that_dies_has_raised() -> None:
@@ -237,16 +237,18 @@ def test_a_run_tries_what_its_journal_does_not_know(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     chosen = [ALL[f"rolling:_is_open:comparison_changed:{number}"] for number in (1, 2)]
-    monkeypatch.setattr(running, "judging_files", lambda _: [FENCES])
+    monkeypatch.setattr(running, "relevant_test_files", lambda _: [FENCES])
     journal = Journal(tmp_path / "journal", "these", resume=False)
-    journal.keep("refused", [])
-    journal.keep("tried", {"name": chosen[0].name, "verdict": "survived", "by": None, "how": None})
+    journal.append_line("refused", [])
+    journal.append_line(
+        "tried", {"name": chosen[0].name, "verdict": "survived", "by": None, "how": None}
+    )
 
-    run = Run(Plan(by="tests", workers=1), chosen, journal, None)
-    run.go()
+    run = MutationRun(Plan(by="tests", workers=1), chosen, journal, None)
+    run.try_mutants()
 
     assert [run.found[mutant.name]["verdict"] for mutant in chosen] == ["survived", "killed"]
-    again = Run(Plan(), chosen, Journal(tmp_path / "journal", "these", resume=True), None)
+    again = MutationRun(Plan(), chosen, Journal(tmp_path / "journal", "these", resume=True), None)
     assert again.untried() == []
 
 
@@ -258,20 +260,23 @@ def raised(action: Callable[[], object]) -> pytest.ExceptionInfo[BaseException]:
 
 
 def test_only_an_assertion_of_a_test_is_a_judgement() -> None:
-    failures = Failures(ROOT)
+    failures = FailureRecorder(ROOT)
 
     def wrong() -> None:
         assert ALL == {}
 
-    assert failures.how(raised(wrong)) == "assertion"
-    assert failures.how(raised(lambda: pytest.fail("did not raise"))) == "assertion"
-    assert failures.how(raised(lambda: ALL["a"])) == "exception"
-    assert failures.how(raised(lambda: by_scope(fencecore_scope(1, 1, 1), 1.0))) == "exception"
+    assert failures.classify(raised(wrong)) == "assertion"
+    assert failures.classify(raised(lambda: pytest.fail("did not raise"))) == "assertion"
+    assert failures.classify(raised(lambda: ALL["a"])) == "exception"
+    assert (
+        failures.classify(raised(lambda: catch_by_scope(fencecore_scope(1, 1, 1), 1.0)))
+        == "exception"
+    )
 
 
 def test_what_takes_too_long_ends() -> None:
     def endless() -> None:
-        with within(0.05):
+        with cpu_time_limit(0.05):
             while True:
                 pass
 
@@ -281,14 +286,14 @@ def test_what_takes_too_long_ends() -> None:
 def test_a_search_of_another_size_notices() -> None:
     scope = fencecore_scope(1, 1, 1, Size(1, 2, 3))
 
-    notice = by_scope(scope, 60.0)
+    notice = catch_by_scope(scope, 60.0)
 
     assert notice is not None
     assert (notice.by, notice.how) == ("fencecore-1-1-1: its size", "size")
 
 
 def test_the_scopes_that_judge_are_those_of_the_quick_check_that_are_small() -> None:
-    sizes = [scope.size.states for scope in judging_scopes() if scope.size is not None]
+    sizes = [scope.size.states for scope in scopes_for_mutants() if scope.size is not None]
 
     assert sizes == sorted(sizes)
     assert 6_476 in sizes

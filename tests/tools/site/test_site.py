@@ -18,14 +18,15 @@ from playwright.sync_api import sync_playwright
 
 from malachi_model.checker.commands.main import run as main
 from malachi_model.checker.report.citations import ROOT
-from malachi_model.checker.report.stories import everything
+from malachi_model.checker.report.stories import all_explanations
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.tools import site
 from malachi_model.checker.tools.explorer import bundle
 from malachi_model.checker.tools.explorer.subjects import catalog
-from malachi_model.checker.tools.site import manual, streams, table
-from malachi_model.checker.tools.site.book import Book, Page
+from malachi_model.checker.tools.site import manual
+from malachi_model.checker.tools.site.book import Book, SitePage
 from malachi_model.checker.tools.site.folder import LIST, replace_site
+from malachi_model.checker.tools.site.table_rows import read_runs, result_rows
 from malachi_model.spec.clauses import clauses
 from tests.support.installs import environment, once, run_there
 from tests.support.releases import DATA
@@ -100,18 +101,18 @@ def test_the_command_builds_a_small_manual_and_reports_its_broken_links(
     tmp_path, monkeypatch, capsys
 ):
     root, made = write(tmp_path / "project", SMALL), tmp_path / "site"
-    pages = {manual.page_name(file): Page(file) for file in manual.files(root)}
+    pages = {manual.page_name(file): SitePage(file) for file in manual.manual_files(root)}
     book = Book(root, pages, {"Guides": {"docs/guides/a": "A"}})
     monkeypatch.setattr("malachi_model.checker.tools.site.contents.contents", lambda *_: book)
-    monkeypatch.setattr(site, "everything", tuple)
-    monkeypatch.setattr(bundle, "pyodide", lambda: None)
+    monkeypatch.setattr(site, "all_explanations", tuple)
+    monkeypatch.setattr(bundle, "pyodide_files", lambda: None)
 
     assert main(["site", str(made)]) == Exit.OK
 
     reported = [line.split()[4].rstrip(",") for line in capsys.readouterr().err.splitlines()]
     assert reported == ["//pictures.invalid/a", "gone.md", "docs/guides/a.html#nowhere"]
     assert broken_links(made) == ["b.html: guides/a.html#nowhere"]
-    assert manual.groups(root) == {"Guides": {"docs/guides/a.md": "A"}}
+    assert manual.index_groups(root) == {"Guides": {"docs/guides/a.md": "A"}}
     assert {"docs/guides/a.html#1-run-a_b", "source/code/a.py.html#L-2", "source/code.html"} <= {
         *parsed(made / "index.html").links
     }
@@ -170,7 +171,7 @@ def test_the_site_of_an_earlier_release_is_overwritten(tmp_path):
 
 
 def test_each_old_page_of_the_manual_has_a_page_with_its_subject():
-    moved = manual.redirects(map(manual.page_name, manual.files(ROOT)))
+    moved = manual.redirects(map(manual.page_name, manual.manual_files(ROOT)))
 
     assert [old for old, new in moved.items() if new == "docs/index"] == []
 
@@ -248,9 +249,12 @@ def test_an_installed_package_builds_all_but_the_tests_and_says_so(
     assert broken_links(whole) == []
     assert not (whole / "source" / "tests").exists()
     assert list(environment(tmp_path_factory, "site").glob("lib/*/site-packages/*.md")) == []
-    pages = [*map(manual.page_name, manual.files(ROOT)), *(each.name for each in everything())]
+    pages = [
+        *map(manual.page_name, manual.manual_files(ROOT)),
+        *(each.name for each in all_explanations()),
+    ]
     assert [each for each in pages if not (whole / f"{each}.html").is_file()] == []
-    for name in (f"{manual.page_name(each)}.html" for each in manual.files(ROOT)):
+    for name in (f"{manual.page_name(each)}.html" for each in manual.manual_files(ROOT)):
         assert parsed(whole / name).tags["img"] == parsed(of_checkout / name).tags["img"], name
     assert "only in a checkout)" not in parsed(whole / "docs" / "index.html").words
 
@@ -260,7 +264,7 @@ def test_the_addresses_of_the_last_release_still_exist(whole):
     addresses = (DATA / "9734c5a" / "site.txt").read_text().split()
     places = [each.partition("#") for each in addresses]
 
-    assert len(places) > len(everything())
+    assert len(places) > len(all_explanations())
     assert [page for page, _, _ in places if not (whole / page).is_file()] == []
     assert [name for page, _, name in places if name and name not in parsed(whole / page).ids] == []
 
@@ -287,7 +291,7 @@ def test_every_clause_is_in_its_chapter_word_for_word(whole):
 
 @slow
 def test_the_sidebar_follows_the_index_of_the_manual(whole):
-    listed = [file for group in manual.groups(ROOT).values() for file in group]
+    listed = [file for group in manual.index_groups(ROOT).values() for file in group]
     wanted = [f"{manual.page_name(file)}.html" for file in listed]
 
     links = parsed(whole / "deviations.html").links
@@ -326,7 +330,7 @@ def test_results_of_implementations_are_listed_clause_by_clause(tmp_path):
 
     assert main([*run, "--reference", "--events", str(good)]) == Exit.OK
     assert main([*run, "--events", str(bad), "--", *wrong]) == Exit.BROKEN
-    rows = {row.id: row.cells for row in table(list(streams([good, bad]).values()))}
+    rows = {row.id: row.cells for row in result_rows(list(read_runs([good, bad]).values()))}
 
     failing = [cells for cells in rows.values() if cells[1][0].startswith("fails in ")]
     assert failing

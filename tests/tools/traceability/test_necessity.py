@@ -9,38 +9,38 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.prove.obligations import law_names
+from malachi_model.checker.prove.obligations import invariant_names
 from malachi_model.checker.report.citations import laws_written
-from malachi_model.checker.report.explanations import laws
+from malachi_model.checker.report.explanations import searched_invariants
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.traceability.necessity import (
     PAGE,
     UNCOUNTED,
-    Entry,
-    Tried,
-    entries,
+    Necessity,
+    NecessityResult,
+    check_entry,
+    find_entry,
     first_of_each,
-    found,
+    format_entries,
+    invariants_to_list,
     problems,
-    to_list,
-    tried,
-    written,
+    read_entries,
 )
 from malachi_model.checker.tools.traceability.necessity_report import (
     MEASURE,
     PROVED,
     TEMPTING,
-    apart,
+    exemptions,
 )
 
 SMALL = 2_000
 """Worlds of fewer states are tried at each run of the tests; the command tries all."""
-SAMPLE = [each for each in entries().values() if each.change and each.states < SMALL]
+SAMPLE = [each for each in read_entries().values() if each.change and each.states < SMALL]
 
 
-def listed(law: str) -> Entry:
+def listed(law: str) -> Necessity:
     """What is listed for a law."""
-    return entries()[law]
+    return read_entries()[law]
 
 
 def test_every_law_has_a_change_or_a_reason() -> None:
@@ -49,14 +49,17 @@ def test_every_law_has_a_change_or_a_reason() -> None:
 
 def test_every_other_law_stands_apart_by_a_rule() -> None:
     """What only looks true, what the prover alone asks, and the laws of FenceCore."""
-    standing = {each.law: each.why for each in apart()}
+    standing = {each.law: each.why for each in exemptions()}
     broken = {finding.law for finding in FINDINGS}
 
-    assert not standing.keys() & entries().keys()
-    assert set(laws_written()) | laws().keys() == standing.keys() | entries().keys()
+    assert not standing.keys() & read_entries().keys()
+    assert (
+        set(laws_written()) | searched_invariants().keys()
+        == standing.keys() | read_entries().keys()
+    )
     assert Counter(standing.values()) == {TEMPTING: 18, PROVED: 27, MEASURE: 8}
     assert {law for law, why in standing.items() if why == TEMPTING} <= broken
-    assert {law for law, why in standing.items() if why == PROVED} <= set(law_names())
+    assert {law for law, why in standing.items() if why == PROVED} <= set(invariant_names())
 
 
 def test_the_command_says_why_a_law_stands_apart(
@@ -71,35 +74,39 @@ def test_the_command_says_why_a_law_stands_apart(
 
 
 def test_the_page_is_as_it_is_written() -> None:
-    in_order = [listed(law.name) for law in to_list() if listed(law.name).states != UNCOUNTED]
+    in_order = [
+        listed(law.name) for law in invariants_to_list() if listed(law.name).states != UNCOUNTED
+    ]
 
-    assert PAGE.read_text("utf-8") == written(in_order)
+    assert PAGE.read_text("utf-8") == format_entries(in_order)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("entry", SAMPLE, ids=lambda entry: entry.law)
-def test_a_law_alone_notices_its_change(entry: Entry) -> None:
-    assert list(tried(entry).problems()) == []
+def test_a_law_alone_notices_its_change(entry: Necessity) -> None:
+    assert list(check_entry(entry).problems()) == []
 
 
 def test_most_laws_notice_something_alone() -> None:
-    stays = [each for each in entries().values() if each.stays]
+    stays = [each for each in read_entries().values() if each.stays]
 
-    assert len(stays) * 3 < len(entries())
+    assert len(stays) * 3 < len(read_entries())
 
 
 def test_a_reason_says_more_than_a_word() -> None:
-    assert [each.law for each in entries().values() if each.stays and len(each.stays) < 40] == []
+    assert [
+        each.law for each in read_entries().values() if each.stays and len(each.stays) < 40
+    ] == []
 
 
 def test_a_change_that_is_noticed_twice_shows_nothing() -> None:
     """D50 takes a record in a retired range, and the control plane lists a head of it."""
-    assert found(FAULTS["D50"], "split") is None
+    assert find_entry(FAULTS["D50"], "split") is None
 
 
 def test_an_entry_that_is_wrong_is_told(golden) -> None:
-    entry = Entry("a_restart_keeps_nothing", "D116", "recover", 1)
-    good = Tried(entry, falls=True, others=None, states=1, is_whole=True)
+    entry = Necessity("a_restart_keeps_nothing", "D116", "recover", 1)
+    good = NecessityResult(entry, falls=True, others=None, states=1, is_whole=True)
     where = "a_restart_keeps_nothing: D116 in recover"
 
     wrong = [
@@ -117,9 +124,9 @@ def test_an_entry_that_is_wrong_is_told(golden) -> None:
 
 def test_a_defect_is_taken_before_what_has_no_number_and_a_small_world_first() -> None:
     nameless, large, small = (
-        Entry("a_law", "short_words", "read", 5),
-        Entry("a_law", "D09", "roll", 9),
-        Entry("a_law", "D10", "batches", 7),
+        Necessity("a_law", "short_words", "read", 5),
+        Necessity("a_law", "D09", "roll", 9),
+        Necessity("a_law", "D10", "batches", 7),
     )
 
     assert first_of_each([nameless, large, small]) == {"a_law": small}
@@ -136,7 +143,7 @@ def test_the_command_tries_the_change_of_a_law(capsys: pytest.CaptureFixture[str
 
 
 def test_the_command_says_why_a_law_stays(capsys: pytest.CaptureFixture[str]) -> None:
-    staying = next(each for each in entries().values() if each.stays)
+    staying = next(each for each in read_entries().values() if each.stays)
 
     code = run(["defects", "--only", staying.law, "--format", "json"])
 

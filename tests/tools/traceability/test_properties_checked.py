@@ -7,36 +7,40 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.traceability.properties import Kept, as_text, table
+from malachi_model.checker.tools.traceability.properties import (
+    Guarantee,
+    as_text,
+    covered_properties,
+)
 
 
 @pytest.fixture(scope="module")
-def kept() -> tuple[Kept, ...]:
+def kept() -> tuple[Guarantee, ...]:
     """The whole table."""
-    return table()
+    return covered_properties()
 
 
 @pytest.mark.slow
-def test_every_property_is_kept(kept: tuple[Kept, ...]) -> None:
+def test_every_property_is_kept(kept: tuple[Guarantee, ...]) -> None:
     assert [each.name for each in kept] == list(properties())
     assert [hole for each in kept for hole in each.holes()] == []
 
 
-def test_what_comes_about_in_the_end_is_judged_on_whole_runs(kept: tuple[Kept, ...]) -> None:
+def test_what_comes_about_in_the_end_is_judged_on_whole_runs(kept: tuple[Guarantee, ...]) -> None:
     """[ROL-38, ROL-39, RFR-30, RDG-32, RFR-32, ROL-42, RFR-15] However long, once faults stop."""
     inevitable = [each.name for each in kept if "inevitable" in each.kinds]
 
     assert inevitable == ["P1", "P2", "P3", "P4", "P5", "P6", "P9", "P10"]
 
 
-def test_a_property_that_loses_its_checks_is_named(kept: tuple[Kept, ...], golden) -> None:
+def test_a_property_that_loses_its_checks_is_named(kept: tuple[Guarantee, ...], golden) -> None:
     first, progress = kept[0], kept[-1]
 
     golden("spec", list(replace(first, by={}).holes()), "S1")
     golden("spec", list(replace(progress, by={"pinned": ("a test",)}).holes()), "P10")
 
 
-def test_the_table_names_each_check(kept: tuple[Kept, ...]) -> None:
+def test_the_table_names_each_check(kept: tuple[Guarantee, ...]) -> None:
     """[RDG-4] A hole is stepped over: its replies are pinned by tests alone."""
     (holes,) = (each for each in kept if each.name == "S19")
 

@@ -13,35 +13,35 @@ from malachi_model.checker.report.citations import ROOT, NoCheckoutError, by_cod
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.traceability import clauses as breaking
 from malachi_model.checker.tools.traceability.clauses import (
-    Row,
+    ClauseRow,
     as_html,
     as_json,
     as_markdown,
     as_text,
-    holes,
-    rows,
-    uncovered,
-    unwritten,
+    clause_rows,
+    table_gaps,
+    undefined_clauses,
+    unmentioned_names,
 )
 from malachi_model.spec.clauses import clauses
 
 
 @pytest.fixture(scope="module")
-def table() -> tuple[Row, ...]:
+def table() -> tuple[ClauseRow, ...]:
     """The whole table."""
-    return rows()
+    return clause_rows()
 
 
 @pytest.mark.slow
-def test_no_clause_stands_alone(table: tuple[Row, ...]) -> None:
+def test_no_clause_stands_alone(table: tuple[ClauseRow, ...]) -> None:
     """Each is kept, shown and broken, and nothing is cited in vain."""
-    missing = holes(table)
+    missing = table_gaps(table)
 
     assert not missing, "\n".join(missing)
 
 
 def test_a_clause_that_loses_its_code_its_tests_or_its_breakers_is_named(
-    table: tuple[Row, ...], golden
+    table: tuple[ClauseRow, ...], golden
 ) -> None:
     said = set()
     for row in table[::12]:
@@ -54,11 +54,11 @@ def test_a_clause_that_loses_its_code_its_tests_or_its_breakers_is_named(
     golden("spec", same)
 
 
-def test_an_id_that_is_cited_and_not_written_is_named(table: tuple[Row, ...], golden) -> None:
+def test_an_id_that_is_cited_and_not_written_is_named(table: tuple[ClauseRow, ...], golden) -> None:
     cited = {"ROL-7": "reference/rolling.py"}
 
-    assert list(unwritten(cited, {"ROL-7"})) == []
-    golden("spec", list(unwritten(cited, set())), "ROL-7", "rolling.py")
+    assert list(undefined_clauses(cited, {"ROL-7"})) == []
+    golden("spec", list(undefined_clauses(cited, set())), "ROL-7", "rolling.py")
     assert {row.clause.id for row in table} == {clause.id for clause in clauses()}
 
 
@@ -83,7 +83,7 @@ def test_a_name_that_no_clause_speaks_of_is_named(kind: str, name: str, golden) 
         for each in clauses()
     )
 
-    (hole,) = uncovered(told)
+    (hole,) = unmentioned_names(told)
     golden("spec", hole, name, kind)
 
 
@@ -119,25 +119,25 @@ def test_only_tests_show_a_clause(tmp_path: Path) -> None:
 
 def test_what_is_listed_is_read_as_it_is_written(tmp_path: Path) -> None:
     path = tmp_path / "breaking.toml"
-    path.write_text(breaking.written(breaking.listed()))
+    path.write_text(breaking.format_mutants(breaking.listed_mutants()))
 
     assert path.read_text() == (ROOT / "checker/tools/traceability/breaking.toml").read_text()
 
 
 @pytest.mark.slow
 def test_a_listed_mutant_makes_the_test_of_its_clause_fail() -> None:
-    quick = [each for each in breaking.listed() if "test_ranges.py" in each.test][::6]
+    quick = [each for each in breaking.listed_mutants() if "test_ranges.py" in each.test][::6]
 
     assert quick
-    assert [each.clause for each, is_noticed in breaking.noticed(quick, 1) if not is_noticed] == []
+    assert [each.clause for each, is_noticed in breaking.recheck(quick, 1) if not is_noticed] == []
 
 
 def test_without_a_checkout_the_table_says_what_it_needs(tmp_path: Path, golden) -> None:
     with golden.raises("spec", NoCheckoutError):
-        rows(tmp_path)
+        clause_rows(tmp_path)
 
 
-def test_the_table_has_four_forms(table: tuple[Row, ...]) -> None:
+def test_the_table_has_four_forms(table: tuple[ClauseRow, ...]) -> None:
     few = table[:3]
     schema = json.loads(schema_text("trace"))
 

@@ -8,19 +8,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from malachi_model.checker.observe.live import frames
+from malachi_model.checker.observe.live.demo import sessions
 from malachi_model.checker.observe.live.demo.real_time import RequestError
-from malachi_model.checker.observe.live.demo.sessions import (
-    DEFAULT_PAGE,
-    LARGEST_WINDOW,
-    POLL,
-    Handler,
-    Session,
-    fields_of,
-    page_size,
-    record_of,
-    topic_of,
-)
-from malachi_model.checker.observe.live.frames import Fields, Key
+from malachi_model.checker.observe.live.frames import ApiKey, Fields
 from malachi_model.checker.observe.live.positions import (
     BEGINNING,
     Position,
@@ -31,20 +21,20 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import START, Cursor, Group, Offset, RangeId, Sequence
 
 
-class G1Session(Session):
+class G1Session(sessions.DemoSession):
     """A client connection that is served in protocol generation G1, the API keys 1 to 7."""
 
     _credit: int | None = None
     """How many more records a subscriber may be sent; None without a subscription."""
 
-    def handlers(self) -> dict[int, Handler]:
+    def handlers(self) -> dict[int, sessions.Handler]:
         """Return the handler for each API key."""
         return super().handlers() | {
-            Key.PRODUCE: self._produce,
-            Key.FETCH: self._fetch,
-            Key.COMMIT: self._commit,
-            Key.SUBSCRIBE: self._subscribe,
-            Key.STREAM_ACK: self._acknowledge,
+            ApiKey.PRODUCE: self._produce,
+            ApiKey.FETCH: self._fetch,
+            ApiKey.COMMIT: self._commit,
+            ApiKey.SUBSCRIBE: self._subscribe,
+            ApiKey.STREAM_ACK: self._acknowledge,
         }
 
     def refusal_of(self, key: int) -> str:
@@ -53,32 +43,36 @@ class G1Session(Session):
         After it has subscribed, a client may only send acknowledgements.
         """
         if self._credit is not None:
-            return "" if key == Key.STREAM_ACK else "unexpected_frame"
-        return "unknown_api_key" if key == Key.STREAM_ACK else super().refusal_of(key)
+            return "" if key == ApiKey.STREAM_ACK else "unexpected_frame"
+        return "unknown_api_key" if key == ApiKey.STREAM_ACK else super().refusal_of(key)
 
     async def _produce(self, asked: Fields) -> Fields:
-        records = list(map(record_of, asked["records"]))
-        if error := await self.cluster.produce(self.front, topic_of(asked), records):
+        """Answer a produce request once all its records are acknowledged."""
+        records = list(map(sessions.record_of, asked["records"]))
+        if error := await self.cluster.produce(self.front, sessions.topic_of(asked), records):
             raise RequestError(error)
         return {"count": len(records)}
 
     async def _fetch(self, asked: Fields) -> Fields:
+        """Answer a fetch request, and wait up to `wait_ms` for records."""
         is_member = asked["group"] is not None and asked["member"] is not None
         if asked["cursor"] is not None and not is_member:
             positions = _positions_of(asked)
         else:
             positions = self._committed(asked)
 
-        def look() -> tuple[Fields, object]:
-            page = self._page(asked, positions, page_size(asked))
+        def poll() -> tuple[Fields, object]:
+            """Return a page, and its records."""
+            page = self._page(asked, positions, sessions.page_size(asked))
             return page, page["records"]
 
-        return await self.waited(asked["wait_ms"], look)
+        return await self.long_poll(asked["wait_ms"], poll)
 
     def _committed(self, asked: Fields) -> dict[int, Position]:
+        """Return the committed positions of the request's group, by range number."""
         if asked["group"] is None:
             return {}
-        found = self.cluster.committed(self.front, topic_of(asked), Group(asked["group"]))
+        found = self.cluster.committed(self.front, sessions.topic_of(asked), Group(asked["group"]))
         return {at.seq: each for at, each in found.items() if isinstance(each, Cursor)}
 
     def _page(self, asked: Fields, positions: Mapping[int, Position], most: int) -> Fields:
@@ -86,7 +80,7 @@ class G1Session(Session):
 
         The returned cursor keeps the positions of ranges that were split or merged.
         """
-        topic, after, records = topic_of(asked), dict(positions), list[Fields]()
+        topic, after, records = sessions.topic_of(asked), dict(positions), list[Fields]()
         ranges = self.cluster.known_ranges(self.front, topic)
         if asked["group"] is not None and asked["member"] is not None:
             group, active = self.group_of(asked)
@@ -98,11 +92,12 @@ class G1Session(Session):
             cursor = START if at is None else Cursor(at[0], Offset(at[1]))
             page, _ = self.cluster.page(self.front, each, cursor, most)
             after[each.seq] = page.cursor if isinstance(page.cursor, Cursor) else BEGINNING
-            records += map(fields_of, page.records)
+            records += map(sessions.fields_of, page.records)
         return {"records": records, "cursor": cursor_of(topic, after)}
 
     async def _commit(self, asked: Fields) -> Fields:
-        topic, given = topic_of(asked), _positions_of(asked) if asked["cursor"] else {}
+        """Commit the positions in the request's cursor for its group."""
+        topic, given = sessions.topic_of(asked), _positions_of(asked) if asked["cursor"] else {}
         positions = {
             RangeId(topic, Sequence(number)): Cursor(source, Offset(offset))
             for number, (source, offset) in given.items()
@@ -112,29 +107,33 @@ class G1Session(Session):
         return {}
 
     async def _subscribe(self, asked: Fields) -> None:
-        self._credit = min(asked["window"] or DEFAULT_PAGE, LARGEST_WINDOW)
-        self.start(self._push(asked, self.correlation))
+        """Start to push pages to the client."""
+        self._credit = min(asked["window"] or sessions.DEFAULT_PAGE, sessions.LARGEST_WINDOW)
+        self.start(self._push_pages(asked, self.correlation))
 
-    async def _push(self, asked: Fields, correlation: int) -> None:
+    async def _push_pages(self, asked: Fields, correlation: int) -> None:
+        """Push pages to a subscriber whenever it has credit."""
         positions = self._committed(asked)
         while self._credit is not None:
-            await self.running()
+            await self.wait_while_paused()
             with suppress(RequestError):
-                most = min(page_size(asked), self._credit)
+                most = min(sessions.page_size(asked), self._credit)
                 page = self._page(asked, positions, most) if most > 0 else None
                 if page and page["records"]:
                     positions = _positions_of(page)
                     self._credit -= len(page["records"])
                     await self.send(frames.success(frames.FETCHED, correlation, page))
-            await asyncio.sleep(POLL)
+            await asyncio.sleep(sessions.POLL)
 
     async def _acknowledge(self, asked: Fields) -> None:
+        """Commit a subscriber's position, and give it credit for more records."""
         with suppress(RequestError):
             await self._commit(asked)
             self._credit += asked["count"]
 
 
 def _positions_of(fields: Fields) -> dict[int, Position]:
+    """Decode the cursor of a request or a page. Raises RequestError."""
     positions = positions_in(fields["cursor"])
     if positions is None:
         raise RequestError("invalid_cursor")

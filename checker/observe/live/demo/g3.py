@@ -10,20 +10,11 @@ from hashlib import sha256
 from itertools import accumulate, count, takewhile
 
 from malachi_model.checker.observe.live import frames
+from malachi_model.checker.observe.live.demo import sessions
 from malachi_model.checker.observe.live.demo.groups import SESSION_MS
 from malachi_model.checker.observe.live.demo.real_time import BITS, BROKERS, RequestError
-from malachi_model.checker.observe.live.demo.sessions import (
-    LARGEST_WINDOW,
-    POLL,
-    Handler,
-    Session,
-    Shared,
-    fields_of,
-    page_size,
-    record_of,
-    topic_of,
-)
-from malachi_model.checker.observe.live.frames import Fields, Key, Push, Start
+from malachi_model.checker.observe.live.demo.sessions import LARGEST_WINDOW, DemoSession, Handler
+from malachi_model.checker.observe.live.frames import ApiKey, Fields, Push, Start
 from malachi_model.checker.observe.live.positions import position_in, token_of
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.hashing import position_of
@@ -55,7 +46,7 @@ class Producer:
 
 
 @dataclass(slots=True)
-class Consumer:
+class ConsumerStream:
     """The server's state of one consumer stream."""
 
     correlation: int
@@ -65,51 +56,56 @@ class Consumer:
     """The end cursor and the record count of each page that is not yet acknowledged."""
 
 
-def with_version(key: Key, fields: Fields) -> Fields:
+def with_version(key: ApiKey, fields: Fields) -> Fields:
     """Return a response with its `version` field set to a hash of the response itself."""
     payload = frames.LAYOUTS[key][1].write({**fields, "version": 0})
     return {**fields, "version": int.from_bytes(sha256(payload).digest()[:8])}
 
 
-class G3Session(Session):
+class G3Session(DemoSession):
     """A client connection that is served in protocol generation G3: API keys 1, 7 and 24 to 34."""
 
-    def __init__(self, shared: Shared, front: str, writer: asyncio.StreamWriter) -> None:
+    def __init__(self, shared: sessions.Shared, front: str, writer: asyncio.StreamWriter) -> None:
         super().__init__(shared, front, writer)
-        self._streams: dict[int, Producer | Consumer] = {}
+        self._streams: dict[int, Producer | ConsumerStream] = {}
         self._numbers = count(1)
 
     def handlers(self) -> dict[int, Handler]:
         """Return the handler for each API key."""
         return super().handlers() | {
-            Key.CLUSTER_STATE: self._cluster_state,
-            Key.TOPIC_ROUTES: self._topic_routes,
-            Key.OPEN_STREAM: self._open_stream,
-            Key.APPEND: self._append,
-            Key.CLOSE_STREAM: self._close_stream,
-            Key.OPEN_CONSUME: self._open_consume,
-            Key.CONSUME_ACK: self._consume_ack,
-            Key.FETCH_RANGE: self._fetch_range,
-            Key.JOIN_GROUP: self._join,
-            Key.GROUP_HEARTBEAT: self._heartbeat,
-            Key.COMMIT_OFFSETS: self._commit,
+            ApiKey.CLUSTER_STATE: self._cluster_state,
+            ApiKey.TOPIC_ROUTES: self._topic_routes,
+            ApiKey.OPEN_STREAM: self._open_stream,
+            ApiKey.APPEND: self._append,
+            ApiKey.CLOSE_STREAM: self._close_stream,
+            ApiKey.OPEN_CONSUME: self._open_consume,
+            ApiKey.CONSUME_ACK: self._consume_ack,
+            ApiKey.FETCH_RANGE: self._fetch_range,
+            ApiKey.JOIN_GROUP: self._join,
+            ApiKey.GROUP_HEARTBEAT: self._heartbeat,
+            ApiKey.COMMIT_OFFSETS: self._commit,
         }
 
     # Routes
 
     async def _cluster_state(self, _: Fields) -> Fields:
+        """Answer a request for the brokers and their status."""
         brokers = [
             {"id": BROKERS[front], **address._asdict()}
             | {"status": 0 if self.cluster.is_up(BROKERS[front]) else DEAD}
             for front, address in self.shared.addresses.items()
         ]
-        return with_version(Key.CLUSTER_STATE, {"streams_on": 1, "brokers": brokers, "vnodes": [0]})
+        return with_version(
+            ApiKey.CLUSTER_STATE, {"streams_on": 1, "brokers": brokers, "vnodes": [0]}
+        )
 
     async def _topic_routes(self, asked: Fields) -> Fields:
+        """Answer a request for a topic's routing table."""
         return self._routes(asked)
 
     def _routes(self, asked: Fields) -> Fields:
-        topic = topic_of(asked)
+        """Return a topic's routing table, with its version."""
+        topic = sessions.topic_of(asked)
         ranges = [
             {
                 "range": at.seq,
@@ -118,19 +114,21 @@ class G3Session(Session):
                 "state": int(each.state is not State.ACTIVE),
                 "seg": self._head(at),
             }
-            for at, each in sorted(self.cluster.listed(topic).ranges.items())
+            for at, each in sorted(self.cluster.metadata(topic).ranges.items())
             if at.topic == topic
         ]
-        return with_version(Key.TOPIC_ROUTES, {"topic": topic, "bits": BITS, "ranges": ranges})
+        return with_version(ApiKey.TOPIC_ROUTES, {"topic": topic, "bits": BITS, "ranges": ranges})
 
     def _head(self, range_id: RangeId) -> Fields | None:
-        found = active_segment(self.cluster.listed(range_id.topic), range_id)
+        """Return the number and the primary of a range's active segment, or None."""
+        found = active_segment(self.cluster.metadata(range_id.topic), range_id)
         if found is None or not found[1].replica_set:
             return None
         return {"segment_number": found[0].seq, "primary": found[1].replica_set[0]}
 
-    def _block(self, range_id: RangeId) -> Range:
-        block = self.cluster.listed(range_id.topic).ranges.get(range_id)
+    def _listed_range(self, range_id: RangeId) -> Range:
+        """Return a range as the control plane lists it. Raises RequestError."""
+        block = self.cluster.metadata(range_id.topic).ranges.get(range_id)
         if block is None:
             raise RequestError("no_such_range")
         return block
@@ -139,9 +137,9 @@ class G3Session(Session):
         """Return whether this node serves a range: it is the primary, or the range has none."""
         head = self._head(range_id)
         is_own = head is None or head["primary"] == BROKERS[self.front]
-        return is_own and self._block(range_id).state is State.ACTIVE
+        return is_own and self._listed_range(range_id).state is State.ACTIVE
 
-    def _routed(self, asked: Fields) -> RangeId:
+    def _requested_range(self, asked: Fields) -> RangeId:
         """Return the range that a request names.
 
         Raises RequestError if the client's routing table is stale, or this node does not serve the
@@ -149,7 +147,7 @@ class G3Session(Session):
         """
         if asked["routes_version"] != self._routes(asked)["version"]:
             raise RequestError("stale_routes")
-        range_id = RangeId(topic_of(asked), Sequence(asked["range"]))
+        range_id = RangeId(sessions.topic_of(asked), Sequence(asked["range"]))
         if not self._is_here(range_id):
             raise RequestError("moved")
         return range_id
@@ -157,6 +155,7 @@ class G3Session(Session):
     # Streams
 
     async def _push(self, correlation: int, kind: Push, number: int, **fields: object) -> None:
+        """Push a frame to the client on a stream."""
         push = {"kind": kind, "stream": number, **fields}
         await self.send(frames.success(frames.PUSH, correlation, push))
 
@@ -174,14 +173,15 @@ class G3Session(Session):
         targets = [
             {"range": each.seq, "seg": self._head(each)}
             for each in self.cluster.active(range_id.topic)
-            if range_id in (each, *self._block(each).parents)
+            if range_id in (each, *self._listed_range(each).parents)
         ]
-        reason = "sealed" if self._block(range_id).state is State.ACTIVE else "retired"
+        reason = "sealed" if self._listed_range(range_id).state is State.ACTIVE else "retired"
         version = self._routes({"topic": range_id.topic})["version"]
         moved = {"reason": reason, "routes_version": version, "targets": targets}
         await self._push(stream.correlation, Push.MOVED, number, **moved)
 
     async def _close_stream(self, asked: Fields) -> Fields:
+        """Close the stream that a request names. Raises RequestError."""
         if self._streams.pop(asked["stream"], None) is None:
             raise RequestError("unknown_stream")
         return {}
@@ -189,7 +189,8 @@ class G3Session(Session):
     # Appends
 
     async def _open_stream(self, asked: Fields) -> Fields:
-        range_id, number = self._routed(asked), next(self._numbers)
+        """Open a producer stream to a range. Raises RequestError."""
+        range_id, number = self._requested_range(asked), next(self._numbers)
         if asked["codec"]:
             raise RequestError("unsupported_codec")
         window = {name: min(most, asked[f"window_{name}"]) for name, most in WINDOW.items()}
@@ -199,6 +200,7 @@ class G3Session(Session):
         return {"stream": number, "segment": segment or 0, "routes_version": version, **window}
 
     async def _append(self, asked: Fields) -> None:
+        """Check an append's sequence number, and start to produce its batch."""
         number, sequence = asked["stream"], asked["sequence"]
         await self._end_if_moved(number)
         if not isinstance(stream := self._streams.get(number), Producer):
@@ -208,7 +210,7 @@ class G3Session(Session):
             reason = "sequence_gap" if sequence > stream.sequence else "sequence_repeat"
             await self._acknowledge(number, stream, [{"sequence": sequence, "reason": reason}])
             return
-        records = [record_of(each["record"]) for each in asked["batch"]]
+        records = [sessions.record_of(each["record"]) for each in asked["batch"]]
         answer = asyncio.get_running_loop().create_future()
         if refusal := next(self._refusals(stream, asked["batch"]), None):
             answer.set_result(refusal)
@@ -218,7 +220,8 @@ class G3Session(Session):
         self.start(self._answer_append(number, stream, sequence, answer))
 
     def _refusals(self, stream: Producer, batch: list[Fields]) -> Iterator[str]:
-        block = self._block(stream.range_id)
+        """Yield each reason to refuse a batch on a producer stream."""
+        block = self._listed_range(stream.range_id)
         if stream.sequence - stream.answered - len(stream.ended) >= stream.window["appends"]:
             yield "window_exceeded"
         if (
@@ -235,8 +238,9 @@ class G3Session(Session):
     async def _answer_append(
         self, number: int, stream: Producer, sequence: int, answer: asyncio.Future[str]
     ) -> None:
+        """Wait for the result of an append, and acknowledge the appends in their order."""
         stream.ended[sequence], errors = await answer, []
-        await self.running()
+        await self.wait_while_paused()
         while stream.answered in stream.ended:
             if reason := stream.ended.pop(stream.answered):
                 errors.append({"sequence": stream.answered, "reason": reason})
@@ -245,13 +249,15 @@ class G3Session(Session):
         await self._end_if_moved(number)
 
     async def _acknowledge(self, number: int, stream: Producer, errors: list[Fields]) -> None:
+        """Tell the client how many appends of a stream are answered, and their errors."""
         ack = {"n": stream.answered, "errors": errors, **stream.window}
         await self._push(stream.correlation, Push.APPEND_ACK, number, **ack)
 
     # Reads
 
     def _sources(self, range_id: RangeId) -> tuple[RangeId, ...]:
-        return (*self._block(range_id).parents, range_id)
+        """Return the ancestors of a range, followed by the range itself."""
+        return (*self._listed_range(range_id).parents, range_id)
 
     def _cursor_of(self, range_id: RangeId, token: bytes) -> Cursor:
         """Convert a client's position token to a cursor in a range. Raises RequestError.
@@ -261,13 +267,18 @@ class G3Session(Session):
         number, (source, offset) = position_in(token, range_id.topic) or (-1, BEGINNING)
         issuer, sources = RangeId(range_id.topic, Sequence(number)), self._sources(range_id)
         if issuer in sources:
-            wide, narrow, named = self._block(issuer), self._block(range_id), self._sources(issuer)
+            wide, narrow, named = (
+                self._listed_range(issuer),
+                self._listed_range(range_id),
+                self._sources(issuer),
+            )
             is_within = wide.key_start <= narrow.key_start and narrow.key_end <= wide.key_end
             if is_within and source < len(named):
                 return Cursor(sources.index(named[source]), Offset(offset))
         raise RequestError("invalid_position")
 
-    def _start(self, range_id: RangeId, asked: Fields) -> Cursor:
+    def _start_cursor(self, range_id: RangeId, asked: Fields) -> Cursor:
+        """Return the cursor at which a request asks to start reading. Raises RequestError."""
         start = asked["start"]
         if not asked["accept"] & 1:
             raise RequestError("unsupported_codec")
@@ -275,7 +286,7 @@ class G3Session(Session):
             return self._cursor_of(range_id, start["token"])
         if start["kind"] == Start.LATEST:
             end = self.cluster.end_of(self.front, range_id)
-            return Cursor(len(self._block(range_id).parents), Offset(end))
+            return Cursor(len(self._listed_range(range_id).parents), Offset(end))
         if start["kind"] == Start.COMMIT:
             found = self.cluster.committed(self.front, range_id.topic, Group(start["group"] or ""))
             if isinstance(cursor := found.get(range_id), Cursor):
@@ -283,6 +294,7 @@ class G3Session(Session):
         return BEGINNING
 
     def _page(self, range_id: RangeId, cursor: Cursor, most: int, most_bytes: int) -> Fields:
+        """Read a page within the limits on records and bytes, and return it in the wire format."""
         page, homes = self.cluster.page(self.front, range_id, cursor, most)
         sizes = accumulate((len(each.value) for each in page.records), initial=0)
         fitting = max(1, len(list(takewhile(lambda size: size < most_bytes, sizes))))
@@ -293,7 +305,7 @@ class G3Session(Session):
         ends = [self.cluster.end_of(self.front, each) for each in sources[after.source :]]
         entries = [
             {"pos": {"source": sources.index(home), "offset": each.offset}}
-            | {"flags": 0, "record": fields_of(each)}
+            | {"flags": 0, "record": sessions.fields_of(each)}
             for each, home in zip(page.records, homes, strict=True)
         ]
         is_exact = all(each.offsets and each.source_range_id == range_id for each in page.skips)
@@ -308,34 +320,40 @@ class G3Session(Session):
         }
 
     async def _fetch_range(self, asked: Fields) -> Fields:
-        range_id = self._routed(asked)
-        cursor = self._start(range_id, asked)
+        """Answer a fetch request, and wait up to `wait_ms` for records."""
+        range_id = self._requested_range(asked)
+        cursor = self._start_cursor(range_id, asked)
 
-        def look() -> tuple[Fields, object]:
+        def poll() -> tuple[Fields, object]:
+            """Return a page and its records; raise RequestError if the range has moved."""
             if not self._is_here(range_id):
                 raise RequestError("moved")
-            page = self._page(range_id, cursor, page_size(asked), asked["max_bytes"])
+            page = self._page(range_id, cursor, sessions.page_size(asked), asked["max_bytes"])
             return page, page["batch"]
 
-        return {"page": await self.waited(asked["wait_ms"], look)}
+        return {"page": await self.long_poll(asked["wait_ms"], poll)}
 
     async def _open_consume(self, asked: Fields) -> Fields:
-        range_id, number = self._routed(asked), next(self._numbers)
-        cursor = self._start(range_id, asked)
-        stream = Consumer(self.correlation, range_id, min(asked["window"], LARGEST_WINDOW))
+        """Open a consumer stream, and start to push pages on it."""
+        range_id, number = self._requested_range(asked), next(self._numbers)
+        cursor = self._start_cursor(range_id, asked)
+        stream = ConsumerStream(self.correlation, range_id, min(asked["window"], LARGEST_WINDOW))
         self._streams[number] = stream
-        self.start(self._feed(number, stream, cursor, asked))
+        self.start(self._push_pages(number, stream, cursor, asked))
         return {"stream": number, "token": token_of(range_id.topic, range_id.seq, cursor)}
 
-    async def _feed(self, number: int, stream: Consumer, cursor: Cursor, asked: Fields) -> None:
+    async def _push_pages(
+        self, number: int, stream: ConsumerStream, cursor: Cursor, asked: Fields
+    ) -> None:
+        """Push pages on a consumer stream whenever its window has room."""
         while number in self._streams:
-            await asyncio.sleep(POLL)
-            await self.running()
+            await asyncio.sleep(sessions.POLL)
+            await self.wait_while_paused()
             await self._end_if_moved(number)
             room = stream.window - sum(size for _, size in stream.unacknowledged)
             if room < 1 or number not in self._streams:
                 continue
-            most = min(room, page_size(asked))
+            most = min(room, sessions.page_size(asked))
             try:
                 page = self._page(stream.range_id, cursor, most, asked["max_bytes"])
             except RequestError:
@@ -346,7 +364,8 @@ class G3Session(Session):
                 await self._push(stream.correlation, Push.RECORDS, number, page=page)
 
     async def _consume_ack(self, asked: Fields) -> None:
-        if not isinstance(stream := self._streams.get(asked["stream"]), Consumer):
+        """Free the window of a consumer stream up to the acknowledged position."""
+        if not isinstance(stream := self._streams.get(asked["stream"]), ConsumerStream):
             raise RequestError("unknown_stream")
         reached = Cursor(**asked["pos"])
         stream.unacknowledged = [each for each in stream.unacknowledged if each[0] > reached]
@@ -355,12 +374,14 @@ class G3Session(Session):
     # Groups
 
     async def _join(self, asked: Fields) -> Fields:
-        self.cluster.listed(topic_of(asked))
+        """Add a member to its group, and return the ranges that are assigned to it."""
+        self.cluster.metadata(sessions.topic_of(asked))
         group, active = self.group_of(asked)
         ranges = group.join(asked["member"] or "", active)
         return {"generation": group.generation, "session_ms": SESSION_MS, "ranges": ranges}
 
     async def _heartbeat(self, asked: Fields) -> Fields:
+        """Renew a member's session, and return its ranges. Raises RequestError."""
         group, active = self.group_of(asked)
         group.assign(active)
         if (asked["member"] or "") not in group.heard:
@@ -368,10 +389,11 @@ class G3Session(Session):
         return await self._join(asked)
 
     async def _commit(self, asked: Fields) -> Fields:
+        """Commit a member's positions, if it holds their ranges. Raises RequestError."""
         (group, active), member, topic = (
             self.group_of(asked),
             asked["member"] or "",
-            topic_of(asked),
+            sessions.topic_of(asked),
         )
         tokens = {RangeId(topic, each["range"]): each["token"] for each in asked["positions"]}
         group.assign(active)

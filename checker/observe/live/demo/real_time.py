@@ -20,24 +20,11 @@ from malachi_model.checker.observe.live.clock import monotonic
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Options
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Positions
 from malachi_model.spec.replies import ReadReply, Records, Refusal
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import (
-    Broker,
-    ByteSize,
-    ConsumeCursor,
-    Count,
-    Group,
-    Millis,
-    Offset,
-    Page,
-    RangeId,
-    Record,
-    SegmentId,
-    State,
-    TopicName,
-)
+from malachi_model.spec.vocabulary import Broker, ByteSize, Group, RangeId, Record, State, TopicName
 
 BROKERS: Mapping[str, Broker] = {f"f{number}": Broker(f"b{number}") for number in (1, 2, 3)}
 """Maps each frontend to the storage broker on the same node."""
@@ -50,7 +37,7 @@ SETUP = Setup(
     ring=((vnodes.DEFAULT_VNODE, 0),),
     unreliable=frozenset({"batches", "followers", "fences", "commands", "replies", "reads"}),
     topics=(),
-    window=Millis(100),
+    window=vocabulary.Millis(100),
 )
 TICK, DELAY, LATE = 0.03, 0.004, 0.2
 """The period of a node's timers, and the longest delay of a normal and of a late message.
@@ -71,7 +58,7 @@ class RequestError(Exception):
 
 
 @dataclass(slots=True)
-class Producing:
+class OpenProduce:
     """A produce request in which some records are not yet acknowledged or refused."""
 
     left: int
@@ -90,8 +77,8 @@ class RunningCluster(Cluster):
         self._random = Random(seed)  # noqa: S311 - delays are no secret
         self._roll_ms = roll_ms
         self._began, self._serials = monotonic(), count()
-        self._producing: dict[bytes, Producing] = {}
-        self._created: dict[TopicName, Millis] = {}
+        self._producing: dict[bytes, OpenProduce] = {}
+        self._created: dict[TopicName, vocabulary.Millis] = {}
         self.halted: set[str] = set()
         """The frontends that are killed or paused."""
         self.is_lossy = False
@@ -114,20 +101,22 @@ class RunningCluster(Cluster):
         self._step(Task(act.__name__, front, given))
 
     def _step(self, task: Task) -> None:
+        """Run one task, or postpone it while its node is halted, and send its messages."""
         if self.crash.done():
             return
         if task.incarnation is not None and task.front in self.halted and task.name not in ARRIVING:
             asyncio.get_running_loop().call_later(TICK, self._step, task)
             return
-        self._begin(task.front)
+        self._switch_to(task.front)
         try:
             self.perform(task)
         except Exception as error:  # noqa: BLE001 - it is raised where the cluster was started
             self.crash.set_exception(error)
         self._send()
 
-    def _begin(self, front: str) -> None:
-        self.surround(now=Millis(1 + int((monotonic() - self._began) * 1000)))
+    def _switch_to(self, front: str) -> None:
+        """Set the simulated clock to the real time, and make `front` the current frontend."""
+        self.surround(now=vocabulary.Millis(1 + int((monotonic() - self._began) * 1000)))
         self.turn_to(front)
         self.is_stale = False
 
@@ -188,7 +177,7 @@ class RunningCluster(Cluster):
 
     # Requests
 
-    def listed(self, topic: TopicName) -> Metadata:
+    def metadata(self, topic: TopicName) -> Metadata:
         """Return the control plane's metadata for a topic. Raises RequestError."""
         metadata = vnodes.metadata_of(self.control, topic)
         if topic not in metadata.topics:
@@ -207,14 +196,14 @@ class RunningCluster(Cluster):
 
     def create(self, front: str, topic: TopicName) -> None:
         """Create a topic. Raises RequestError."""
-        self._begin(front)
+        self._switch_to(front)
         self.front, reply = self.rules.create_topic(self.front, topic, BITS, self.tell)
         self._created.setdefault(topic, self.surroundings.now)
-        self._answer(reply)
+        self._raise_if_refused(reply)
 
     def produce(self, front: str, topic: TopicName, records: list[Record]) -> asyncio.Future[str]:
         """Start a produce, and return a future for its error, which is empty on success."""
-        request = Producing(len(records), asyncio.get_running_loop().create_future())
+        request = OpenProduce(len(records), asyncio.get_running_loop().create_future())
         numbered = []
         for each in records:
             serial = b"%d" % next(self._serials)
@@ -228,19 +217,16 @@ class RunningCluster(Cluster):
         return request.answer
 
     def page(
-        self, front: str, range_id: RangeId, cursor: ConsumeCursor, most: int
-    ) -> tuple[Page, list[RangeId]]:
-        """Read a page of records; return it with the range that each record came from.
-
-        Raises RequestError.
-        """
+        self, front: str, range_id: RangeId, cursor: vocabulary.ConsumeCursor, most: int
+    ) -> tuple[vocabulary.Page, list[RangeId]]:
+        """Read a page; return it with the range of each record. Raises RequestError."""
         sources: dict[bytes, RangeId] = {}
-        self._begin(front)
+        self._switch_to(front)
         serve = partial(self._read, sources)
-        page = self.rules.read_consume(self.front, range_id, cursor, Count(most), serve)
+        page = self.rules.read_consume(self.front, range_id, cursor, vocabulary.Count(most), serve)
         if self.rules.after_page is not None:
             self.front = self.rules.after_page(self.front, range_id, page)
-        self._answer(page)
+        self._raise_if_refused(page)
         assert not isinstance(page, Refusal), "it was raised"
         return page, [sources.get(each.headers[-1][1], range_id) for each in page.records]
 
@@ -248,10 +234,11 @@ class RunningCluster(Cluster):
         self,
         sources: dict[bytes, RangeId],
         broker: Broker,
-        at: SegmentId,
-        offset: Offset,
-        most: Count,
+        at: vocabulary.SegmentId,
+        offset: vocabulary.Offset,
+        most: vocabulary.Count,
     ) -> ReadReply:
+        """Read from a store, and note in `sources` the range that each record came from."""
         reply = read_copy(self, broker, at, offset, most)
         for each in reply.records if isinstance(reply, Records) else ():
             sources[each.headers[-1][1]] = at.range_id
@@ -264,16 +251,17 @@ class RunningCluster(Cluster):
 
     def commit(self, front: str, topic: TopicName, group: Group, positions: Positions) -> None:
         """Commit the positions of a group. Raises RequestError."""
-        self._begin(front)
+        self._switch_to(front)
         self.front, reply = self.rules.commit_offset(self.front, group, topic, positions, self.tell)
-        self._answer(reply)
+        self._raise_if_refused(reply)
 
     def committed(self, front: str, topic: TopicName, group: Group) -> Positions:
         """Return the positions of a group, as a frontend knows them."""
         self.turn_to(front)
         return self.rules.committed_offsets(self.front, group, topic)
 
-    def _answer(self, reply: object) -> None:
+    def _raise_if_refused(self, reply: object) -> None:
+        """Send the pending messages, and raise RequestError if the reply is an error."""
         self._send()
         if error := error_of(reply):
             raise RequestError(reason_for(error))

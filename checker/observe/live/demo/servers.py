@@ -10,22 +10,22 @@ from functools import partial
 from itertools import combinations
 from pathlib import Path
 
-from malachi_model.checker.model.calls.repairs import repaired
-from malachi_model.checker.model.calls.rules import RAFT, Rules, exchanged
+from malachi_model.checker.model.calls.repairs import add_repairs
+from malachi_model.checker.model.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.model.cluster import coordinating, refreshing, rolling
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.observe.live.connections import Address, reason_of
 from malachi_model.checker.observe.live.demo.g1 import G1Session
 from malachi_model.checker.observe.live.demo.g3 import G3Session
 from malachi_model.checker.observe.live.demo.real_time import BROKERS, RunningCluster
-from malachi_model.checker.observe.live.demo.sessions import Session, Shared
-from malachi_model.checker.observe.live.fault_commands import Fault, FaultError, Plan
+from malachi_model.checker.observe.live.demo.sessions import DemoSession, Shared
+from malachi_model.checker.observe.live.fault_commands import FaultError, FaultPlan, LiveFault
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.reference.keyspace import are_buddies
 from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
 
 HOST = "127.0.0.1"
-SESSIONS: Mapping[str, type[Session]] = {"G1": G1Session, "G3": G3Session}
+SESSIONS: Mapping[str, type[DemoSession]] = {"G1": G1Session, "G3": G3Session}
 FAULTS = 14
 """The approximate number of faults in a demo run, however long it is.
 
@@ -36,7 +36,7 @@ Variables = Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class DemoSettings:
     """The settings with which a demo cluster is started."""
 
     generation: str = "G3"
@@ -58,23 +58,23 @@ class Wanted:
 def rules_with(wrong: str | None) -> Rules:
     """Return the repaired protocol, with a seeded defect if one is named. Raises CommandError."""
     if wrong is None:
-        return repaired(RAFT)
+        return add_repairs(RAFT)
     defect = defect_named(wrong)
     if defect is None:
         raise unknown_name(
             "defect", wrong, [each.name for each in DEFECTS], "malachi-model defects"
         )
-    return exchanged(repaired(RAFT), defect.changes)
+    return with_changes(add_repairs(RAFT), defect.changes)
 
 
 class Demo:
     """A demo cluster of three nodes that listen on the loopback."""
 
-    def __init__(self, wanted: Wanted) -> None:
+    def __init__(self, wanted: DemoSettings) -> None:
         self.cluster = RunningCluster(rules_with(wanted.wrong), wanted.seed, wanted.roll_ms)
         self.shared = Shared(self.cluster, wanted.login)
         self._session = SESSIONS[wanted.generation]
-        self._sessions: dict[Session, None] = {}
+        self._sessions: dict[DemoSession, None] = {}
         self._killed: set[str] = set()
 
     @property
@@ -96,7 +96,8 @@ class Demo:
         self._sessions[session] = None
         session.start(session.serve(reader)).add_done_callback(lambda _: self._drop(session))
 
-    def _drop(self, session: Session) -> None:
+    def _drop(self, session: DemoSession) -> None:
+        """Close a client's connection, and forget it."""
         self._sessions.pop(session, None)
         session.close()
 
@@ -107,33 +108,34 @@ class Demo:
 
     # Faults
 
-    def plan(self, seconds: float) -> Plan:
+    def plan(self, seconds: float) -> FaultPlan:
         """Return the fault plan for a run of the given duration."""
         faults = (
-            Fault("kill", self.kill, self.start),
-            Fault("pause", self.pause, self.resume),
-            Fault("cut-off", self.cut_off, self.resume),
-            Fault("lose-messages", self.lose_messages, self.resume),
-            Fault("split", self.split, needs_range=True),
-            Fault("split", self.split, needs_range=True),
-            Fault("merge", self.merge),
+            LiveFault("kill", self.kill, self.start),
+            LiveFault("pause", self.pause, self.resume),
+            LiveFault("cut-off", self.cut_off, self.resume),
+            LiveFault("lose-messages", self.lose_messages, self.resume),
+            LiveFault("split", self.split, needs_range=True),
+            LiveFault("split", self.split, needs_range=True),
+            LiveFault("merge", self.merge),
         )
         share = seconds / FAULTS / 2
-        return Plan(faults, [str(each) for each in self.addresses], share, min(share, 2))
+        return FaultPlan(faults, [str(each) for each in self.addresses], share, min(share, 2))
 
-    def _front(self, variables: Variables) -> str:
+    def _target_frontend(self, variables: Variables) -> str:
+        """Return the frontend at the address that a fault's variable `NODE` names."""
         addresses = self.shared.addresses.items()
         return next(front for front, each in addresses if str(each) == variables["NODE"])
 
     async def pause(self, variables: Variables) -> None:
         """Pause a node."""
-        front = self._front(variables)
+        front = self._target_frontend(variables)
         self.cluster.halted.add(front)
         self.cluster.do(coordinating.stop, front, BROKERS[front])
 
     async def resume(self, variables: Variables) -> None:
         """Resume a node, and restore the network."""
-        front = self._front(variables)
+        front = self._target_frontend(variables)
         self.cluster.halted.discard(front)
         self.cluster.is_lossy = False
         self.cluster.do(coordinating.come_back, front, BROKERS[front])
@@ -141,18 +143,18 @@ class Demo:
     async def kill(self, variables: Variables) -> None:
         """Stop a node, and close its connections."""
         await self.pause(variables)
-        self._killed.add(self._front(variables))
-        self.hang_up(self._front(variables))
+        self._killed.add(self._target_frontend(variables))
+        self.hang_up(self._target_frontend(variables))
 
     async def start(self, variables: Variables) -> None:
         """Restart a node with its disk intact and its memory lost."""
         await self.resume(variables)
-        self.cluster.do(refreshing.restart, self._front(variables))
-        self._killed.discard(self._front(variables))
+        self.cluster.do(refreshing.restart, self._target_frontend(variables))
+        self._killed.discard(self._target_frontend(variables))
 
     async def cut_off(self, variables: Variables) -> None:
         """Cut the network between a node and the followers that it replicates to."""
-        front = self._front(variables)
+        front = self._target_frontend(variables)
         self.cluster.do(coordinating.isolate, front, BROKERS[front])
 
     async def lose_messages(self, _: Variables) -> None:
@@ -162,20 +164,17 @@ class Demo:
     async def split(self, variables: Variables) -> None:
         """Split a range."""
         range_id = RangeId(TopicName(variables["TOPIC"]), Sequence(int(variables["RANGE"])))
-        await self._reshape(self._front(variables), (range_id,))
+        await self._reshape(self._target_frontend(variables), (range_id,))
 
     async def merge(self, variables: Variables) -> None:
-        """Merge two ranges that are the halves of one key interval.
-
-        If there are no such ranges, split a range first.
-        """
+        """Merge two halves of one key interval; if there are none, split a range first."""
         topic = TopicName(variables["TOPIC"])
         if len(active := self.cluster.active(topic)) == 1:
-            await self._reshape(self._front(variables), tuple(active))
-        blocks = self.cluster.listed(topic).ranges
+            await self._reshape(self._target_frontend(variables), tuple(active))
+        blocks = self.cluster.metadata(topic).ranges
         for pair in combinations(self.cluster.active(topic), 2):
             if are_buddies(blocks[pair[0]], blocks[pair[1]]):
-                return await self._reshape(self._front(variables), pair)
+                return await self._reshape(self._target_frontend(variables), pair)
         raise FaultError("no two ranges are buddies")
 
     async def _reshape(self, front: str, parents: tuple[RangeId, ...]) -> None:
@@ -192,7 +191,7 @@ class Demo:
 
 
 @asynccontextmanager
-async def started(wanted: Wanted) -> AsyncIterator[Demo]:
+async def running_demo(wanted: DemoSettings) -> AsyncIterator[Demo]:
     """Run a demo cluster while the `with` block runs.
 
     Raises CommandError, and re-raises any exception from the simulated cluster.
@@ -225,10 +224,7 @@ async def started(wanted: Wanted) -> AsyncIterator[Demo]:
 
 
 def make_certificate(folder: Path) -> tuple[Path, Path]:
-    """Write a self-signed certificate for the loopback address, and its private key.
-
-    Raises CommandError.
-    """
+    """Write a self-signed loopback certificate and its private key. Raises CommandError."""
     certificate, key = folder / "demo.pem", folder / "demo.key"
     command = [
         *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2"),

@@ -17,12 +17,12 @@ from malachi_model.checker.observe.live.clock import monotonic
 from malachi_model.checker.observe.live.connections import Address
 from malachi_model.checker.observe.live.demo.groups import Membership
 from malachi_model.checker.observe.live.demo.real_time import TICK, RequestError, RunningCluster
-from malachi_model.checker.observe.live.frames import Fields, FrameError, Key
+from malachi_model.checker.observe.live.frames import ApiKey, Fields, FrameError
 from malachi_model.spec.vocabulary import Millis, Record, TopicName
 
 FRAME_BYTES = 16 << 20
 DEFAULT_PAGE, LARGEST_PAGE, LARGEST_WINDOW, LONGEST_WAIT_MS = 100, 1000, 10_000, 30_000
-FIRST_FRAME: Mapping[int, str] = {Key.AUTH: "", Key.MTLS_AUTH: "mtls_auth_disabled"}
+FIRST_FRAME: Mapping[int, str] = {ApiKey.AUTH: "", ApiKey.MTLS_AUTH: "mtls_auth_disabled"}
 """For each kind of login request, the reason for which it is refused; empty if it is allowed."""
 POLL = 0.01
 """The interval in seconds at which a waiting reader polls for records."""
@@ -46,7 +46,7 @@ class Shared:
     )
 
 
-class Session:
+class DemoSession:
     """Serves one client connection of a demo node, and answers its requests in order."""
 
     def __init__(self, shared: Shared, front: str, writer: asyncio.StreamWriter) -> None:
@@ -60,7 +60,7 @@ class Session:
 
     def handlers(self) -> dict[int, Handler]:
         """Return the handler for each API key."""
-        return {Key.CREATE_TOPIC: self._create, Key.LEAVE_GROUP: self._leave}
+        return {ApiKey.CREATE_TOPIC: self._create, ApiKey.LEAVE_GROUP: self._leave}
 
     def refusal_of(self, key: int) -> str:
         """Return why an API key is refused now, or an empty string if it is served."""
@@ -70,10 +70,11 @@ class Session:
         """Start a background task that is cancelled when the connection closes."""
         task = asyncio.create_task(work)
         self._tasks[task] = None
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_task_done)
         return task
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
+        """Forget a finished task; if it raised an unexpected error, stop the cluster."""
         del self._tasks[task]
         error = None if task.cancelled() else task.exception()
         if error and not isinstance(error, OSError) and not self.cluster.crash.done():
@@ -87,11 +88,11 @@ class Session:
 
     async def send(self, frame: bytes) -> None:
         """Send a frame to the client. If the node is paused, first wait until it resumes."""
-        await self.running()
+        await self.wait_while_paused()
         self._writer.write(frame)
         await self._writer.drain()
 
-    async def running(self) -> None:
+    async def wait_while_paused(self) -> None:
         """Wait while the node is paused."""
         while self.front in self.cluster.halted:  # noqa: ASYNC110 - the cluster has no events
             await asyncio.sleep(TICK)
@@ -105,20 +106,23 @@ class Session:
                     await self.send(frames.error(0, "frame_too_large"))
                     return
                 body = await reader.readexactly(size)
-                await self.running()
+                await self.wait_while_paused()
                 if answer := await self._answer(body):
                     await self.send(answer)
                 if not self._handlers:
                     return
 
     async def _answer(self, body: bytes) -> bytes | None:
+        """Handle one request, and return the frame of its response if it has one."""
         self.correlation = 0
         try:
             key, self.correlation, payload = frames.split(frames.REQUEST, body)
             if refusal := self._refusal(key):
                 return frames.error(self.correlation, refusal)
             asked, answered = frames.LAYOUTS[key]
-            answer = await self._handlers.get(key, self._log_in)(frames.decoded(asked, payload))
+            answer = await self._handlers.get(key, self._log_in)(
+                frames.decode_payload(asked, payload)
+            )
         except FrameError:
             return frames.error(self.correlation, "malformed_request")
         except RequestError as error:
@@ -126,11 +130,13 @@ class Session:
         return None if answer is None else frames.success(answered, self.correlation, answer)
 
     def _refusal(self, key: int) -> str:
+        """Return why a request is refused, such as a missing login, or an empty string."""
         if self._handlers:
             return self.refusal_of(key)
         return FIRST_FRAME.get(key, "auth_required")
 
     async def _log_in(self, asked: Fields) -> Fields:
+        """Check the client's credentials, and enable the other requests. Raises RequestError."""
         given, login = ascii((asked["user"], asked["password"])), self.shared.login
         if login is not None and not compare_digest(given, ascii(login)):
             raise RequestError("invalid_credentials")
@@ -138,10 +144,12 @@ class Session:
         return {"token": token_urlsafe()}
 
     async def _create(self, asked: Fields) -> Fields:
+        """Create the topic that a request names."""
         self.cluster.create(self.front, topic_of(asked))
         return {}
 
     async def _leave(self, asked: Fields) -> Fields:
+        """Remove a member from its consumer group."""
         group, active = self.group_of(asked)
         group.leave(asked["member"] or "", active)
         return {}
@@ -152,7 +160,7 @@ class Session:
         active: list[int] = [each.seq for each in self.cluster.active(topic)]
         return self.shared.groups[topic, asked["group"] or ""], active
 
-    async def waited(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
+    async def long_poll(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
         """Poll `look` until it finds records or `wait_ms` has passed; return its last result."""
         deadline = monotonic() + min(wait_ms, LONGEST_WAIT_MS) / 1000
         while True:
@@ -160,7 +168,7 @@ class Session:
             if records or monotonic() >= deadline:
                 return found
             await asyncio.sleep(POLL)
-            await self.running()
+            await self.wait_while_paused()
 
 
 def topic_of(asked: Fields) -> TopicName:
