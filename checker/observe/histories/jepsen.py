@@ -28,9 +28,10 @@ EMPTY_POLLS = 3
 FIELD = re.compile(r"(?<![\w:]):(type|process)[\s,]")
 BEGINNING = re.compile(r"\{\s*:")
 REMAINS = re.compile(
-    rf'(:f |"f\\*":)\s*[\\":]+({"|".join(KNOWN)})\b|(:type |"type\\*":)\s*[\\":]+invoke\b'
+    rf"""(:f |["']f[\\"']+:)\s*[\\"':]+({"|".join(KNOWN)})\b"""
+    r"""|(:type |["']type[\\"']+:)\s*[\\"':]+invoke\b"""
 )
-"""Matches what is left of a damaged operation, or of one that spans several lines."""
+"""Matches an operation that is damaged, is quoted in another way, or spans several lines."""
 PUNCTUATION = re.compile(r"[\s\[\](),]*(#[\w./-]+\s*)?")
 """Matches what a history itself may have around an operation."""
 

@@ -33,8 +33,11 @@ SHARED = "offsets_acknowledged"
 PRODUCING = anomalies.HistoryClient("a producer")
 EVENT = r'"name\\*"\s*:\s*\\*"(?:{})\\*"'.format("|".join([*NAMES, SHARED]))
 """The pattern of the event name in a log line, even if its JSON is escaped inside a string."""
+NAMED = re.compile(rf"\bname\W+({'|'.join([*NAMES, SHARED])})\b")
+"""Matches the name of an event in any quotes, or in none."""
 REMAINS = re.compile(
-    EVENT + r'|\{"timestamp":\s*\d+(,\s*"(n|$)|,?\s*$)|"partition":\s*\d+,\s*"offset":\s*\d+\}'
+    NAMED.pattern
+    + r'|\{"timestamp":\s*\d+(,\s*"(n|$)|,?\s*$)|"partition":\s*\d+,\s*"offset":\s*\d+\}'
 )
 """Matches what is left of a damaged event: its name, its beginning or its end."""
 OF_RECORD = frozenset({"timestamp", "name", "key", "value", "topic", "partition", "offset"})
@@ -84,15 +87,20 @@ def events_in(source: HistoryFile, number: int, line: bytes) -> Iterator[tuple[s
     The tools log other text between their events. Raises HistoryError for a damaged event, unless
     the file ends in the middle of it.
     """
+    is_damaged, has_event = False, False
     for found, context in split_line(line, lambda each: is_event(each) or is_record(each)):
         if isinstance(found, str):
-            if REMAINS.search(found) and (line.endswith(b"\n") or line.rstrip().endswith(b"}")):
-                raise source.error(number, "it is not JSON")
+            is_damaged |= bool(REMAINS.search(found))
         elif is_event(found):
+            has_event = True
             yield context, found
         else:
             said = f"it has a record, and {quote(found.get('name'))} is no event"
             raise source.error(number, f"{said} of Kafka's verifiable tools")
+    is_damaged |= not has_event and bool(NAMED.search(line.decode(errors="replace")))
+    if is_damaged and (line.endswith(b"\n") or line.rstrip().endswith(b"}")):
+        said = "it has an event that is not one line of JSON"
+        raise source.error(number, f"{said}: give the output as the tool printed it")
 
 
 def is_event(found: Object) -> bool:

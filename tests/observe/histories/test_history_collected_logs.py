@@ -205,6 +205,9 @@ def test_a_consumer_that_shows_no_records_is_told_to_be_verbose(judge):
         '{"timestamp":6,"name":"record_data","key":null,"val',
         '{"timestamp":6,"na',
         '"topic":"t","partition":0,"offset":1}',
+        '7,"{""name"":""record_data"",""value"":""9""}"',
+        "{'name': 'record_data', 'value': '9'}",
+        "name=record_data value=9",
         '{"timestamp":6,"name":"RECORD","value":"9","topic":"t","partition":0,"offset":9}',
     ],
 )
@@ -222,7 +225,10 @@ def test_a_damaged_event_is_refused_in_any_envelope(judge, envelope, line):
 def test_a_damaged_operation_in_a_log_is_refused(judge, envelope, spelled):
     lines = [spelled(json.loads(each)) for each in many_keys(1).splitlines()]
 
-    for more, right in (([], 0), ([lines[0][:28]], 2), ([lines[0].replace("process", "p")], 2)):
+    damaged = [lines[0][:28], lines[0].replace("process", "p")]
+    damaged += [many_keys(1).splitlines()[0].replace('"', each) for each in ("'", '""')]
+
+    for more, right in (([], 0), *(([each], 2) for each in damaged)):
         log = collected(Random(1), envelope, [("c-1", each) for each in lines + more])
         assert judge(f"starting\n{log}")[0] == right
 
