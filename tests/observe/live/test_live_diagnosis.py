@@ -98,7 +98,7 @@ def test_the_report_begins_with_the_cause_and_its_figures_add_up(mixed):
 
     assert first == (
         "likeliest cause: records that were stored are dropped or hidden later (2 gone after it"
-        " was read, from second 7.5 on); faults at the time: kill (2 of them)"
+        " was read, from second 7.5 on); faults at the time: kill for 2 of the 2"
     )
     assert any(each.startswith("judged: 5 of 7 acknowledged records delivered") for each in others)
     assert "2 acknowledged and not delivered: 1 lost, 1 undecided or in reported skips" in others
