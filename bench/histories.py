@@ -118,6 +118,7 @@ def formats(logs: int, commits: Sequence[str]) -> int:
     """Compare `judge` with the oracle and with earlier commits; the exit code."""
     table: Counter[tuple[str, str, int]] = Counter()
     reasons: Counter[tuple[str, str, str]] = Counter()
+    answers: Counter[tuple[str, int]] = Counter()
     wrong = 0
     with suppress(KeyboardInterrupt), ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory()))
@@ -126,15 +127,21 @@ def formats(logs: int, commits: Sequence[str]) -> int:
             arguments = found.arguments(folder)
             code = judged(arguments)
             table[found.tool, found.right, code] += 1
-            blamers = [name for name, old in earlier.items() if not code and old(arguments) == 1]
-            blamers += ["our format"] * (not code and found.native == "broken")
-            reasons.update((each, found.tool, found.reason or "NO REASON") for each in blamers)
-            if not found.is_right(code) or (blamers and not found.reason):
+            before = {name: old(arguments) for name, old in earlier.items() if not code}
+            answers.update(before.items())
+            why = found.reason or found.excuse
+            blamers = {name: why for name, was in before.items() if was == 1}
+            if not code and found.native == "broken":
+                blamers["our format"] = found.reason
+            reasons.update((name, found.tool, it or "NO REASON") for name, it in blamers.items())
+            if not found.is_right(code) or not all(blamers.values()):
                 wrong += 1
-                said = f"{found.right}, ends with {code}, was 1 in {blamers}"
+                said = f"{found.right}, ends with {code}, was 1 in {[*blamers]}"
                 print(f"seed {seed}, {found.tool}, {found.form}: {said}", flush=True)
     for (tool, right, code), count in sorted(table.items()):
         print(f"{tool:<8}{right:<8}ends with {code}{count:>10,}")
+    for (commit, code), count in sorted(answers.items()):
+        print(f"{code} in {commit}, 0 now: {count:,}")
     for (blamer, tool, reason), count in sorted(reasons.items()):
         print(f"1 in {blamer}, 0 now: {count:,} of {tool}: {reason}")
     done = table.total() // 2

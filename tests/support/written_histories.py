@@ -231,6 +231,8 @@ class Written:
     is_damaged: bool
     reason: str
     """Why this format may pass the history, although a stricter reading finds an anomaly."""
+    excuse: str = ""
+    """Why a release may have blamed the history, although it shows no anomaly in any format."""
 
     def arguments(self, folder):
         """Write the files; the arguments that judge them."""
@@ -302,7 +304,9 @@ def written(seed):
     texts, form = kafka_texts(random, kafka_events(sends, runs))
     right = offset_oracle.kafka(sends, runs, is_complete=is_complete)
     reason = next(hidden_from_kafka(old, sends, runs), "")
-    yield Written("kafka", form, texts, ["--complete"] * is_complete, right, *known, reason)
+    is_used = any(each.cell in offset_oracle.first_reads(runs) for each in old)
+    excuse = "the records of an earlier test are no phantoms" * is_used
+    yield Written("kafka", form, texts, ["--complete"] * is_complete, right, *known, reason, excuse)
 
 
 def many_keys(keys):

@@ -77,6 +77,13 @@ def test_generated_histories_have_the_verdict_of_the_oracle_in_any_log(tmp_path,
     assert len(rights) == 6
 
 
+def test_records_of_an_earlier_test_are_the_reason_to_pass_what_a_release_blamed(tmp_path):
+    _, logs = generated(1209)
+
+    assert (run(["judge", *logs.arguments(tmp_path)]), logs.native) == (0, "sound")
+    assert "earlier test" in logs.excuse
+
+
 def test_a_reader_of_many_keys_is_judged_in_each(judge):
     history = many_keys(50)
 
