@@ -113,7 +113,7 @@ jobs = [Job(each.build) for each in (*SCOPES, *expected_records(), *map(record_o
 with Searches() as searches:
     print(sum(searches.cached(job) is not None for job in jobs))
     for job in jobs[::12]:
-        searches.searched(job, lambda model: search(model, max_states=1))
+        searches.run_job(job, lambda model: search(model, max_states=1))
 """
     every = os.environ | copy.variables
 

@@ -41,8 +41,8 @@ CASES = [
 ]
 
 OF_EXTRAS = {
-    "site": r"pages\.site\.\w+",
-    "pytest": r"conform\.plugin(\.\w+)?|workshop\.judging",
+    "site": r"tools\.site\.\w+",
+    "pytest": r"conform\.plugin(\.\w+)?|tools\.mutants\.mutant_worker",
     "dask": r"(?!)",
 }
 """For each extra, the modules of the checker that cannot be imported without it."""

@@ -74,7 +74,7 @@ def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, 
     edit(rolling, "forget_sealed", "front = replace(front, fencing=type(front.fencing)())")
     edit(rolling, "range_awaiting_fence", "assert now < 0")
     edit(rolling, "record_seal", "assert end_offset != 1")
-    edit(copy / "checker/model/mechanisms/rolling.py", "wait", "return ()")
+    edit(copy / "checker/model/mechanisms/rolling.py", "time_out", "return ()")
     only = ("--scenario=roll-somebody-elses-seal", "--scenario=roll-a-fence-is-awaited-*")
 
     code, report = compared(ROOT, copy, f"{SMALL[:-1]}1", *only, "--skip=findings", "--out", out)
@@ -85,7 +85,7 @@ def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, 
         ("forget_sealed", "replaced"),
         ("range_awaiting_fence", "replaced"),
         ("record_seal", "raises"),
-        ("wait", "removed"),
+        ("time_out", "removed"),
     ]
     at = told.index(("forget_sealed", "replaced"))
     assert "ROL-20" in report["differences"][at]["cause"]["clauses"]

@@ -203,7 +203,7 @@ def from_the_checkout(folder):
     assert main([*conform, "--events", events]) == Exit.OK
     program = """
 from pathlib import Path
-from malachi_model.checker.report.explanations import explanation_of
+from malachi_model.checker.tools.explain.by_name import explanation_of
 from malachi_model.checker.tools.site import build
 build(Path("site"), [explanation_of("D02")], results=[Path("run.jsonl")])
 """
