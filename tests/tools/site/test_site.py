@@ -312,7 +312,9 @@ def test_the_lessons_are_one_link_from_the_front_page(whole):
 def test_the_tests_of_its_chapter_are_first_beside_a_clause(of_checkout):
     beside = (of_checkout / "rolling.html").read_text().partition('id="ROL-6"')[2]
 
-    assert beside.partition('href="source/tests/')[2].startswith("test_rolling.py.html#L-")
+    assert beside.partition('href="source/tests/')[2].startswith(
+        "reference/test_rolling.py.html#L-"
+    )
 
 
 @slow
