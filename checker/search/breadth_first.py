@@ -92,7 +92,7 @@ class Search:
     def _expand_layer(self, layer_end: int) -> bool:
         origins, self._origins = self._origins, []
         for start in range(self.layers[-1], layer_end, STATES_BETWEEN_LOOKS):
-            self.stopped_by = self.limits.exceeded(len(self.rows))
+            self.stopped_by = self.limits.passed(len(self.rows))
             if self.stopped_by is not None:
                 return False
             self._report_progress(layer_end)
@@ -125,7 +125,7 @@ class Search:
                     self._origins.append((entries, step))
 
     def _report_progress(self, layer_end: int) -> None:
-        self.limits.report_progress(
+        self.limits.speak(
             lambda seconds: Progress(
                 model=self.tables.model.name,
                 layer=self.depth,

@@ -231,7 +231,7 @@ class Limits:
         """Return the time since the search began."""
         return time.perf_counter() - self.started
 
-    def exceeded(self, states: int) -> str | None:
+    def passed(self, states: int) -> str | None:
         """Return the name of the limit that the search has exceeded, `interrupt`, or None."""
         if REQUEST.is_made:
             return "interrupt"
@@ -243,7 +243,7 @@ class Limits:
             return "memory"
         return None
 
-    def report_progress(self, say: Callable[[float], Progress]) -> None:
+    def speak(self, say: Callable[[float], Progress]) -> None:
         """Call the progress callback, at most once every `SECONDS_BETWEEN_REPORTS`."""
         seconds = self.seconds()
         if self.progress is not None and seconds - self.said >= SECONDS_BETWEEN_REPORTS:

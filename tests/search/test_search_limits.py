@@ -145,3 +145,16 @@ def test_check_tells_people_and_programs_which_bounds_were_hit(
     assert "  always     the bound frontends: 2 frontends\n" in text
     bounds = content["scopes"][0]["bounds"]
     assert bounds[1] == {"name": "segments", "text": "at most 1 segment", "felt": "hit"}
+
+
+def test_the_own_search_of_a_release_can_use_the_limits_that_it_is_given() -> None:
+    """`compare` hands today's `Limits` to the cluster's search of an earlier version."""
+    said = []
+
+    def own_search(_model, limits):
+        limits.speak(lambda _: None)
+        said.append(limits.passed(2))
+
+    search(replace(bounded(LEFT), own_search=own_search), max_states=1)
+
+    assert said == ["max_states"]

@@ -100,10 +100,10 @@ class ClusterSearch:
         layer, parents, following = self.layer, self.parents, list[State]()
         before, moves_of = len(parents), self.space.moves
         for start in range(0, len(layer), STATES_BETWEEN_LOOKS):
-            self.stopped_by = self.limits.exceeded(len(parents))
+            self.stopped_by = self.limits.passed(len(parents))
             if self.stopped_by is not None:
                 return False
-            self.limits.report_progress(self._progress)
+            self.limits.speak(self._progress)
             some, cases = layer[start : start + STATES_BETWEEN_LOOKS], list[Case]()
             for state in some:
                 plane = state[1].numbers[PLANE]

@@ -277,7 +277,7 @@ class Compiled:
         if self.states > LARGE and not self._is_regrouped:
             self._regroup()
         while self._firsts != self._to:
-            self.stopped_by = self.limits.exceeded(self.states) or self._memory_stop_reason()
+            self.stopped_by = self.limits.passed(self.states) or self._memory_stop_reason()
             if self.stopped_by is not None:
                 return self._stop()
             self._report_progress(sum(self._to) - sum(self.bounds[-1]))
@@ -492,7 +492,7 @@ class Compiled:
         return not any(starmap(self._check_states, pairwise([*self.bounds[judged:], self._to])))
 
     def _report_progress(self, frontier: int) -> None:
-        self.limits.report_progress(
+        self.limits.speak(
             lambda seconds: Progress(
                 model=self.tables.model.name,
                 layer=len(self.bounds) - 1,
