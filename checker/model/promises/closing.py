@@ -1,0 +1,90 @@
+"""Judges when segments are closed, and when retention removes them."""
+
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.excuses import excuse, may_fail, on_disturbed
+from malachi_model.checker.model.promises.facts import size_of
+from malachi_model.checker.model.promises.observation import Observation
+from malachi_model.spec.answers import Closure, Retained
+from malachi_model.spec.vocabulary import ByteSize, Millis, SegmentId
+
+
+def on_sent(observer: Observation, fact: facts.Sent) -> None:
+    """[ROL-11] Add up the bytes sent to a segment, and expect a seal once it is full."""
+    sent = observer.exposure.sent
+    size = sent.get(fact.segment_id, 0) + size_of(fact.records)
+    observer.expose(observer.name, sent=sent.set(fact.segment_id, size))
+    if size >= observer.configuration.options.segment_max_bytes:
+        expect_closed(observer, fact.segment_id)
+
+
+def on_swept(observer: Observation, fact: facts.Swept) -> None:
+    """Require a seal for each segment of the topic that is old enough to be rolled by age."""
+    for segment_id, opened_at in observer.history.opened_at.items():
+        if segment_id.range_id.topic == fact.topic and opened_at <= fact.opened_by:
+            expect_closed(observer, segment_id)
+
+
+def on_fence_sent(observer: Observation, fact: facts.FenceSent) -> None:
+    """Tell the invariants that a fence was sent, and whether its segment was due to close."""
+    history = observer.history
+    observer.answers.append(Closure(fact.segment_id in history.closed_by, is_failing=False))
+    observer.note(fencing=history.fencing | {(observer.name, fact.segment_id)})
+
+
+def on_failover_began(observer: Observation, fact: facts.FailoverBegan) -> None:
+    """Tell the invariants that a failover began, and whether the segment was really failing."""
+    observer.answers.append(Closure(is_due=False, is_failing=fact.is_failing))
+
+
+def on_fenced(observer: Observation, fact: facts.Fenced) -> None:
+    """Allow requests to other frontends to fail until this fence's seal is recorded."""
+    history, own = observer.history, {(fact.who, fact.segment_id)}
+    observer.note(fencing=history.fencing - own, closing=history.closing | own)
+    expect_closed(observer, fact.segment_id)
+    excuse(observer)
+
+
+def on_fence_ended(observer: Observation, fact: facts.FenceEnded) -> None:
+    """Record that a fence is no longer under way.
+
+    If it fails after an earlier fence of the sender has closed the segment, the fault lasts:
+    the segment refuses batches, and the sender waits for no answer.
+    """
+    history, own = observer.history, {(fact.who, fact.segment_id)}
+    if fact.is_given_up and own <= history.closing:
+        on_disturbed(observer, facts.Disturbed())
+    closing = history.closing - own if fact.is_recorded else history.closing
+    observer.note(fencing=history.fencing - own, closing=closing)
+
+
+def expect_closed(observer: Observation, segment_id: SegmentId) -> None:
+    """Record that a segment must be sealed by the time the cluster has settled."""
+    history = observer.history
+    if segment_id not in history.closed_by or segment_id in history.forgotten:
+        forgotten = history.forgotten - {segment_id}
+        observer.note(closed_by=history.closed_by.set(segment_id, None), forgotten=forgotten)
+
+
+def on_retaining(observer: Observation, fact: facts.Retaining) -> None:
+    """Tell the invariants, for each segment, whether retention keeps or removes it."""
+    history, sizes = observer.history, dict(fact.sizes)
+    is_excused = may_fail(observer) or None in history.closed_by.values()
+    for segment_id in filter(history.written_at.__contains__, sizes):
+        later = (
+            each
+            for each in sizes
+            if each >= segment_id and each.range_id == segment_id.range_id
+            if each in history.closed_by and each not in history.forgotten
+        )
+        is_forgotten = segment_id in history.forgotten
+        closed_by = None if is_forgotten else history.closed_by.get(segment_id)
+        retained = Retained(
+            is_removed=segment_id in fact.chosen,
+            age=Millis(fact.now - history.written_at[segment_id]),
+            size=ByteSize(sum(sizes.get(each, 0) for each in later)),
+            closed_for=None if closed_by is None else Millis(fact.now - closed_by),
+            max_age=fact.max_age,
+            max_bytes=fact.max_bytes,
+            may_fail=is_excused,
+        )
+        observer.answers.append(retained)

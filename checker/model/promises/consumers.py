@@ -1,0 +1,105 @@
+"""Judges the pages that consumers get."""
+
+from collections.abc import Iterable, Iterator
+
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.excuses import may_fail
+from malachi_model.checker.model.promises.notes import Bookmark
+from malachi_model.checker.model.promises.observation import DUPLICATE, Observation
+from malachi_model.spec.answers import Consumed, Ending, Stream
+from malachi_model.spec.replies import MetadataUnavailable
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Count, Offset, RangeId, Record, Skip
+
+
+def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
+    """Tell the invariants which records a consumer got from a topic, and which it must get."""
+    streams = tuple(stream_of(observer, fact, each) for each in fact.ranges)
+    if not fact.is_judged:
+        return
+    history = observer.history
+    due, written, expired = (
+        records.difference([each for each in records if each.range_id.topic != fact.topic])
+        for records in (observer.exposure.due, history.written, history.expired)
+    )
+    given = {record.value for each in streams for record in each.records}
+    missing = sorted(each.value.decode() for each in due - expired if each.value not in given)
+    if missing and all(each.ended == "caught up" for each in streams):
+        observer.phrases.append(f"not delivered: {' '.join(missing)}")
+    if not fact.has_ancestors:
+        active = {each.range_id for each in streams}
+        due = frozenset(each for each in due if each.range_id in active)
+    longest = max((len(page.records) for each in fact.ranges for page in each.pages), default=0)
+    observer.answers.append(
+        Consumed(streams, due, written, expired, history.order, fact.budget, longest)
+    )
+
+
+def stream_of(observer: Observation, fact: facts.Consuming, got: facts.Pages) -> Stream:
+    """Add new pages to what a consumer has received from one range, and return all of it."""
+    key = (fact.consumer, got.range_id)
+    mark = observer.history.bookmarks.get(key, Bookmark())
+    records = [one for page in got.pages for one in page.records]
+    new = tuple(told_apart(observer, records, mark)) if records else ()
+    skips = tuple(above_the_start(observer, [one for page in got.pages for one in page.skips]))
+    skips = tuple(each for each in skips if not is_deleted(observer, each.source_range_id))
+    cursor = got.pages[-1].cursor if got.pages else mark.cursor
+    mark = Bookmark(cursor, mark.records + new, mark.skips + skips)
+    if fact.consumer:
+        observer.note(bookmarks=observer.history.bookmarks.set(key, mark))
+    if new:
+        observer.promise({each.value for each in new})
+    is_paused = got.is_elsewhere or (fact.is_once and new)
+    ended: Ending = "error" if got.error else "paused" if is_paused else "caught up"
+    is_unheard = got.error == MetadataUnavailable.name and not (
+        observer.exposure.ends.issuperset(got.sources)
+    )
+    return Stream(
+        got.range_id,
+        got.positions,
+        mark.records,
+        mark.skips if fact.has_skips else None,
+        "never" if got.is_endless else ended,
+        may_fail(observer) or is_unheard,
+    )
+
+
+def is_deleted(observer: Observation, range_id: RangeId) -> bool:
+    """Return whether this frontend serves a range that was deleted, and has not heard of that.
+
+    The observer has forgotten which of its records had expired, so it cannot check a skip.
+    """
+    key, history = (range_id.topic, "keys"), observer.history
+    unheard = history.settings.get(key, ())[observer.exposure.versions.get(key, 0) + 1 :]
+    return None in unheard and all(each.range_id != range_id for each in history.written)
+
+
+def told_apart(
+    observer: Observation, records: Iterable[Record], mark: Bookmark
+) -> Iterator[Record]:
+    """Yield the delivered records, with a suffix on the value of each network duplicate."""
+    written = observer.history.written
+    duplicates = {(one.value, one.offset) for one in written if one.value.endswith(DUPLICATE)}
+    if duplicates:
+        duplicates -= {(each.value, each.offset) for each in mark.records}
+    for record in records:
+        if duplicates and (place := (record.value + DUPLICATE, record.offset)) in duplicates:
+            duplicates.remove(place)
+            yield replace(record, value=place[0])
+        else:
+            yield record
+
+
+def above_the_start(observer: Observation, skips: Iterable[Skip]) -> Iterator[Skip]:
+    """Yield the skips (reported gaps), without any offsets below the topic's first offset."""
+    for skip in skips:
+        below = observer.configuration.first_offset - skip.from_offset
+        if below <= 0 or skip.source_range_id.seq or skip.offsets is None:
+            yield skip
+        elif skip.offsets > below:
+            start, left = Offset(skip.from_offset + below), Count(skip.offsets - below)
+            yield replace(skip, from_offset=start, offsets=left)
+
+
+def on_fetched(observer: Observation, _: facts.Fetched) -> None:
+    """Ignore a read at one offset: no invariant of harm checks it."""

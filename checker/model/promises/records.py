@@ -1,0 +1,150 @@
+"""Follows each record from its produce to its removal."""
+
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.excuses import excuse, may_fail
+from malachi_model.checker.model.promises.freshness import awaiting_an_end, postpone
+from malachi_model.checker.model.promises.observation import DUPLICATE, Observation
+from malachi_model.checker.model.promises.requests import on_set, wish_for
+from malachi_model.spec.answers import Holding, Receipt, Response, Spread, Written
+from malachi_model.spec.laws.placing import domains_of
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Offset
+
+
+def on_requested(observer: Observation, fact: facts.Requested) -> None:
+    """Record the order in which newly produced records must be delivered, for each key.
+
+    They come after the acknowledged records of their key, and keep their order within the
+    batch.
+    """
+    history, pairs = observer.history, set[tuple[bytes, bytes]]()
+    earlier = [(key, value) for topic, key, value in history.newest if topic == fact.topic]
+    for record in fact.records:
+        pairs |= {(value, record.value) for key, value in earlier if key == record.key}
+        earlier.append((record.key, record.value))
+    if pairs:
+        observer.note(order=history.order | pairs)
+    wish = wish_for(observer, fact.topic)
+    has_no_place = wish.is_hard and domains_of(wish.brokers, wish) < (wish.min_domains or 0)
+    if not (may_fail(observer) or has_no_place):
+        values = {each.value for each in fact.records}
+        observer.expose(observer.name, unexcused=observer.exposure.unexcused | values)
+
+
+def on_stored(observer: Observation, fact: facts.Stored) -> None:
+    """Record where records are stored; give a new segment's replicas to the invariants."""
+    history, segment_id = observer.history, fact.segment_id
+    position, keyspace = (
+        observer.configuration.options.position_fun,
+        observer.configuration.keyspace,
+    )
+    mark = DUPLICATE if fact.is_duplicate else b""
+    stored = {
+        Written(
+            each.value + mark,
+            position(each.key, keyspace),
+            segment_id.range_id,
+            Offset(each.offset or 0),
+            replace(each, value=each.value + mark) if mark else each,
+        )
+        for each in fact.records
+    }
+    observer.note(written=history.written | stored)
+    if fact.now is not None:
+        observer.note(written_at=history.written_at.set(segment_id, fact.now))
+    if (wish := history.wishes.get(segment_id)) is not None:
+        observer.note(wishes=history.wishes.delete(segment_id))
+        if fact.holders is not None and not may_fail(observer):
+            observer.answers.append(Spread(fact.holders, wish))
+
+
+def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
+    """Record that the frontend must deliver these records, and check their offsets."""
+    observer.answers.append(Response("", may_fail(observer), observer.is_wrong))
+    history, told = observer.history, observer.exposure
+    values = {each.value for each in fact.records}
+    observer.expose(observer.name, unexcused=told.unexcused - values)
+    if values & history.deleted:
+        return
+    stored = observer.promise(values)
+    followed = {first for first, second in history.order if second in values}
+    topics = {each.range_id.topic for each in stored}
+    added = {(topic, each.key, each.value) for topic in topics for each in fact.records}
+    newest = frozenset(each for each in history.newest | added if each[2] not in followed)
+    observer.note(acknowledged=history.acknowledged | values, newest=newest)
+    heard = {each.range_id for each in stored} - told.ends
+    if waiting := {each for each in awaiting_an_end(observer) if each.range_id in heard}:
+        postpone(
+            observer,
+            [
+                each
+                for each in waiting
+                if all(each.offset > one.offset for one in stored if one.range_id == each.range_id)
+                if fact.closed_at is None or each.offset < fact.closed_at
+            ],
+        )
+    if fact.closed_at is not None:
+        observer.expose(observer.name, due=told.due | stored, old_ends=told.old_ends | heard)
+    else:
+        observer.expose(observer.name, due=told.due | stored, ends=told.ends | heard)
+    reported = frozenset(
+        (each.range_id, offset)
+        for each in fact.placements
+        for offset in range(each.first, min(each.last, each.first + len(values)) + 1)
+    )
+    observer.answers.append(
+        Receipt(reported, frozenset((each.range_id, each.offset) for each in stored))
+    )
+
+
+def on_disks(observer: Observation, fact: facts.OnDisks) -> None:
+    """Tell the invariants the lowest number of copies that any acknowledged record has."""
+    history = observer.history
+    if kept := history.acknowledged.difference(each.value for each in history.expired):
+        fewest = min(fact.copies.get(each, 0) for each in kept)
+        options = observer.configuration.options
+        observer.answers.append(Holding(fewest, options.replication_factor))
+
+
+def on_expired(observer: Observation, fact: facts.Expired) -> None:
+    """Record the expired records, and allow all pending produces to fail.
+
+    They may fail because retention can remove a segment while a produce is in progress.
+    """
+    history, range_id = observer.history, fact.segment_id.range_id
+    places = {(each.value, each.offset) for each in fact.records}
+    gone = {
+        each
+        for each in history.written
+        if each.range_id == range_id and (each.value.removesuffix(DUPLICATE), each.offset) in places
+    }
+    observer.note(expired=history.expired | gone)
+    excuse(observer, everybody=True)
+
+
+def on_topic_deleted(observer: Observation, fact: facts.TopicDeleted) -> None:
+    """Forget the records of a topic."""
+    history = observer.history
+    gone = frozenset(each for each in history.written if each.range_id.topic == fact.topic)
+    values = {each.value for each in gone}
+    observer.note(
+        written=history.written - gone,
+        promised=history.promised - gone,
+        expired=history.expired - gone,
+        acknowledged=history.acknowledged - values,
+        deleted=history.deleted | values,
+        bookmarks=Map(pair for pair in history.bookmarks.items() if pair[0][1].topic != fact.topic),
+        newest=frozenset(each for each in history.newest if each[0] != fact.topic),
+    )
+    for name, told in observer.exposures.items():
+        reads = {at: e._replace(promised=e.promised - gone) for at, e in told.reads.items()}
+        recoveries = Map((at, each - gone) for at, each in told.recoveries.items())
+        observer.expose(name, due=told.due - gone, listed=told.listed - gone)
+        observer.expose(name, reads=Map(reads), recoveries=recoveries)
+    excuse(observer, everybody=True)
+    # A topic that is created again begins without policy and without positions.
+    forgotten = [key for key in observer.history.settings if key[0] == fact.topic]
+    on_set(observer, facts.Set(tuple((key, None) for key in sorted(forgotten)), is_confirmed=False))
+    latest = {key: len(observer.history.settings[key]) - 1 for key in forgotten}
+    observer.note(confirmed=observer.history.confirmed.update(latest))

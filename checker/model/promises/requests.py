@@ -1,0 +1,159 @@
+"""Judges the answers to requests: failures, lookups, and where segments are placed."""
+
+from collections import Counter
+from collections.abc import Hashable
+
+from malachi_model.checker.model.promises import facts
+from malachi_model.checker.model.promises.excuses import may_fail
+from malachi_model.checker.model.promises.observation import Observation
+from malachi_model.spec.answers import Lookup, Response, Retry, Spread, Timeout
+from malachi_model.spec.laws.placing import domains_of
+from malachi_model.spec.maps import Map
+from malachi_model.spec.truth import Wish
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Cursor, PolicyName, TopicName
+
+
+def on_still_held(observer: Observation, fact: facts.StillHeld) -> None:
+    """Tell the invariants how many produces still wait after the fence's timeout."""
+    observer.answers.append(Timeout(fact.count))
+
+
+def on_turned_away(observer: Observation, fact: facts.TurnedAway) -> None:
+    """Record that a sealed segment has refused a batch of this step's frontend."""
+    observer.expose(observer.name, refusing=observer.exposure.refusing | {fact.segment_id})
+
+
+def on_aimed(observer: Observation, fact: facts.Aimed) -> None:
+    """Tell the invariants whether the frontend retries a segment that it knows is sealed."""
+    if refusing := observer.exposure.refusing:
+        observer.answers.append(Retry(fact.segment_id in refusing))
+
+
+def on_refused(observer: Observation, fact: facts.Refused) -> None:
+    """Tell the invariants that a produce failed, and whether it was allowed to fail.
+
+    It was allowed to fail if there was a valid reason, such as a fault, at any time while it
+    was pending.
+    """
+    values, unexcused = {each.value for each in fact.records}, observer.exposure.unexcused
+    is_excused = fact.is_excused or may_fail(observer) or not values <= unexcused
+    observer.answers.append(Response(fact.error, is_excused, observer.is_wrong))
+    observer.expose(observer.name, unexcused=unexcused - values)
+
+
+def on_responded(observer: Observation, fact: facts.Responded) -> None:
+    """Tell the invariants a request's response, and whether the request was allowed to fail."""
+    observer.answers.append(
+        Response(fact.error, fact.is_excused or may_fail(observer), observer.is_wrong)
+    )
+
+
+def on_set(observer: Observation, fact: facts.Set) -> None:
+    """Record a new version of each keyspace, policy or position that a request may have set."""
+    for key, value in fact.values:
+        earlier = observer.history.settings.get(key, (None,))
+        observer.note(settings=observer.history.settings.set(key, (*earlier, value)))
+        if fact.is_confirmed:
+            observer.note(confirmed=observer.history.confirmed.set(key, len(earlier)))
+            observer.expose(
+                observer.name, versions=observer.exposure.versions.set(key, len(earlier))
+            )
+
+
+def on_shown(observer: Observation, fact: facts.Shown) -> None:
+    """Tell the invariants each value that a lookup returned, and the allowed values.
+
+    A keyspace, policy or position must not be older than the version that the frontend has been
+    told.
+    """
+    versions = observer.exposure.versions
+    for key, answer in fact.values:
+        oldest = versions.get(key, 0)
+        allowed = observer.history.settings.get(key, (None,))[oldest:]
+        observer.answers.append(Lookup(answer, allowed))
+        if answer in allowed[1:]:
+            versions = versions.set(key, oldest + allowed.index(answer))
+        if allowed != (None,) or answer is not None:
+            is_cursor = isinstance(answer, Cursor)
+            shown = "{}.{}".format(*answer) if is_cursor else str(answer).lower()  # type: ignore[misc]
+            observer.phrases.append(f"{key[1]} of {key[0]}: {shown}")
+    observer.expose(observer.name, versions=versions)
+
+
+def on_pruned(observer: Observation, fact: facts.Pruned) -> None:
+    """[RNG-25] Tell the invariants in which split or merged ranges a group has positions.
+
+    After a commit there must be none.
+    """
+    observer.answers.append(Lookup(fact.left, (frozenset(),)))
+
+
+def on_counted(observer: Observation, fact: facts.Counted) -> None:
+    """Pass a frontend's count of segments on too few racks to the invariants.
+
+    The count is not checked while the frontend's view may be stale, or after a fault.
+    """
+    if may_fail(observer):
+        return
+    options = observer.configuration.options
+    wish = placement_rules(observer, options.spread_by)
+    least = wish.min_domains or 0
+    thin = Counter(topic for topic, held in fact.placed if domains_of(held, wish) < least)
+    observer.answers.append(Lookup(fact.thin, (Map(thin),)))
+    if options.spread_by:
+        observer.phrases.append(f"thin segments: {sum(fact.thin.values())}")
+
+
+def on_informed(observer: Observation, fact: facts.Informed) -> None:
+    """Record the brokers or racks that the frontend must use to place new segments."""
+    told = observer.exposure
+    racks = told.racks if fact.racks is None else fact.racks
+    brokers = fact.brokers or told.brokers
+    observer.expose(observer.name, brokers=brokers, racks=racks, unexcused=frozenset())
+
+
+def placement_rules(observer: Observation, spread_by: str | None) -> Wish:
+    """Return the rules by which this step's frontend must place a segment's replicas.
+
+    `spread_by` is the broker attribute, such as the rack, in which the replicas should differ.
+    """
+    options, told = observer.configuration.options, observer.exposure
+    is_hard = options.placement_policy != "soft"
+    replicas, least = options.replication_factor, options.min_domains
+    return Wish(told.brokers, replicas, spread_by, told.racks, least, is_hard)
+
+
+def wish_for(observer: Observation, topic: TopicName) -> Wish:
+    """Return the rules by which this step's frontend must place the replicas of a topic."""
+    policy = observer.configuration.policies.get(PolicyName(str(policies_of(observer, topic)[0])))
+    return placement_rules(
+        observer, observer.configuration.options.spread_by if policy is None else policy.spread_by
+    )
+
+
+def policies_of(observer: Observation, topic: TopicName) -> tuple[Hashable, ...]:
+    """Return the policies of a topic that this step's frontend may know, oldest first."""
+    key = (topic, "policy")
+    return observer.history.settings.get(key, (None,))[observer.exposure.versions.get(key, 0) :]
+
+
+def on_opened(observer: Observation, fact: facts.Opened) -> None:
+    """Record a new segment's opening time and its placement requirements."""
+    history, topic = observer.history, fact.segment_id.range_id.topic
+    observer.note(opened_at=history.opened_at.set(fact.segment_id, fact.now))
+    if not may_fail(observer) and len(policies_of(observer, topic)) == 1:
+        observer.note(wishes=history.wishes.set(fact.segment_id, wish_for(observer, topic)))
+
+
+def on_moved(observer: Observation, fact: facts.Moved) -> None:
+    """Drop the placement requirements of a segment whose replicas were changed."""
+    if fact.segment_id in observer.history.wishes:
+        observer.note(wishes=observer.history.wishes.delete(fact.segment_id))
+
+
+def on_healed(observer: Observation, fact: facts.Healed) -> None:
+    """Give a healed segment's replicas to the invariants, unless this step had a fault."""
+    if not observer.has_failed:
+        wish = replace(placement_rules(observer, None), brokers=fact.live, min_domains=None)
+        observer.answers.append(Spread(fact.holders, wish))
