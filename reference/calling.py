@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from malachi_model.reference import producing, ranges, refreshing, rolling
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply, NoSuchSegment, Ok
@@ -220,6 +221,15 @@ class Healing:
     edge: Offset
     holders: tuple[Broker, ...] = ()
     """The brokers that hold all of it, the new replica last. Empty until it is copied."""
+
+
+def whole_copies(healing: Healing, copies: Mapping[Broker, Log]) -> tuple[Broker, ...]:
+    """[HEA-30] The brokers, of those that answered, whose copy can be the source of a new one."""
+    return tuple(
+        broker
+        for broker, log in copies.items()
+        if log.start <= healing.start and log.end >= healing.edge
+    )
 
 
 def may_name(healing: Healing) -> bool:

@@ -24,6 +24,7 @@ from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import (
     WHILE_ACTIVE,
+    BindTopicPolicy,
     Command,
     CommitOffset,
     CreateTopic,
@@ -32,6 +33,7 @@ from malachi_model.spec.commands import (
     RegisterSegment,
     ReplaceSegmentReplicas,
     SealSegment,
+    SealTopic,
     SetSegmentReplicas,
 )
 from malachi_model.spec.maps import Map
@@ -75,6 +77,9 @@ Reply = TypeVar("Reply")
 Deciding = Callable[[View, Command], tuple[View, CommandReply]]
 """How the control plane judges a command."""
 Copies = Map[Broker, Log]
+Versions = Map[TopicName, int]
+"""For each name, how many commands have created, sealed, deleted or bound a topic of that name."""
+OF_OPERATORS = (CreateTopic, SealTopic, DeleteTopic, BindTopicPolicy)
 
 UNREADABLE = Failed("sealed_segment_unreadable")
 SET_CHANGED = InvalidArgument("replica_set", "is no longer the one that was expected")
@@ -106,7 +111,7 @@ def keep_what_came(
         return view, reply
 
     after, reply = call(front, *given[:place], tell, *given[place + 1 :])
-    if came and isinstance(reply, Refusal):
+    if came:
         after = keep_view(after, *came[-1])
     return after, reply
 
@@ -155,7 +160,7 @@ def journal_each_success(
 
     def tell(held: View, request: Command) -> tuple[View, CommandReply]:
         view, reply = cast("CommandFun", given[place])(held, request)
-        undoing.extend([request] if reply == Ok() and view == held else [])
+        undoing.extend([request] if isinstance(reply, Ok | Created) and view == held else [])
         return view, reply
 
     after, reply = call(front, *given[:place], tell, *given[place + 1 :])
@@ -567,6 +572,11 @@ def heal_naming_the_old_set(
     return heal(front, tuple(map(named, plan)), tell)
 
 
+def is_as_planned(seen: Segment, listed: Segment | None) -> bool:
+    """[REP-15] Whether healing sends its move: only if the segment is as it was before the copy."""
+    return listed == seen
+
+
 def is_follower_fenced(replica_set: tuple[Broker, ...], held: Copies) -> bool:
     """[REP-16] Whether the coordinator fences a head's primary: if some follower is fenced."""
     return any(each in held and held[each].fenced for each in replica_set[1:])
@@ -627,3 +637,109 @@ def orphans(metadata: Metadata, stored: Iterable[SegmentId]) -> tuple[SegmentId,
         for each in stored
         if each not in metadata.segments or metadata.segments[each].length == 0
     )
+
+
+def sweepable(
+    view: View,
+    unread: Collection[VnodeId],
+    before: Collection[SegmentId],
+    now: Iterable[SegmentId],
+) -> tuple[SegmentId, ...]:
+    """[REP-19] Return the stored segments that a read of the log can show to be orphans.
+
+    They were on the disk before the read began, and their vnode has answered.
+    """
+    return tuple(
+        each
+        for each in now
+        if each in before and vnodes.route(view, each.range_id.topic) not in unread
+    )
+
+
+# Tails: the records of a segment that not all replicas hold
+
+
+def may_seal(segment: Segment, source: Broker, end: Offset, sound: Mapping[Broker, Log]) -> bool:
+    """[REP-20] Whether a sound copy's end may be sealed: if every majority has one up to it."""
+    empty = Log(segment.start_offset)
+    holders = [each for each in segment.replica_set if sound.get(each, empty).end >= end]
+    return source in sound and are_enough(holders, segment.replica_set)
+
+
+def with_tail(copy: Log, source: Log) -> Log:
+    """[REP-20] Return a copy with the records that it lacks of another. Its latch stays."""
+    if copy.start != source.start:
+        return copy
+    return replace(copy, records=copy.records + source.records[len(copy.records) :])
+
+
+def confirmed_end(copy: Log) -> Offset:
+    """[REP-20] Return the end that a copy tells a recovery: that of its latch, if it is fenced.
+
+    A failover that has heard the latch may still seal there, whatever was copied in since.
+    """
+    return copy.end if copy.latch is None else copy.latch.end
+
+
+def followers_behind(segment: Segment, answers: Mapping[Broker, Offset]) -> tuple[Broker, ...]:
+    """[REP-21] Return the followers that get the primary's tail, if a recovery cannot decide."""
+    primary = segment.replica_set[0]
+    if durable_end(segment, answers) is not None:
+        return ()
+    return tuple(each for each, end in answers.items() if end < answers[primary])
+
+
+def is_in_doubt(front: Frontend, segment_id: SegmentId, end: Offset) -> bool:
+    """[REP-21] Whether a frontend must not say "caught up", as a primary has answered with more."""
+    segment = _listed(front.view, segment_id)
+    is_active = segment is not None and segment.length is None
+    return is_active and horizon(front, segment_id.range_id) < end
+
+
+# Late commands and late orders
+
+
+def count_version(versions: Versions, command: Command, reply: CommandReply) -> Versions:
+    """[REP-22] Count an operator's command that has succeeded, even if it changed nothing."""
+    if not isinstance(command, OF_OPERATORS) or isinstance(reply, Refusal):
+        return versions
+    return versions.set(command.topic, versions.get(command.topic, 0) + 1)
+
+
+def is_outdated(named: int, current: int) -> bool:
+    """[REP-22] Whether a command is refused for the version that it names."""
+    return named != current
+
+
+def version_for(versions: Versions, command: Command) -> int:
+    """[REP-22] Return the version that a command names, if it is sent now."""
+    return versions.get(command.topic, 0) if isinstance(command, OF_OPERATORS) else 0
+
+
+@dataclass(frozen=True, slots=True)
+class HealedLog(Log):
+    """A copy that healing has made."""
+
+    move: int = 0
+    """The number of the latest move for which it was made."""
+
+
+def next_move(segment: Segment) -> int:
+    """[REP-23] Return the number of the move that would replace these replicas of a segment."""
+    return _moves(segment) + 1
+
+
+def with_move(copy: Log, old: Log | None, move: int) -> Log:
+    """[REP-23] Return a new copy that remembers its move, or a later one of the copy before it."""
+    latest = max(move, old.move) if isinstance(old, HealedLog) else move
+    return HealedLog(copy.start, copy.records, copy.latch, latest)
+
+
+def may_clear(copy: Log | None, move: int) -> bool:
+    """[REP-23] Whether a broker deletes its copy for a move: not if a later move has made it."""
+    return not isinstance(copy, HealedLog) or copy.move <= move
+
+
+def is_name_free(heads: Iterable[tuple[tuple[Broker, ...], Collection[Broker]]]) -> bool:
+    """[REP-24] Whether a name may be used again, given who has wiped each of its old heads."""
+    return all(are_enough(wiped, replica_set) for replica_set, wiped in heads)

@@ -141,7 +141,12 @@ def append_with_quorum(
         follower = copies.get(broker, Log(base))
         if broker in reached and not follower.fenced:
             copies, holders = copies.set(broker, _level(follower, stored)), holders + 1
-    return copies, answer if 2 * holders > len(replica_set) else NO_QUORUM
+    return copies, answer if is_quorum(holders, replica_set) else NO_QUORUM
+
+
+def is_quorum(holders: int, replica_set: tuple[Broker, ...]) -> bool:
+    """[ROL-32] Whether the primary acknowledges a batch that so many replicas hold."""
+    return 2 * holders > len(replica_set)
 
 
 def _level(follower: Log, primary: Log) -> Log:

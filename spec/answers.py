@@ -1,7 +1,8 @@
 """What clients are answered and what disks hold: all that an invariant of harm may look at.
 
-Nothing here tells of a frontend's counters, heads, rolls or view, or of what the control plane
-lists. A record is known by its value, which no other record has.
+Nothing here tells of a frontend's counters, heads, rolls or view. A copy counts only where the
+control plane lists it, as nobody would read it elsewhere. A record is known by its value,
+which no other record has.
 """
 
 from collections.abc import Hashable
@@ -11,6 +12,7 @@ from typing import Literal
 from malachi_model.spec.truth import Wish
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, Offset, RangeId, Record, Skip
 
+NO_SKEW = Millis(0)
 Ending = Literal["caught up", "paused", "error", "never"]
 """How reading ended: `paused` where the consumer asked for no more pages."""
 
@@ -58,10 +60,11 @@ class Timeout:
 
 @dataclass(frozen=True, slots=True)
 class Holding:
-    """How many disks hold an acknowledged record that has not expired."""
+    """How many of its listed replicas hold an acknowledged record that no request covers."""
 
     copies: int
     replication_factor: int
+    """The number of those replicas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +105,10 @@ class Consumed:
     was sent."""
     budget: int
     longest_page: int
+    promised: frozenset[Written] = frozenset()
+    """All that was acknowledged or delivered, through any frontend."""
+    deleted: frozenset[Written] = frozenset()
+    """What a deleted topic had in these ranges, if the frontend still serves them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +135,13 @@ class Retained:
     max_bytes: ByteSize | None
     may_fail: bool = False
     """Whether a fault may have kept retention from its work."""
+    skew: Millis = NO_SKEW
+    """The largest difference that jumps have made between two clocks."""
+
+    def is_beyond(self, age: int) -> bool:
+        """Whether records of this age, or of this size, are over a limit."""
+        is_old = self.max_age is not None and age > self.max_age
+        return is_old or (self.max_bytes is not None and self.size > self.max_bytes)
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,6 +62,7 @@ Event = Literal[
     "a page",  # that is no error
     "a resumed consumer",
     "an answer to a client",  # see `spec.answers`
+    "a step of a repair",  # see `spec.laws.repairs`
 ]
 """What a step can do. A law that names none of these holds in every state."""
 

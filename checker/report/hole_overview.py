@@ -22,7 +22,7 @@ def summary() -> str:
     """Return a paragraph that counts the holes, and those that can happen in today's Malachi."""
     real = [today.status_of(each).evidence for each in HOLES if today.status_of(each).is_reachable]
     return (
-        f"The documented protocol has {len(HOLES)} known holes. {len(real)} are reachable with the"
+        f"Without repairs, the protocol has {len(HOLES)} known holes. {len(real)} are reachable with the"
         f" callers of Malachi {VERSION} ({COMMITS}), and come first. {real.count('run')} of those"
         " were run on Malachi's own modules, under imitated servers and stores. The first"
         f" {FOREMOST} matter most. {CAVEAT}"

@@ -33,7 +33,7 @@ Reached = dict[tuple[RangeId, RangeId], int]
 @after("an answer to a client")
 @everywhere
 def no_acknowledged_record_is_lost(holding: Holding) -> bool:
-    """[ROL-32] A majority of its replicas holds it until it expires. (S5)"""
+    """[ROL-32] A majority of its listed replicas holds it until a request covers it. (S5)"""
     return 2 * holding.copies > holding.replication_factor
 
 
@@ -48,6 +48,20 @@ def no_acknowledged_record_is_hidden(consumed: Consumed) -> bool:
             for stream in _streams_of(consumed, record)
         )
         for record in _undelivered(consumed)
+    )
+
+
+@after("an answer to a client")
+@where("a record was promised", lambda consumed: bool(consumed.promised))
+def no_cursor_passes_a_promised_record(consumed: Consumed) -> bool:
+    """[RDG-14] Whatever its frontend has heard, it gets the record, or a skip for it. (S16, S17)"""
+    delivered, reached = set(_delivered(consumed)), _reached(consumed)
+    return not any(
+        _is_behind(reached, stream, record)
+        for record in consumed.promised
+        if record.value not in delivered
+        for stream in _streams_of(consumed, record)
+        if not (record in consumed.expired and _is_told(stream, record))
     )
 
 
@@ -74,7 +88,7 @@ def no_record_is_delivered_twice(consumed: Consumed) -> bool:
 @where("a record was delivered", lambda consumed: bool(_delivered(consumed)))
 def a_consumer_gets_only_what_was_produced_for_its_keys(consumed: Consumed) -> bool:
     """[RDG-13] Unchanged, and also from an ancestor, which holds other keys too. (S15, S36)"""
-    positions = {each.record: each.position for each in consumed.written}
+    positions = {each.record: each.position for each in consumed.written | consumed.deleted}
     return all(
         positions.get(record, -1) in stream.positions
         for stream in consumed.streams
@@ -108,12 +122,10 @@ def every_loss_is_told(consumed: Consumed) -> bool:
     """[RDG-20] A consumer that is led past an expired record gets a skip that covers it. (S17)"""
     delivered, reached = set(_delivered(consumed)), _reached(consumed)
     return all(
-        any(_covers(skip, record) for skip in stream.skips)
-        or not _has_passed(consumed, reached, stream, record)
+        _is_told(stream, record) or not _has_passed(consumed, reached, stream, record)
         for record in consumed.expired
         if record.value not in delivered
         for stream in _streams_of(consumed, record)
-        if stream.skips is not None
     )
 
 
@@ -121,7 +133,7 @@ def every_loss_is_told(consumed: Consumed) -> bool:
 @where("a consumer got a skip", lambda consumed: any(each.skips for each in consumed.streams))
 def no_loss_is_told_that_did_not_happen(consumed: Consumed) -> bool:
     """[RDG-20] A skip counts expired records alone, and each of them once. (S17)"""
-    expired = {(each.range_id, each.offset) for each in consumed.expired}
+    expired = {(each.range_id, each.offset) for each in consumed.expired | consumed.deleted}
     for stream in consumed.streams:
         skips = stream.skips or ()
         if sum(skip.offsets or 0 for skip in skips) > len(expired):
@@ -210,7 +222,7 @@ def records_are_kept_where_the_operator_asked(spread: Spread) -> bool:
 @where("records were removed", lambda retained: retained.is_removed)
 def no_record_expires_before_its_time(retained: Retained) -> bool:
     """[HEA-19] Only what is too old goes, or too much for its own range. (S30)"""
-    return not retained.is_removed or _is_beyond(retained, retained.age)
+    return not retained.is_removed or retained.is_beyond(retained.age + retained.skew)
 
 
 @after("an answer to a client")
@@ -222,7 +234,8 @@ def no_record_outlives_its_retention(retained: Retained) -> bool:
     """[HEA-24] A segment that is full or old is closed, so that retention can remove it. (P1)"""
     if retained.closed_for is None:
         return True
-    return retained.is_removed or retained.may_fail or not _is_beyond(retained, retained.closed_for)
+    is_over = retained.is_beyond(retained.closed_for - retained.skew)
+    return retained.is_removed or retained.may_fail or not is_over
 
 
 @after("an answer to a client")
@@ -230,11 +243,6 @@ def no_record_outlives_its_retention(retained: Retained) -> bool:
 def no_segment_is_closed_without_a_cause(closure: Closure) -> bool:
     """[ROL-11] Each closing refuses the producers of other frontends for a while. (S28)"""
     return closure.is_due or closure.is_failing
-
-
-def _is_beyond(retained: Retained, age: int) -> bool:
-    is_old = retained.max_age is not None and age > retained.max_age
-    return is_old or (retained.max_bytes is not None and retained.size > retained.max_bytes)
 
 
 def _delivered(consumed: Consumed) -> list[bytes]:
@@ -271,6 +279,19 @@ def _has_passed(consumed: Consumed, reached: Reached, stream: Stream, record: Wr
     if has_left:
         return highest >= 0 or record in consumed.due
     return highest >= record.offset
+
+
+def _is_behind(reached: Reached, stream: Stream, record: Written) -> bool:
+    """Whether a stream has delivered a later record, or has left the record's range for good."""
+    if reached.get((stream.range_id, record.range_id), -1) >= record.offset:
+        return True
+    is_past = stream.ended == "caught up" or (stream.range_id, stream.range_id) in reached
+    return record.range_id < stream.range_id and is_past
+
+
+def _is_told(stream: Stream, record: Written) -> bool:
+    """Whether a skip covers a record, or the call reports no skips."""
+    return stream.skips is None or any(_covers(skip, record) for skip in stream.skips)
 
 
 def _covers(skip: Skip, record: Written) -> bool:

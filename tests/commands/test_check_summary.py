@@ -99,15 +99,15 @@ def test_a_pass_counts_the_holes_that_it_reached_and_names_a_finding_that_explai
     ("name", "claims"),
     [
         ("overlap", set()),
-        ("client-split", {"documented"}),
-        ("open-single:acts=1,repairs=keep-latch", {"documented"}),
+        ("client-split", {"Without repairs"}),
+        ("open-single:acts=1,repairs=keep-latch", {"Without repairs"}),
         ("open-retired-repaired", {"repaired protocol"}),
     ],
 )
 def test_a_named_scope_gets_one_row_and_no_claim_that_its_search_did_not_show(check, name, claims):
     code, said = check([name], name)
 
-    every = {"documented", "acknowledged", "repaired protocol", "defects", "reproduced"}
+    every = {"Without repairs", "acknowledged", "repaired protocol", "defects", "reproduced"}
     assert (code, {each for each in every if each in said}) == (Exit.OK, claims)
     assert said.startswith(f"{name}: holds")
     assert not said.splitlines()[1].startswith(" ")

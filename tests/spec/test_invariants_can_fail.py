@@ -10,6 +10,7 @@ from malachi_model.checker.model.defects.harms import HARMS
 from malachi_model.checker.model.defects.seeding import Defect, judged_by
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
 from malachi_model.checker.model.invariants.bindings import all_invariants
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
@@ -64,7 +65,8 @@ def test_every_law_of_the_default_scopes_has_a_defect_or_a_mutant() -> None:
 
     broken = {defect.caught_by for defect in DEFECTS} | {change.caught_by for change in UNNUMBERED}
 
-    assert judging - broken <= HARMS  # test_harm has a fault for each of these
+    # test_harm and test_repairs_invariants have a fault for each of these
+    assert judging - broken <= HARMS | OF_REPAIRS.keys()
 
 
 @pytest.mark.slow_except(every=35)

@@ -92,6 +92,7 @@ NEIGHBOURS = frozenset(
         "orphaned_fence_plan",
         "retention_expired",
         "sealed_overrun",
+        "whole_copies",
     )
 )
 """Those of stores and coordinators."""

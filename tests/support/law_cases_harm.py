@@ -41,11 +41,29 @@ def after_a_loss(*skips):
     return read(TWO, expired=[FIRST], skips=told)
 
 
+def promised(consumed):
+    """The same, if the records were acknowledged through another frontend."""
+    return replace(consumed, due=frozenset(), promised=BOTH)
+
+
 TABLE = {
     harm.no_acknowledged_record_is_lost: ([Holding(2, 3)], [Holding(2, 4)]),
     harm.no_acknowledged_record_is_hidden: (
         [read(ONE), after_a_loss()],
         [read(TWO), read(positions=range(1, 2)), read(ONE, range_id=CHILD)],
+    ),
+    harm.no_cursor_passes_a_promised_record: (
+        [
+            promised(read(ONE)),
+            promised(after_a_loss((0, 1))),
+            promised(read(TWO, expired=[FIRST], skips=None)),
+        ],
+        [
+            promised(read(TWO)),
+            promised(read(TWO, skips=None)),
+            promised(after_a_loss()),
+            promised(read(ONE, range_id=CHILD)),
+        ],
     ),
     harm.no_consumer_is_caught_up_while_records_are_stored: (
         [read(ONE, TWO), read(ONE, ended="error")],

@@ -6,6 +6,7 @@ from tests.support import (
     law_cases_listing,
     law_cases_reading,
     law_cases_refreshing,
+    law_cases_repairs,
     law_cases_rolling,
     law_cases_supporting,
 )
@@ -16,6 +17,7 @@ CASES = (
     *law_cases_listing.CASES,
     *law_cases_reading.CASES,
     *law_cases_refreshing.CASES,
+    *law_cases_repairs.CASES,
     *law_cases_rolling.CASES,
     *law_cases_supporting.CASES,
 )

@@ -54,7 +54,7 @@ def passed_lines(searched: Searched, expected: "DefectsAndFindings | None") -> I
     losing = holes_of({(law, name) for law, name in breaches if law in LOSSES})
     if holes:
         reached = f"{len(holes)} of the {len(CAUSES)} known ones"
-        yield f"The documented protocol has holes: this run reached {reached}."
+        yield f"Without repairs, the protocol has holes: this run reached {reached}."
     if losing:
         which = "It" if len(holes) == 1 else f"{len(losing)} of them"
         yield f"{which} lost acknowledged records, or hid them from consumers."

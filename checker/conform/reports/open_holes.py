@@ -16,6 +16,11 @@ OUTSIDE: Mapping[str, str] = {
     "enough-fences": "the coordinator",
     "keep-latch": "the stores",
     "orphan-sweep": "the stores",
+    "write-back": "the stores",
+    "confirm-end": "the server",
+    "topic-versions": "the server and the control plane",
+    "numbered-removals": "the stores",
+    "wipe-first": "the server and the stores",
 }
 """The repairs that are not in a frontend, each with the component that it changes.
 

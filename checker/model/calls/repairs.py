@@ -22,11 +22,20 @@ COMMAND_FUNS = {
     "create_topic": 2,
     "split_range": 1,
     "merge_ranges": 2,
+    "record_fence": 4,
+    "record_seal": 4,
 }
 """The calls that lose their view update if they fail after sending a command.
 
 Each maps to the index of its `command_fun` argument.
 """
+COMMANDING = COMMAND_FUNS | {
+    "delete_segment": 1,
+    "commit_offset": 3,
+    "bind_topic_policy": 2,
+    "apply_heal_reply": 1,
+}
+"""All calls that send commands and return a reply, in the same form."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +80,12 @@ def _install(install: Function, front: Frontend, read: View | PendingRead, *tell
     return repairs.install_keeping_newer(lambda *given: install(*given, *tell), front, pending)
 
 
+def _journal_a_heal(heal: Function, front: Frontend, *given: object) -> Frontend:
+    """Run `journal_each_success` on `apply_heal`, which returns no reply."""
+    at = COMMANDING["apply_heal_reply"]
+    return repairs.journal_each_success(at, lambda *it: (heal(*it), None), front, *given)[0]
+
+
 REPAIRS: Mapping[str, Repair] = {
     each.name: each
     for each in (
@@ -90,8 +105,8 @@ REPAIRS: Mapping[str, Repair] = {
             {
                 "install": _install,
                 "replay_journal": as_change(repairs.replay_nothing),
-                "bind_topic_policy": _at(2, repairs.journal_each_success),
-                "apply_heal_reply": _at(1, repairs.journal_each_success),
+                **{name: _at(at, repairs.journal_each_success) for name, at in COMMANDING.items()},
+                "apply_heal": _journal_a_heal,
             },
             needs=("fetch-topic",),
         ),
@@ -162,6 +177,7 @@ REPAIRS: Mapping[str, Repair] = {
             {
                 "apply_heal_reply": repairs.heal_naming_the_old_set,
                 "command": repairs.replace_only_the_expected,
+                "is_as_planned": as_change(repairs.is_as_planned),
             },
             needs=("fetch-topic",),
         ),
@@ -177,6 +193,45 @@ REPAIRS: Mapping[str, Repair] = {
         ),
         Repair("keep-latch", "REP-18", {"remove": as_change(repairs.remove_but_keep_the_latch)}),
         Repair("orphan-sweep", "REP-19", {"orphans": as_change(repairs.orphans)}),
+        Repair(
+            "write-back",
+            "REP-20",
+            {
+                "may_seal": as_change(repairs.may_seal),
+                "confirmed_end": as_change(repairs.confirmed_end),
+            },
+        ),
+        Repair(
+            "confirm-end",
+            "REP-21",
+            {
+                "confirmed_end": as_change(repairs.confirmed_end),
+                "durable_mark": as_change(repairs.durable_end),
+                "followers_behind": as_change(repairs.followers_behind),
+                "is_in_doubt": as_change(repairs.is_in_doubt),
+            },
+            needs=("read-horizon",),
+        ),
+        Repair(
+            "topic-versions",
+            "REP-22",
+            {
+                "count_version": as_change(repairs.count_version),
+                "is_outdated": as_change(repairs.is_outdated),
+            },
+        ),
+        Repair(
+            "numbered-removals",
+            "REP-23",
+            {"with_move": as_change(repairs.with_move), "may_clear": as_change(repairs.may_clear)},
+            needs=("expected-replicas",),
+        ),
+        Repair(
+            "wipe-first",
+            "REP-24",
+            {"is_name_free": as_change(repairs.is_name_free)},
+            needs=("keep-latch", "topic-versions"),
+        ),
     )
 }
 """All repairs, in the order in which they are wrapped around a rule: the first is innermost."""

@@ -21,6 +21,7 @@ from malachi_model.reference import (
     ranges,
     reading,
     refreshing,
+    repairs,
     rolling,
     store,
     vnodes,
@@ -29,6 +30,7 @@ from malachi_model.reference.calling import Calls, Commanded, Ends, Healing, Pen
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import Copy, FenceAnswer, Overrun, RetentionPolicy
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.repairs import Versions
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, CreateTopic, DeleteTopic, Positions
@@ -250,6 +252,8 @@ class Rules(Calls):
     recovered_end: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = (
         calling.recovered_end
     )
+    durable_mark: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = repairs.durable_end
+    """Where today's Malachi sets a range's horizon, beside the counter of `recovered_end`."""
     after_page: Callable[[Frontend, RangeId, Page | Refusal], Frontend] | None = None
     """A function that changes a frontend after it serves a read; None by default (RDG-34)."""
 
@@ -277,6 +281,9 @@ class Rules(Calls):
         [Metadata, Iterable[tuple[SegmentId, Broker, Offset]]], tuple[Overrun, ...]
     ] = coordinating.sealed_overrun
     edges: Callable[[Frontend, View], Metadata] = as_listed_here
+    whole_copies: Callable[[Healing, Mapping[Broker, Log]], tuple[Broker, ...]] = (
+        calling.whole_copies
+    )
     may_name: Callable[[Healing], bool] = calling.may_name
     healed_set: Callable[[Healing], tuple[Broker, ...]] = calling.healed_set
     may_clear_old_copy: Callable[[CommandReply], bool] = calling.may_clear_old_copy
@@ -288,6 +295,7 @@ class Rules(Calls):
     may_remove_copies: Callable[[bool], bool] = calling.may_remove_copies
     is_removal_repeated: Callable[[CommandReply], bool] = calling.is_removal_repeated
     orphans: Callable[[Metadata, Iterable[SegmentId]], tuple[SegmentId, ...]] = calling.orphans
+    sweepable: Callable[..., tuple[SegmentId, ...]] = repairs.sweepable
 
     # The control plane
     command: Callable[[View, Command], tuple[View, CommandReply]] = command
@@ -305,6 +313,7 @@ class Rules(Calls):
     append_with_quorum: Callable[
         [Copies, tuple[Broker, ...], Offset, tuple[Record, ...], frozenset[Broker]], Appending
     ] = store.append_with_quorum
+    is_quorum: Callable[[int, tuple[Broker, ...]], bool] = store.is_quorum
     fence: Callable[[Log], tuple[Log, Offset, ByteSize]] = store.fence
     probe: Callable[[Log | None], tuple[Log, Offset, ByteSize] | None] = store.probe
     serve: Callable[[Copies, tuple[Broker, ...], Broker, Offset, Count], ReadReply] = serve
@@ -319,6 +328,21 @@ class Rules(Calls):
     come_back: Callable[[Log], Log] = store.come_back
     may_return_blank: bool = True
     """Whether a broker that has lost its disk comes back under its old name."""
+
+    # Decisions that only a repair makes. None: the documented protocol has no such step.
+    is_as_planned: Callable[[Segment, Segment | None], bool] | None = None
+    may_seal: Callable[[Segment, Broker, Offset, Copies], bool] | None = None
+    with_tail: Callable[[Log, Log], Log] = repairs.with_tail
+    confirmed_end: Callable[[Log], Offset] | None = None
+    followers_behind: Callable[[Segment, Mapping[Broker, Offset]], tuple[Broker, ...]] | None = None
+    is_in_doubt: Callable[[Frontend, SegmentId, Offset], bool] | None = None
+    count_version: Callable[[Versions, Command, CommandReply], Versions] | None = None
+    is_outdated: Callable[[int, int], bool] | None = None
+    with_move: Callable[[Log, Log | None, int], Log] | None = None
+    may_clear: Callable[[Log | None, int], bool] | None = None
+    is_name_free: (
+        Callable[[Iterable[tuple[tuple[Broker, ...], frozenset[Broker]]]], bool] | None
+    ) = None
 
     repairs: frozenset[str] = frozenset()
     """The names of the repairs that were applied to these rules."""

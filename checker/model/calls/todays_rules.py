@@ -4,26 +4,24 @@ They use the mode `raft`. `checker/model/cluster/leading.py` adds the rest of th
 which node a client reaches.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import replace as with_fields
 from typing import Any
 
-from malachi_model.checker.model.calls.repairs import READS, REPAIRS, add_repairs
+from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.calls.rules import Changes, Function, Rules, with_changes
 from malachi_model.reference import repairs
 from malachi_model.reference.frontend import Frontend
-from malachi_model.reference.vnodes import View, metadata_of
-from malachi_model.spec.commands import (
-    Command,
-    CommitOffset,
-    ReplaceSegmentReplicas,
-    SetSegmentReplicas,
-)
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command, CommitOffset, ReplaceSegmentReplicas
 from malachi_model.spec.replies import CommandReply, Refusal
 from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, Offset, Segment
 
 ADOPTED = ("any-replica", "listed-replicas", "enough-fences", "orphan-sweep")
 """The names of the repairs that today's Malachi already implements completely."""
+OF_TODAY = frozenset({*ADOPTED, "read-horizon"})
+"""Those, and the repair of which Malachi has its own version."""
 SEATING = ("forget_sealed", "record_fence", "record_seal", "apply_heal", "apply_heal_reply")
 """The calls that may set a range's offset counter to the end of a sealed segment.
 
@@ -45,20 +43,16 @@ def leave_out_refusals(
     return came
 
 
-def compare_the_set(
-    decide: repairs.Deciding, view: View, request: Command
-) -> tuple[View, CommandReply]:
-    """Apply a command at the control plane, as today's Malachi does.
+def mark_what_answered(
+    _durable_end: Function, segment: Segment, answers: Mapping[Broker, Offset]
+) -> Offset | None:
+    """Return a range's horizon as today's Malachi recovers it, or None if too few have answered.
 
-    A segment's replicas are replaced only if they equal the set that the command expects. Unlike
-    the repair `expected-replicas`, this does not count how often they have changed.
+    With a majority of q, it is the q-th highest answer, whatever the silent replicas hold.
     """
-    if not isinstance(request, ReplaceSegmentReplicas):
-        return decide(view, request)
-    listed = metadata_of(view, request.segment_id.range_id.topic).segments.get(request.segment_id)
-    if listed is not None and listed.replica_set != request.expected:
-        return view, repairs.SET_CHANGED
-    return decide(view, SetSegmentReplicas(request.segment_id, request.replica_set))
+    majority = len(segment.replica_set) // 2 + 1
+    ends = sorted(answers.values(), reverse=True)
+    return ends[majority - 1] if len(ends) >= majority else None
 
 
 def follow_the_listed_replicas(drop_stale: Function, front: Frontend) -> Frontend:
@@ -87,19 +81,18 @@ def mark_the_edge(call: Function, front: Frontend, *given: object) -> Any:  # no
 HORIZON: Changes = {
     **{
         name: REPAIRS["read-horizon"].changes[name]
-        for name in ("adopt_offsets", "produce", "seed_unrecovered_range", *READS)
+        for name in ("adopt_offsets", "produce", "seed_unrecovered_range", "read_consume")
     },
     **dict.fromkeys((*SEATING, "drop_stale_active_segments"), mark_the_edge),
 }
 """Malachi's own version of the repair `read-horizon`, which serves only durable records.
 
-It differs from the repair in two ways. A recovery raises the offset counter to the primary's end,
-without asking a majority. A seal sets the range's durable offset.
+It differs from the repair in three ways. A recovery raises the offset counter to the primary's end,
+without asking a majority. A seal sets the range's durable offset. Only `read_consume` is bounded.
 """
 FIXES: Changes = {
     "bring": leave_out_refusals,
-    "command": compare_the_set,
-    "apply_heal_reply": repairs.heal_naming_the_old_set,
+    "durable_mark": mark_what_answered,
     "drop_stale_active_segments": follow_the_listed_replicas,
 }
 
@@ -112,4 +105,4 @@ def with_todays_behaviour(rules: Rules, added: Collection[str] = ()) -> Rules:
     rules = with_changes(rules, FIXES)
     if {"read-horizon", "steady-horizon"}.isdisjoint(added):
         rules = with_fields(with_changes(rules, HORIZON), repairs=rules.repairs | {"read-horizon"})
-    return add_repairs(rules, {*ADOPTED, "read-horizon", *added})
+    return add_repairs(rules, {*OF_TODAY, *added})

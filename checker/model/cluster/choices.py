@@ -11,6 +11,7 @@ from itertools import combinations
 from typing import NamedTuple
 
 from malachi_model.checker.model.calls.rules import Copies
+from malachi_model.checker.model.cluster.auditing import Service
 from malachi_model.checker.model.cluster.state import GROUPS, TOPIC, Disks, Setup, place
 from malachi_model.reference import vnodes
 from malachi_model.reference.keyspace import are_buddies, is_splittable
@@ -200,7 +201,8 @@ class Situation:
         if TOPIC not in self.listed.topics:
             yield from self._at_each("F creates t")
             return
-        yield from self._at_each("F deletes t", "F deletes t and creates it again")
+        if not self.setup.is_today:  # no caller of today's Malachi deletes a topic
+            yield from self._at_each("F deletes t", "F deletes t and creates it again")
         if len(self.setup.ring) == len(self.control.ring) > 1:
             yield "t moves to a new vnode"
 
@@ -213,22 +215,17 @@ class Situation:
         def produces(name: str, letter: str) -> str:
             return f"{name} produces {' '.join(f'{letter}{key}' for key in keys)} and waits"
 
-        def rest(brokers: list[Broker]) -> Lines:
-            if self.setup.options.brokers[1:]:
-                yield from self._at_each(f"F hears that the brokers are {' '.join(brokers)}")
-            yield from ("things settle", f"{first} looks for orphaned fences", "things settle")
-
+        service = Service(self.setup, self.control, self.down)
         yield from self._at_each("F is asked") if self.listed.committed else ()
         yield from [f"{first} creates t"] if TOPIC not in self.listed.topics else ()
-        if self.down:  # after a failover, writes go on without the broker
-            yield f"{first} fails over"
-            yield from rest(self._live)
-            yield from (produces(first, "w"), "all brokers come back")
-        yield from rest(list(self.setup.options.brokers))
+        yield from service.before_reads()
+        yield from self._at_each("a new consumer reads through F")
         yield f"the consumer reads through {last}"
+        yield from service.before_writes()
         for name, letter in zip(names, "xyz", strict=False):
             yield from [f"{name} refreshes"] if name != first else ()
             yield produces(name, letter)
+        yield from service.after_writes()
         yield from (f"the consumer reads through {last}", f"a new consumer reads through {first}")
         yield from self._at_each("F is asked") if self.listed.committed else (f"{last} is asked",)
         yield from (

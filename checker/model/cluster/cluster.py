@@ -5,12 +5,12 @@ of an act. A task is either of the two.
 """
 
 import re
-from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
 
 from malachi_model.checker.model.calls.rules import NOW, Copies, Rules
 from malachi_model.checker.model.cluster.holes import opened_in
+from malachi_model.checker.model.cluster.monitors import Monitors, in_force
 from malachi_model.checker.model.cluster.state import (
     SHARED,
     STALE,
@@ -20,6 +20,7 @@ from malachi_model.checker.model.cluster.state import (
     Setup,
     Surroundings,
     Task,
+    Wipe,
     place,
 )
 from malachi_model.checker.model.promises import facts
@@ -27,12 +28,16 @@ from malachi_model.checker.model.promises.facts import Fact
 from malachi_model.checker.model.promises.happenings import (
     Applied,
     Copied,
+    Counted,
     Happening,
+    Landed,
+    Missed,
+    Removed,
     Replied,
     Turned,
     Unanswered,
 )
-from malachi_model.reference import calling, vnodes
+from malachi_model.reference import calling, repairs, vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
@@ -117,15 +122,17 @@ class Cluster:
         self.possible: list[str] = []
         self.has_failed = False
         self._has_lost = False
-        """Whether some copy of a segment has lost a record in this step."""
+        """Whether a copy or the listing of a segment may have lost a record in this step."""
         self.following: list[Task] = []
         self.late: list[Task] = []
         """Messages that nobody waits for: late commands and duplicates."""
         self.facts: list[Fact] = []
+        self.monitors = Monitors(in_force(rules.repairs, setup.is_today))
 
     def perform(self, task: Task) -> None:
         """Run one task (a script line, or a message that it caused) on this cluster."""
         self.turn_to(task.front)
+        self.monitors.begin_step()
         self.is_stale = task.incarnation is not None and not calling.is_heard(
             task.incarnation, self.incarnation
         )
@@ -139,7 +146,7 @@ class Cluster:
         self.detail(f"{self.name} has restarted, and waits for nothing")
         for request in task.given[:1]:
             if isinstance(request, Request):
-                self.report(facts.Refused(request.records, "restarted", is_excused=True))
+                self.report(facts.Refused(request.records, "restarted", is_overlapped=True))
 
     def turn_to(self, name: str) -> None:
         """Make the named frontend run the rest of the current step."""
@@ -159,7 +166,7 @@ class Cluster:
         before = self.front
         if front is not before:
             self.parts[self._own] = front
-            self.happen(Turned(before, front))
+        self.happen(Turned(before, front))
 
     @property
     def control(self) -> View:
@@ -235,6 +242,42 @@ class Cluster:
         incarnation = None if task.__name__ in ARRIVING else self.incarnation
         self.late.append(Task(task.__name__, self.name, given, incarnation=incarnation))
 
+    def send(
+        self,
+        task: Callable[Concatenate["Cluster", Given], None],
+        *given: Given.args,
+        **named: Given.kwargs,
+    ) -> None:
+        """Queue a message as `then` does, or deliver it at once if the setup joins messages."""
+        if self.setup.is_joined:
+            task(self, *given, **named)
+        else:
+            self.then(task, *given, **named)
+
+    def order(
+        self,
+        task: Callable[Concatenate["Cluster", Given], None],
+        *given: Given.args,
+        **named: Given.kwargs,
+    ) -> None:
+        """Send a broker an order whose answer nobody waits for, such as to delete a copy."""
+        if self.setup.is_joined or self.is_whole:
+            self.send(task, *given, **named)
+        else:
+            self.later(task, *given, **named)
+
+    def is_delivered(self, broker: Broker, what: str) -> bool:
+        """Return whether an order reaches its broker. A joined one does, even if that is down."""
+        if self.setup.is_joined:
+            return True
+        if self.is_up(broker) and not self.goes_wrong("followers", f"the order misses {broker}"):
+            self.detail(f"the order to {what} reaches {broker}")
+            return True
+        self.detail(f"{broker} never gets the order to {what}")
+        self.disturb()
+        self.happen(Missed(broker))
+        return False
+
     def goes_wrong(self, kind: str, phrase: str) -> bool:
         """Return whether a fault is injected at this point.
 
@@ -261,10 +304,12 @@ class Cluster:
         self.facts.append(fact)
 
     def happen(self, happening: Happening) -> None:
-        """Report to the observer each known hole that an internal event triggers."""
+        """Report each known hole that an internal event triggers, and check the repairs."""
         unless_heard = happening.range_id if isinstance(happening, Unanswered) else None
         for hole in opened_in(self, happening):
             self.report(facts.HoleOpened(hole, unless_heard))
+        for result in self.monitors.check(self, happening):
+            self.report(result)
 
     def disturb(self) -> None:
         """Report a fault with a lasting effect; requests may fail until the cluster settles."""
@@ -282,10 +327,10 @@ class Cluster:
         if not self.is_whole:
             self.say(phrase)
 
-    def respond(self, reply: object, *, is_excused: bool = False, what: str = "it") -> bool:
+    def respond(self, reply: object, *, is_overlapped: bool = False, what: str = "it") -> bool:
         """Report the reply to a client's request, and return whether the request succeeded."""
         error = error_of(reply)
-        self.report(facts.Responded(what, error, is_excused))
+        self.report(facts.Responded(what, error, is_overlapped))
         if error:
             self.say(f"{what} fails with {error}")
         return not error
@@ -316,17 +361,24 @@ class Cluster:
             return held, Unexpected("garbled")
         elif self.goes_wrong("late commands", f"{tag} is late"):
             failure = TIMEOUT
-            self.later(command_lands, command)
+            self.later(command_lands, command, self.version_for(command))
         if failure is not None:
             self.disturb()
             self.happen(Replied(command, failure, held, held, False))
             return held, failure
+        version = self.version_for(command)
         reply = self.apply(command, self.name)
         if self.goes_wrong("duplicates", f"{tag} is duplicated"):
-            self.later(command_lands, command)
+            self.later(command_lands, command, version)
         came = self.rules.bring(self.control, held, command, reply)
         self.happen(Replied(command, reply, held, came, True))
         return came, reply
+
+    def version_for(self, command: Command) -> int:
+        """[REP-22] Return the current version of an operator's command's topic; 0 for any other."""
+        if not isinstance(command, repairs.OF_OPERATORS):
+            return 0
+        return repairs.version_for(self.callers.versions, command)
 
     def apply(self, command: Command, caller: str = "") -> CommandReply:
         """Apply a command at the control plane, report its effects, and return the reply."""
@@ -334,10 +386,13 @@ class Cluster:
         after, reply = self.rules.command(before, command)
         if after is not before and isinstance(command, commands.RegisterSegment):
             after = dated(after, command.segment_id, self.surroundings.now)
+        if self.rules.count_version and isinstance(command, repairs.OF_OPERATORS):
+            old = self.version_for(command)
+            self.remember(versions=self.rules.count_version(self.callers.versions, command, reply))
+            self.happen(Counted(reply, old, self.version_for(command)))
         self.enter(Applied(command, reply, caller, before, after))
         if after is not before and not isinstance(command, commands.CommitOffset):
-            self.report(facts.Changed(is_known=bool(caller)))
-            self._follow(command, before)
+            self._follow(command, before, caller)
         return reply
 
     def enter(self, applied: Applied) -> None:
@@ -345,16 +400,23 @@ class Cluster:
         self.control = applied.after
         self.happen(applied)
 
-    def _follow(self, command: Command, before: View) -> None:
+    def _follow(self, command: Command, before: View, caller: str) -> None:
         """Report a command's effects to the observer. Deleting a topic also deletes its copies."""
+        self.report(facts.Changed(is_known=bool(caller)))
         match command:
-            case commands.RegisterSegment(_, segment_id):
-                self.report(facts.Opened(segment_id, self.surroundings.now))
-            case commands.SetSegmentReplicas(segment_id):
-                self.report(facts.Moved(segment_id))
+            case commands.RegisterSegment(_, segment_id, replica_set):
+                placed = replica_set if caller else None
+                self.report(facts.Opened(segment_id, self.surroundings.now, placed))
+            case commands.SealSegment() | commands.SetSegmentReplicas():
+                self._has_lost = True
             case commands.DeleteSegment(segment_id):
+                self._has_lost = True
                 self.report(facts.Expired(segment_id, self.records_of(segment_id, before)))
+            case commands.CreateTopic(topic) if not self.setup.is_joined:
+                wipes = self.callers.wipes.items()
+                self.remember(wipes=Map(it for it in wipes if it[0].range_id.topic != topic))
             case commands.DeleteTopic(topic):
+                self._has_lost = True
                 self.report(facts.TopicDeleted(topic))
                 listed = vnodes.metadata_of(before, topic).segments
                 for segment_id in sorted({*self.disks, *listed}):
@@ -365,11 +427,12 @@ class Cluster:
 
     def _wipe(self, segment_id: SegmentId, segment: Segment | None) -> None:
         """Tell every broker that has a copy of a segment, or should have one, to delete it."""
-        self.remove(segment_id, sorted(self.copies(segment_id)))
-        left = None if segment is None else self.rules.remove(Log(segment.start_offset))
-        for broker in () if segment is None or left is None else segment.replica_set:
-            if broker not in self.copies(segment_id):
-                self.put("drop", segment_id, broker, left)
+        replicas, start = (segment.replica_set, segment.start_offset) if segment else ((), None)
+        if segment and segment.length is None and replicas and not self.setup.is_joined:
+            wipe = Wipe(replicas, frozenset(), segment.start_offset)
+            self.remember(wipes=self.callers.wipes.set(segment_id, wipe))
+        for broker in sorted({*self.copies(segment_id), *replicas}):
+            self.order(wipe_arrives, segment_id, broker, start)
 
     # The stores
 
@@ -415,17 +478,28 @@ class Cluster:
             held = self.copies(segment_id).get(broker)
             if (left := self.rules.remove(held)) != held:
                 self.put("drop", segment_id, broker, left)
+            self.happen(Removed(held, left))
 
     def count_copies(self) -> None:
-        """Report how many copies hold each record. Called after an acknowledgement or a loss."""
+        """Report how many listed replicas hold each record that lies in a listed segment.
+
+        Called after an acknowledgement, and after whatever may lower that number.
+        """
         self._has_lost = False
-        held = Counter(
-            value
-            for copies in self.disks.values()
-            for log in copies.values()
-            for value in {each.value for each in log.records}
-        )
-        self.report(facts.OnDisks(Map(held)))
+        found: dict[bytes, facts.Copies] = {}
+        for segment_id, copies in sorted(self.disks.items()):
+            if (segment := listed_in(self.control, segment_id)) is None:
+                continue
+            edge, replicas = edge_of(segment), {*segment.replica_set}
+            held: dict[bytes, set[Broker]] = {}
+            for broker, log in copies.items():
+                first = max(0, segment.start_offset - log.start)
+                for each in log.records[first : None if edge is None else max(0, edge - log.start)]:
+                    held.setdefault(each.value, set()).add(broker)
+            for value, brokers in held.items():
+                own = facts.Copies(len(brokers & replicas), len(replicas), segment_id)
+                found[value] = max(own, found.get(value, own))
+        self.report(facts.OnDisks(Map(found)))
 
     def fenced_end(self, record: Record) -> Offset | None:
         """Return where the longest fenced copy that holds a record ends; None if there is none."""
@@ -460,21 +534,31 @@ class Cluster:
 
 
 @arrival
-def command_lands(cluster: Cluster, command: Command) -> None:
-    """Apply a delayed command whose sender no longer waits for the reply.
-
-    If an operator sent the command, the observer treats it as a new request without an answer.
-    """
-    reply = cluster.apply(command)
+def command_lands(cluster: Cluster, command: Command, version: int) -> None:
+    """Apply a delayed command whose sender no longer waits, unless its version is outdated."""
+    current = cluster.version_for(command)
+    is_outdated = cluster.rules.is_outdated and cluster.rules.is_outdated(version, current)
+    is_taken = not (is_outdated or error_of(cluster.apply(command)))
+    cluster.happen(Landed(command, version, current, is_taken))
     cluster.disturb()
-    cluster.say(f"a late {command.tag} is {'refused' if error_of(reply) else 'applied'}")
-    match command:
-        case commands.BindTopicPolicy(topic, policy) if not error_of(reply):
-            cluster.report(facts.Set((((topic, "policy"), policy),), is_confirmed=False))
-        case commands.CreateTopic(topic, bits) if not error_of(reply):
-            cluster.report(facts.Set((((topic, "keys"), 1 << bits),), is_confirmed=False))
-        case _:
-            pass
+    cluster.say(f"a late {command.tag} is {'applied' if is_taken else 'refused'}")
+
+
+@arrival
+def wipe_arrives(
+    cluster: Cluster, segment_id: SegmentId, broker: Broker, start: Offset | None
+) -> None:
+    """Let a broker delete what it has of a deleted topic's segment, even if that is nothing yet."""
+    if not cluster.is_delivered(broker, f"wipe {place(segment_id)}"):
+        return
+    if broker in cluster.copies(segment_id):
+        cluster.remove(segment_id, (broker,))
+    elif start is not None and (left := cluster.rules.remove(Log(start))):
+        cluster.put("drop", segment_id, broker, left)
+    if not cluster.setup.is_joined and (wipe := cluster.callers.wipes.get(segment_id)):
+        wiped = wipe.wiped | {broker}.intersection(wipe.replicas)
+        wipes = cluster.callers.wipes.set(segment_id, wipe._replace(wiped=wiped))
+        cluster.remember(wipes=wipes.delete(segment_id) if wiped == {*wipe.replicas} else wipes)
 
 
 def listed_in(view: View, segment_id: SegmentId) -> Segment | None:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import islice
+from typing import Any
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act, error_of, listed_in, values_of
 from malachi_model.checker.model.cluster.leading import (
@@ -13,11 +14,11 @@ from malachi_model.checker.model.cluster.leading import (
 from malachi_model.checker.model.cluster.rolling import RANGE
 from malachi_model.checker.model.cluster.state import TOPIC, range_named
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.happenings import Paged, Served
+from malachi_model.checker.model.promises.happenings import Asked, Doubting, Paged, Read, Served
 from malachi_model.reference import ranges, reading
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.vnodes import metadata_of
-from malachi_model.spec.replies import Failed, ReadReply, Records, Refusal
+from malachi_model.spec.replies import Failed, MetadataUnavailable, ReadReply, Records, Refusal
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     DONE,
@@ -25,6 +26,7 @@ from malachi_model.spec.vocabulary import (
     Broker,
     ConsumeCursor,
     Count,
+    Cursor,
     HistoryCursor,
     Offset,
     Page,
@@ -34,6 +36,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 PAGE = Count(2)
+UNAVAILABLE = Failed("unavailable")
 CONSUMER = "the consumer"
 
 Answers = Iterator[Page | Refusal]
@@ -71,8 +74,7 @@ def page_history(cluster: Cluster, topic: str | None) -> None:
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
         cursor: HistoryCursor = START
         while True:
-            serve = partial(read_copy, cluster)
-            page = cluster.rules.stream_history(cluster.front, range_id, cursor, PAGE, serve)
+            page = _call(cluster, "stream_history", range_id, cursor, PAGE)
             yield page if isinstance(page, Refusal) else Page(page.records, START)
             if isinstance(page, Refusal) or (cursor == page.cursor == DONE):
                 return
@@ -86,14 +88,7 @@ def read_history(cluster: Cluster) -> None:
     """Read all records of every range and its ancestors, with one call for each range."""
 
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
-        reads = iter(range(cluster.setup.most_pages))
-
-        def serve(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
-            if next(reads, None) is None:
-                return Failed("endless")
-            return read_copy(cluster, broker, segment_id, offset, most)
-
-        reply = cluster.rules.read_history(cluster.front, range_id, serve)
+        reply = _call(cluster, "read_history", range_id)
         yield reply if isinstance(reply, Refusal) else Page(reply.records, START)
 
     # One list holds all of a history, however long that is.
@@ -106,10 +101,8 @@ def read_offsets(cluster: Cluster) -> None:
     """Read each active range's own records by offset, without those of its ancestors."""
 
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
-        offset, serve = Offset(0), partial(read_copy, cluster)
-        while isinstance(
-            reply := cluster.rules.read(cluster.front, range_id, offset, PAGE, serve), Records
-        ):
+        offset = Offset(0)
+        while isinstance(reply := _call(cluster, "read", range_id, offset, PAGE), Records):
             yield Page(reply.records, START)
             offset = Offset(max(((each.offset or 0) + 1 for each in reply.records), default=offset))
         if isinstance(reply, Refusal):
@@ -124,7 +117,7 @@ def read_offsets(cluster: Cluster) -> None:
 def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
     """Read records from a range at one offset, and report them."""
     range_id, at, most = range_named(name), Offset(int(offset)), Count(int(budget))
-    reply = cluster.rules.read(cluster.front, range_id, at, most, partial(read_copy, cluster))
+    reply = _call(cluster, "read", range_id, at, most)
     records = reply.records if isinstance(reply, Records) else ()
     cluster.report(facts.Fetched(range_id, at, records))
     cluster.say(f"it gives {values_of(records)}")
@@ -133,12 +126,11 @@ def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
 @act(rf"{RANGE} is read in pages of (\d) through F")
 def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
     """Request a first page with each kind of read call, to check that it is accepted."""
-    rules, asked = cluster.rules, (cluster.front, range_named(name))
-    most, serve = Count(int(budget)), partial(read_copy, cluster)
-    cluster.respond(rules.read_consume(*asked, START, most, serve), what="the page")
-    cluster.respond(rules.stream_history(*asked, START, most, serve), what="the history")
+    range_id, most = range_named(name), Count(int(budget))
+    cluster.respond(_call(cluster, "read_consume", range_id, START, most), what="the page")
+    cluster.respond(_call(cluster, "stream_history", range_id, START, most), what="the history")
     if most < 1:
-        cluster.respond(rules.read(*asked, Offset(0), most, serve), what="the read")
+        cluster.respond(_call(cluster, "read", range_id, Offset(0), most), what="the read")
 
 
 def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCursor) -> Answers:
@@ -147,9 +139,7 @@ def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCu
         yield INVALID_POSITION
         return
     while True:
-        page = rules.read_consume(
-            cluster.front, range_id, cursor, budget, partial(read_copy, cluster)
-        )
+        page = _call(cluster, "read_consume", range_id, cursor, budget)
         if rules.after_page is not None:
             cluster.front = rules.after_page(cluster.front, range_id, page)
         yield page
@@ -158,12 +148,42 @@ def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCu
         cursor = page.cursor
 
 
+def _call(cluster: Cluster, call: str, range_id: RangeId, *given: Any) -> Any:  # noqa: ANN401 - by the call
+    """Make one call of a kind of read on the acting frontend, and return its reply.
+
+    `given` is the start and the budget, for the calls that take them.
+    """
+    asked: list[Asked] = []
+
+    def serve(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
+        is_endless = not given and len(asked) >= cluster.setup.most_pages  # no budget ends it
+        got = (
+            Failed("endless")
+            if is_endless
+            else read_copy(cluster, broker, segment_id, offset, most)
+        )
+        asked.append(
+            Asked(broker, segment_id, offset, got.records if isinstance(got, Records) else ())
+        )
+        return got
+
+    reply = getattr(cluster.rules, call)(cluster.front, range_id, *given, serve)
+    start, budget = given or (START, 0)
+    cluster.happen(
+        Read(call, range_id, Cursor(0, start) if call == "read" else start, budget, asked, reply)
+    )
+    return reply
+
+
 def read_copy(
     cluster: Cluster, broker: Broker, segment_id: SegmentId, offset: Offset, most: Count
 ) -> ReadReply:
     """Return a broker's reply to a read of its copy of a segment, which may fail."""
-    if not cluster.is_up(broker) or cluster.goes_wrong("reads", "a read fails"):
-        return Failed("unavailable")
+    if not cluster.is_up(broker):
+        cluster.happen(Served(segment_id, offset, UNAVAILABLE, has_copy=True))
+        return UNAVAILABLE
+    if cluster.goes_wrong("reads", "a read fails"):
+        return UNAVAILABLE
     copies, listed = cluster.copies(segment_id), listed_in(cluster.front.view, segment_id)
     if (segment_id, broker) in cluster.surroundings.damaged and broker in copies:
         copies = copies.set(broker, replace(copies[broker], records=()))
@@ -205,6 +225,12 @@ def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[
         cursor = cluster.callers.cursors.get(key, START) if asked.consumer else START
         wanted = 0 if is_elsewhere else 1 if asked.is_once else most
         answers = list(islice(paging(range_id, cursor), wanted))
+        if (
+            wanted
+            and _has_caught_up(answers, is_once=asked.is_once)
+            and _is_in_doubt(cluster, range_id)
+        ):
+            answers = [*filter(_says_something, answers), MetadataUnavailable()]
         pages = tuple(each for each in answers if isinstance(each, Page))
         if pages and asked.consumer:
             cluster.remember(cursors=cluster.callers.cursors.set(key, pages[-1].cursor))
@@ -218,6 +244,27 @@ def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[
             cluster.say(_in_words(found[-1]))
     cluster.report(replace(asked, ranges=tuple(found)))
     return leaders
+
+
+def _has_caught_up(answers: list[Page | Refusal], *, is_once: bool) -> bool:
+    """Return whether the answers tell a consumer that a range has no more records for now."""
+    last = answers[-1] if answers else None
+    return last is None or (isinstance(last, Page) and not (is_once and last.records))
+
+
+def _is_in_doubt(cluster: Cluster, range_id: RangeId) -> bool:
+    """[REP-21] Return whether the frontend knows of records in a range that it cannot serve."""
+    rule = cluster.rules.is_in_doubt
+    doubt = rule and cluster.callers.doubts.get((cluster.name, range_id))
+    if not (rule and doubt):
+        return False
+    is_refused = rule(cluster.front, *doubt)
+    cluster.happen(Doubting(*doubt, is_refused))
+    return is_refused
+
+
+def _says_something(answer: Page | Refusal) -> bool:
+    return isinstance(answer, Page) and bool(answer.records or answer.skips)
 
 
 def _in_words(got: facts.Pages) -> str:

@@ -6,8 +6,9 @@ The coordinator runs on a frontend, which refreshes its view before each of its 
 from malachi_model.checker.model.cluster.cluster import Cluster, act, message
 from malachi_model.checker.model.cluster.refreshing import refresh_quietly
 from malachi_model.checker.model.cluster.state import place
+from malachi_model.checker.model.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.happenings import Passed
+from malachi_model.checker.model.promises.happenings import FailingOver, Passed, Probed
 from malachi_model.reference import coordinating, ranges
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer
@@ -20,6 +21,7 @@ COORDINATOR = "the coordinator"
 
 Asked = tuple[tuple[SegmentId, Broker, Offset], ...]
 """The copies that a failover still has to fence, each with the start of its segment."""
+Plan = tuple[Command, ...]
 Heard = tuple[tuple[SegmentId, FenceAnswer], ...]
 
 
@@ -80,6 +82,7 @@ def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
         if rules.may_fence(brokers, metadata.segments[segment_id].replica_set)
         for broker in brokers
     )
+    cluster.happen(FailingOver(metadata, live, damaged, [each for each, _, _ in asked]))
     for segment_id, _, _ in asked:
         replicas = metadata.segments[segment_id].replica_set
         is_dead = replicas[0] not in live or 2 * len({*replicas} & {*live}) <= len(replicas)
@@ -119,28 +122,68 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
             strays = (FenceAnswer(each, segment.start_offset, ByteSize(0)) for each in others)
             answers[segment_id] += [*answers[segment_id], *strays]
     plan = cluster.rules.failover_plan(metadata, live, answers, cluster.now, damaged)
+    sealed = [each.segment_id for each in plan if isinstance(each, SealSegment)]
+    cluster.happen(FailingOver(metadata, live, damaged, sealed, heard))
+    highest = {one: max(its, key=lambda it: it.end_offset) for one, its in answers.items() if its}
+    tails = tuple(
+        Tail(each.segment_id, best.broker, best.end_offset)
+        for each in plan
+        if isinstance(each, SealSegment) and (best := highest.get(each.segment_id))
+    )
+    write_back(cluster, tails, send_failover, plan, tails, tuple(answers))
+
+
+@message
+def send_failover(
+    cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced: tuple[SegmentId, ...]
+) -> None:
+    """Send a failover's commands, for the segments whose tail enough replicas hold."""
+    plan = _without_short_tails(cluster, plan, tails)
     _say_sealed(cluster, plan)
     for commands in [(each,) for each in plan] if cluster.setup.is_today else [plan]:
         cluster.front, reply = cluster.rules.apply_heal_reply(cluster.front, commands, cluster.tell)
         if isinstance(reply, Unexpected) or (isinstance(reply, Refusal) and not reply.is_definite):
             break  # today's coordinator sends nothing after a command without an answer
-    for segment_id in answers:
+    for segment_id in fenced:
         cluster.report(facts.FenceEnded(COORDINATOR, segment_id))
 
 
 @act("F looks for orphaned fences")
 def seal_orphans(cluster: Cluster) -> None:
     """[HEA-14, HEA-15] Seal the head segments whose primary reports that it is fenced."""
-    metadata, answers = begin_job(cluster), []
+    metadata, answers, tails = begin_job(cluster), [], []
     for primary, segments in coordinating.orphaned_fence_candidates(metadata, cluster.live):
         for segment_id, _ in segments:
             _fence_if_shut(cluster, segment_id, metadata.segments[segment_id])
             held = cluster.copies(segment_id).get(primary)
             if probed := cluster.rules.probe(held):
                 answers.append((segment_id, *probed[1:]))
+                tails.append(Tail(segment_id, primary, probed[1]))
                 if probed[0] != held:
                     cluster.put("fence", segment_id, primary, probed[0])
     plan = cluster.rules.orphaned_fence_plan(metadata, answers, cluster.now)
+    cluster.happen(Probed(metadata, plan))
+    write_back(cluster, tails, orphans_are_held, plan, tuple(tails))
+
+
+@message
+def orphans_are_held(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...]) -> None:
+    """Go on with the seals of fenced heads whose tail enough replicas hold."""
+    if plan := _without_short_tails(cluster, plan, tails):
+        cluster.send(send_seals, plan)
+    else:
+        send_seals(cluster, plan)
+
+
+def _without_short_tails(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...]) -> Plan:
+    """Return a plan without the commands for segments whose write-back has failed."""
+    short = {each.segment_id for each in tails if not may_seal(cluster, each)}
+    return tuple(each for each in plan if getattr(each, "segment_id", None) not in short)
+
+
+@message
+def send_seals(cluster: Cluster, plan: Plan) -> None:
+    """Send the seals of the heads whose primary has reported that it is fenced."""
     _say_sealed(cluster, plan)
     if plan:
         cluster.front = cluster.rules.apply_heal(cluster.front, plan, cluster.tell)
@@ -164,7 +207,7 @@ def begin_job(cluster: Cluster) -> Metadata:
     return ranges.metadata(cluster.front)
 
 
-def _say_sealed(cluster: Cluster, plan: tuple[Command, ...]) -> None:
+def _say_sealed(cluster: Cluster, plan: Plan) -> None:
     seals = (each for each in plan if isinstance(each, SealSegment))
     said = ", ".join(f"{place(each.segment_id)} with length {each.length}" for each in seals)
     cluster.say(f"{COORDINATOR} seals {said or 'nothing'}")

@@ -208,6 +208,7 @@ class Traced(Cluster):
     def keep(self, change: Copied) -> None:
         """Change one copy, and record the event. An append and its replication are one event."""
         is_follower = change.action == "copy" and change.dispatch is not None
+        is_follower &= self.setup.is_joined or bool(self._depth)
         if not is_follower:
             self._flush()
         super().keep(change)
@@ -221,7 +222,7 @@ class Traced(Cluster):
     def _of_store(self, change: Copied) -> OuterEvent:
         args: dict[str, Any] = {"segment": change.segment_id, "broker": change.broker}
         sent, log = change.dispatch, change.log
-        if sent is not None:
+        if sent is not None and change.action == "append":
             is_first = id(sent) not in self._delivered  # a duplicate counts as sent once more
             self._delivered[id(sent)] = sent
             args |= {"records": sent.records, "base_offset": sent.base_offset}

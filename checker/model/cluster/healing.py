@@ -1,12 +1,14 @@
 """The script acts that repair the copies of sealed segments."""
 
-from malachi_model.checker.model.cluster.cluster import Cluster, act, listed_in
+from malachi_model.checker.model.cluster.cluster import Cluster, act, arrival, listed_in, message
 from malachi_model.checker.model.cluster.coordinating import begin_job
 from malachi_model.checker.model.cluster.operating import SEGMENT, segment_named
 from malachi_model.checker.model.cluster.state import place
 from malachi_model.checker.model.promises import facts
-from malachi_model.reference import coordinating, vnodes
+from malachi_model.checker.model.promises.happenings import Cleared, Naming
+from malachi_model.reference import coordinating, repairs, vnodes
 from malachi_model.reference.calling import Healing
+from malachi_model.reference.coordinating import Overrun
 from malachi_model.reference.store import Log
 from malachi_model.spec.commands import SetSegmentReplicas
 from malachi_model.spec.truth import edge_of
@@ -24,8 +26,15 @@ def cut_overruns(cluster: Cluster) -> None:
     ]
     for each in cluster.rules.sealed_overrun(begin_job(cluster), ends):
         cluster.say(f"{place(each.segment_id)} at {each.broker} ends at {each.edge}")
-        log = cluster.rules.cut(cluster.disks[each.segment_id][each.broker], each.edge)
-        cluster.put("drop", each.segment_id, each.broker, log)
+        cluster.order(cut_arrives, each)
+
+
+@arrival
+def cut_arrives(cluster: Cluster, order: Overrun) -> None:
+    """Let a broker truncate its copy of a segment at the sealed edge."""
+    log = cluster.copies(order.segment_id).get(order.broker)
+    if cluster.is_delivered(order.broker, f"cut {place(order.segment_id)}") and log is not None:
+        cluster.put("drop", order.segment_id, order.broker, cluster.rules.cut(log, order.edge))
 
 
 @act("F heals")
@@ -36,6 +45,14 @@ def heal(cluster: Cluster) -> None:
     healable = [pair for pair in listed if _is_healable(cluster, *pair)]
     for segment_id, dead, spare in coordinating.healing_candidates(metadata, live):
         _replace(cluster, segment_id, metadata.segments[segment_id], dead, spare)
+    if healable and (cluster.is_whole or cluster.setup.is_joined):  # nothing else can overlap it
+        cluster.send(has_healed, tuple(healable))
+
+
+@message
+def has_healed(cluster: Cluster, healable: tuple[tuple[SegmentId, Segment], ...]) -> None:
+    """Tell the observer where the segments are that a pass of healing had to repair."""
+    live = cluster.live
     for segment_id, old in healable:
         copies, now = cluster.copies(segment_id), listed_in(cluster.control, segment_id) or old
         there = (each for each in now.replica_set if each in old.replica_set or each in copies)
@@ -60,23 +77,70 @@ def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> b
     wanted = cluster.setup.options.replication_factor
     if edge is None or not len(live) + 1 == len(segment.replica_set) == wanted:
         return False
-    return any(each in copies and copies[each].end >= edge > copies[each].start for each in live)
+    sound = (each for each in live if (segment_id, each) not in cluster.surroundings.damaged)
+    return any(each in copies and copies[each].end >= edge > copies[each].start for each in sound)
 
 
 def _replace(
     cluster: Cluster, segment_id: SegmentId, segment: Segment, dead: Broker, spare: Broker
 ) -> None:
-    """[HEA-7, HEA-17] Copy a sealed segment to `spare`, record that, and delete the old copy."""
-    rules, copies, start = cluster.rules, cluster.copies(segment_id), segment.start_offset
+    """[HEA-17, HEA-30] Begin to replace a replica: find a whole copy, and send it to `spare`."""
+    copies, start = cluster.copies(segment_id), segment.start_offset
     work = Healing(segment_id, segment.replica_set, dead, spare, start, edge_of(segment) or start)
-    logs = {each: copies.get(each, Log(start)) for each in filter(cluster.is_up, work.replica_set)}
-    whole = [each for each, log in logs.items() if log.start <= start and log.end >= work.edge]
-    if whole and not cluster.goes_wrong("followers", "the copying fails"):
-        cluster.put("copy", segment_id, spare, rules.cut(logs[whole[0]], work.edge))
-        work = replace(work, holders=(*(each for each in whole if each != dead), spare))
-    if rules.may_name(work):
+    logs = {
+        each: copies.get(each, Log(start))
+        for each in filter(cluster.is_up, work.replica_set)
+        if (segment_id, each) not in cluster.surroundings.damaged
+    }
+    if whole := cluster.rules.whole_copies(work, logs):
+        copy = cluster.rules.cut(logs[whole[0]], work.edge)
+        cluster.send(copy_arrives, work, segment, whole, copy)
+    else:
+        name_the_replica(cluster, work, segment)
+
+
+@arrival
+def copy_arrives(
+    cluster: Cluster, work: Healing, seen: Segment, whole: tuple[Broker, ...], copy: Log
+) -> None:
+    """Let the new replica of a segment store its copy. `seen` is the segment before the move."""
+    if cluster.is_up(work.spare) and not cluster.goes_wrong("followers", "the copying fails"):
+        if with_move := cluster.rules.with_move:
+            old = cluster.copies(work.segment_id).get(work.spare)
+            copy = with_move(copy, old, repairs.next_move(seen))
+        if not cluster.setup.is_joined:
+            cluster.detail(f"{work.spare} gets a copy of {place(work.segment_id)}")
+        cluster.put("copy", work.segment_id, work.spare, copy)
+        work = replace(work, holders=(*(each for each in whole if each != work.dead), work.spare))
+    cluster.send(name_the_replica, work, seen)
+
+
+@message
+def name_the_replica(cluster: Cluster, work: Healing, seen: Segment) -> None:
+    """[HEA-7, HEA-17] List the new replica if it has its copy, and have the old one deleted."""
+    rules, segment_id = cluster.rules, work.segment_id
+    if rules.is_as_planned and not rules.is_as_planned(
+        seen, listed_in(cluster.front.view, segment_id)
+    ):
+        cluster.say(f"{place(segment_id)} has changed, and does not move")
+    elif rules.may_name(work):
         command = SetSegmentReplicas(segment_id, rules.healed_set(work))
         cluster.say(f"{place(segment_id)} moves to {' '.join(command.replica_set)}")
+        cluster.happen(Naming(segment_id, seen, work.spare))
         cluster.front, reply = rules.apply_heal_reply(cluster.front, (command,), cluster.tell)
         if rules.may_clear_old_copy(reply):
-            cluster.remove(segment_id, (dead,))
+            cluster.order(clearing_arrives, segment_id, work.dead, repairs.next_move(seen))
+    elif not cluster.setup.is_joined:
+        cluster.detail(f"{place(segment_id)} has no new copy, and does not move")
+
+
+@arrival
+def clearing_arrives(cluster: Cluster, segment_id: SegmentId, broker: Broker, move: int) -> None:
+    """Let a broker delete the copy that a move has replaced."""
+    may_clear = cluster.rules.may_clear
+    if not cluster.is_delivered(broker, f"delete its old copy of {place(segment_id)}"):
+        return
+    is_obeyed = may_clear is None or may_clear(cluster.copies(segment_id).get(broker), move)
+    cluster.happen(Cleared(segment_id, broker, move, is_obeyed))
+    if is_obeyed:
+        cluster.remove(segment_id, (broker,))

@@ -13,8 +13,12 @@ from malachi_model.checker.model.calls.rules import Copies, Rules
 from malachi_model.checker.model.cluster.state import Callers, Setup
 from malachi_model.checker.model.promises.happenings import (
     Applied,
+    Cleared,
     Copied,
     Installed,
+    Measured,
+    Missed,
+    Naming,
     Paged,
     Passed,
     Promised,
@@ -29,7 +33,7 @@ from malachi_model.reference.controlplane import is_held_by_migration, sealed_ed
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec import commands
-from malachi_model.spec.replies import Created, Ok, Records, Refusal, SegmentOverlap
+from malachi_model.spec.replies import Created, Failed, Ok, Records, Refusal, SegmentOverlap
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import Broker, RangeId, Segment, SegmentId, TopicName
 
@@ -336,6 +340,23 @@ def missing_head_is_believed(it: Served, cluster: Cluster) -> bool:
     return own is not None and own.length is None and (listed is None or bool(listed.length))
 
 
+@opens("dead-replica", "any-replica")
+def dead_replica_is_asked(it: Served, cluster: Cluster) -> bool:
+    """Return whether a read of a sealed record fails at a dead broker, and a live one has it."""
+    listed = _listed(cluster.front.view, it.segment_id)
+    if it.reply != Failed("unavailable") or listed is None or listed.length is None:
+        return False
+    copies = cluster.copies(it.segment_id).items()
+    return any(cluster.is_up(broker) and log.end > it.offset for broker, log in copies)
+
+
+@opens("low-horizon", "confirm-end")
+def end_is_not_confirmed(it: Measured, _cluster: Cluster) -> bool:
+    """Return whether a recovery stays below the primary's end while some replica is silent."""
+    replicas = it.segment.replica_set
+    return len(it.answers) < len(replicas) and it.end != it.answers.get(replicas[0], it.end)
+
+
 def _is_short(it: Served, cluster: Cluster) -> bool:
     listed = _listed(cluster.front.view, it.segment_id)
     is_empty = not isinstance(it.reply, Refusal | Records)
@@ -387,7 +408,78 @@ def removal_is_unanswered(it: Replied, _cluster: Cluster) -> bool:
     return isinstance(it.command, commands.DeleteSegment) and not it.is_answered
 
 
+@opens("unanswered-removal", "orphan-sweep")
+def order_is_lost(it: Missed, _cluster: Cluster) -> bool:  # noqa: ARG001 - it selects the event
+    """Return True: nobody repeats an order that has not reached its broker."""
+    return True
+
+
+@opens("unanswered-removal", "orphan-sweep")
+def copy_is_made_too_late(it: Copied, cluster: Cluster) -> bool:
+    """Return whether a broker gets a copy of a segment that has expired meanwhile."""
+    if it.action != "copy" or cluster.setup.is_joined:
+        return False
+    listed = _listed(cluster.control, it.segment_id)
+    return listed is None or listed.length == 0
+
+
+@opens("late-move", "expected-replicas")
+def move_is_overtaken(it: Naming, cluster: Cluster) -> bool:
+    """Return whether healing names a replica of a segment that has moved since it was copied."""
+    listed = _listed(cluster.control, it.segment_id)
+    return listed is not None and listed.replica_set != it.seen.replica_set
+
+
+@opens("late-deletion", "topic-versions")
+def topic_command_lands_late(it: Applied, _cluster: Cluster) -> bool:
+    """Return whether a command that nobody waits for creates, seals or deletes a topic."""
+    kinds = commands.CreateTopic | commands.SealTopic | commands.DeleteTopic
+    return isinstance(it.command, kinds) and not it.caller and it.after != it.before
+
+
+@opens("late-binding", "topic-versions")
+def binding_lands_late(it: Applied, _cluster: Cluster) -> bool:
+    """Return whether a command that nobody waits for changes a topic's policy."""
+    is_late = isinstance(it.command, commands.BindTopicPolicy) and not it.caller
+    return is_late and it.after != it.before
+
+
+@opens("late-wipe", "wipe-first")
+def name_is_taken_too_early(it: Applied, cluster: Cluster) -> bool:
+    """Return whether a topic is created while a head of the deleted one is not wiped."""
+    if not isinstance(it.command, commands.CreateTopic) or it.after == it.before:
+        return False
+    return any(each.range_id.topic == it.command.topic for each in cluster.callers.wipes)
+
+
 # Stores and failovers
+
+
+@opens("late-removal", "numbered-removals")
+def listed_copy_is_cleared(it: Cleared, cluster: Cluster) -> bool:
+    """Return whether a broker deletes a replaced copy after it has become a replica again."""
+    listed = _listed(cluster.control, it.segment_id)
+    return listed is not None and it.broker in listed.replica_set
+
+
+@opens("late-removal", "numbered-removals")
+def cleared_copy_is_named(it: Naming, cluster: Cluster) -> bool:
+    """Return whether healing names a replica whose new copy has been deleted meanwhile."""
+    copy = cluster.copies(it.segment_id).get(it.spare)
+    return bool(it.seen.length) and (copy is None or not copy.records)
+
+
+@opens("thin-tail", "write-back")
+def tail_is_sealed_in(it: Applied, cluster: Cluster) -> bool:
+    """Return whether a seal includes a record that some majority of the replicas lacks."""
+    if not isinstance(it.command, commands.SealSegment) or it.after == it.before:
+        return False
+    listed, copies = _listed(it.after, it.command.segment_id), cluster.copies(it.command.segment_id)
+    if listed is None or not listed.length:
+        return False
+    edge = listed.start_offset + listed.length
+    lacking = [each for each in listed.replica_set if each not in copies or copies[each].end < edge]
+    return 2 * len(lacking) > len(listed.replica_set)
 
 
 @opens("forgotten-fence", "keep-latch")

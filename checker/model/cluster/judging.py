@@ -7,10 +7,12 @@ from functools import partial
 from operator import is_
 from typing import Any, NamedTuple
 
+from malachi_model.checker.model.cluster.monitors import in_force
 from malachi_model.checker.model.cluster.searching import search_of
 from malachi_model.checker.model.cluster.space import Move, Space
 from malachi_model.checker.model.cluster.stepping import Verdict
 from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.promises.harm import INVARIANTS
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw, Verdicts
 from malachi_model.spec.premises import clause_cited, in_words
@@ -132,13 +134,15 @@ def model_of(
 ) -> Model:
     """Return a searchable `Model` of the cluster's state space, with the invariants of harm.
 
-    Each of `steps` is a name, a rule name and a guard.
+    It also has the invariants of the repairs that are on. Each of `steps` is a name, a rule name
+    and a guard.
     """
     parts = space.names
     rules = {step: JudgedRule(space, at) for at, (step, _, _) in enumerate(steps)}
     made = tuple(Step(step, rule, parts, parts, rules[step], guard) for step, rule, guard in steps)
     judge, names = _Judge(rules, tolerance), frozenset(each.rule_name for each in made)
-    of_each = judge.of_each
+    of_each, stepper = judge.of_each, space.stepper
+    monitored = in_force(stepper.rules.repairs, stepper.setup.is_today)
     invariants = tuple(
         StepLaw(
             law,
@@ -149,7 +153,8 @@ def model_of(
             partial(judge.speaks, law),
             together=of_each,
         )
-        for law, invariant in INVARIANTS.items()
+        for law, invariant in (*INVARIANTS.items(), *OF_REPAIRS.items())
+        if law in INVARIANTS or law in monitored
     )
     initial = dict(zip(parts, space.values_of(space.first), strict=True))
     own = _OwnSearch(space, made, judge)

@@ -2,7 +2,14 @@
 
 from collections.abc import Hashable, Iterator, Mapping
 
-from malachi_model.checker.model.cluster.cluster import Cluster, act
+from malachi_model.checker.model.cluster.cluster import (
+    Cluster,
+    act,
+    error_of,
+    listed_in,
+    message,
+    wipe_arrives,
+)
 from malachi_model.checker.model.cluster.state import (
     BITS,
     GROUPS,
@@ -19,7 +26,7 @@ from malachi_model.reference import hashing, ranges, vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec import commands
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import CommandReply, Ok, Refusal
+from malachi_model.spec.replies import CommandReply, Failed, Ok, Refusal
 from malachi_model.spec.vocabulary import (
     START,
     Broker,
@@ -54,10 +61,36 @@ def brokers_named(names: str) -> tuple[Broker, ...]:
 
 @act(r"F creates (\S+)(?: with (\d+) bits?)?")
 def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
-    """Create a topic."""
-    size = int(bits or BITS)
+    """Create a topic. [REP-24] First repeat the wipes that its name still waits for."""
+    if _is_name_free(cluster, topic):
+        create_if_free(cluster, topic, int(bits or BITS), has_waited=False)
+        return
+    for segment_id, (replicas, wiped, start) in sorted(cluster.callers.wipes.items()):
+        for broker in replicas if segment_id.range_id.topic == topic else ():
+            if broker not in wiped:
+                cluster.send(wipe_arrives, segment_id, broker, start)
+    cluster.send(create_if_free, topic, int(bits or BITS), True)
+
+
+def _is_name_free(cluster: Cluster, topic: TopicName) -> bool:
+    rule = cluster.rules.is_name_free
+    if rule is None or cluster.setup.is_joined:
+        return True
+    wipes = cluster.callers.wipes.items()
+    return rule((it.replicas, it.wiped) for each, it in wipes if each.range_id.topic == topic)
+
+
+@message
+def create_if_free(cluster: Cluster, topic: TopicName, size: int, has_waited: bool) -> None:
+    """Send the command that creates a topic, unless a deleted one may still take a batch."""
+    is_overlapped = has_waited and not cluster.is_whole
+    if not _is_name_free(cluster, topic):
+        cluster.respond(Failed("name_in_use"), is_overlapped=is_overlapped)
+        return
+    if has_waited:
+        cluster.detail(f"{cluster.name} sends create_topic")
     cluster.front, reply = cluster.rules.create_topic(cluster.front, topic, size, cluster.tell)
-    _set(cluster, reply, {(topic, "keys"): 1 << size})
+    _set(cluster, reply, {(topic, "keys"): 1 << size}, is_overlapped=is_overlapped)
 
 
 @act(r"F (seals|deletes) (\w+)")
@@ -66,6 +99,8 @@ def end_topic(cluster: Cluster, verb: str, topic: TopicName) -> None:
     if verb == "seals":
         _set(cluster, _command(cluster, commands.SealTopic(topic)), {(topic, "keys"): None})
     else:
+        if topic in vnodes.metadata_of(cluster.control, topic).topics:
+            cluster.report(facts.DeletionAsked(topic))
         reply = _command(cluster, commands.DeleteTopic(topic))
         _set(cluster, reply, {(topic, "keys"): None, (topic, "policy"): None})
 
@@ -107,8 +142,11 @@ def commit(cluster: Cluster, said: str, group: Group) -> None:
 @act(f"F deletes {SEGMENT}")
 def delete_segment(cluster: Cluster, *name: str) -> None:
     """Ask to remove a segment from the control plane."""
-    delete = cluster.rules.delete_segment
-    cluster.front, reply = delete(cluster.front, segment_named(*name), cluster.tell)
+    segment_id = segment_named(*name)
+    records = cluster.records_of(segment_id, cluster.control)
+    cluster.front, reply = cluster.rules.delete_segment(cluster.front, segment_id, cluster.tell)
+    if not _has_failed(reply):
+        cluster.report(facts.RemovalAsked(records))
     cluster.respond(reply)
 
 
@@ -116,11 +154,17 @@ def delete_segment(cluster: Cluster, *name: str) -> None:
 def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
     """Change a segment's replica set. Moving it to no broker at all counts as a fault.
 
-    If the script line says `tries to move`, the request is allowed to fail.
+    If the script line says `tries to move`, it does not say whether the request is right.
     """
     segment_id, brokers = segment_named(*given[:-1]), brokers_named(given[-1])
+    old = listed_in(cluster.control, segment_id)
     reply = _command(cluster, commands.SetSegmentReplicas(segment_id, brokers))
-    cluster.respond(reply, is_excused=verb != "moves")
+    if old is not None and not _has_failed(reply):
+        cluster.report(facts.MoveAsked(segment_id, len({*old.replica_set} - {*brokers})))
+    if verb == "moves" or not error_of(reply):
+        cluster.respond(reply)
+    else:
+        cluster.say(f"it fails with {error_of(reply)}")
     if not brokers:
         cluster.disturb()
 
@@ -215,14 +259,25 @@ def _command(cluster: Cluster, command: commands.Command) -> CommandReply:
     return reply
 
 
-def _set(cluster: Cluster, reply: CommandReply, values: Mapping[Setting, Hashable]) -> None:
+def _set(
+    cluster: Cluster,
+    reply: CommandReply,
+    values: Mapping[Setting, Hashable],
+    *,
+    is_overlapped: bool = False,
+) -> None:
     """Tell the observer the reply to a request that sets a keyspace, policy or position.
 
     The new `values` are reported too, unless the request certainly failed.
     """
-    is_confirmed = cluster.respond(reply)
-    if not (isinstance(reply, Refusal) and reply.is_definite):
+    is_confirmed = cluster.respond(reply, is_overlapped=is_overlapped)
+    if not _has_failed(reply):
         cluster.report(facts.Set(tuple(values.items()), is_confirmed))
+
+
+def _has_failed(reply: CommandReply) -> bool:
+    """Return whether a reply says that its command has no effect, and never will."""
+    return isinstance(reply, Refusal) and reply.is_definite
 
 
 def _settings(cluster: Cluster) -> Iterator[tuple[Setting, Hashable]]:

@@ -16,11 +16,12 @@ from malachi_model.checker.model.cluster.cluster import (
 from malachi_model.checker.model.cluster.leading import NOT_PRIMARY, reach_the_leader
 from malachi_model.checker.model.cluster.state import POLICIES, TOPIC, Request, place, record_named
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.happenings import Copied, Promised, TurnedAway
+from malachi_model.checker.model.promises.happenings import Aimed, Copied, Promised, TurnedAway
 from malachi_model.reference import calling
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.rolling import is_sealed
-from malachi_model.reference.store import Log
+from malachi_model.reference.store import NO_QUORUM, Log
+from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Failed, Refusal, ReplicateReply, Sealed
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
@@ -60,6 +61,7 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
 
     def replicate(sent: Dispatch) -> ReplicateReply:
         cluster.report(facts.Aimed(sent.segment_id))
+        cluster.happen(Aimed(sent.segment_id))
         tried.append((sent, _store(cluster, sent)))
         if isinstance(tried[-1][1], Appended):
             _count(cluster, sent)
@@ -79,7 +81,14 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
     if is_own and len(tried) == 1:
         _hold(cluster, tried[0][0].segment_id, request)
     else:  # a produce of which a part is stored is not repeated, even after an own fence
-        _fail(cluster, request, reply, is_excused=is_own, what="it")
+        is_cut_short = len(tried) > 1 and _meets_a_fence(cluster, *tried[-1])
+        _fail(cluster, request, reply, is_overlapped=is_cut_short, what="it")
+
+
+def _meets_a_fence(cluster: Cluster, sent: Dispatch, reply: ReplicateReply) -> bool:
+    """Return whether a store has refused a batch for a fence whose seal is not recorded yet."""
+    segment = listed_in(cluster.control, sent.segment_id)
+    return isinstance(reply, Sealed) and segment is not None and segment.length is None
 
 
 @message
@@ -98,6 +107,7 @@ def plan(cluster: Cluster, request: Request) -> None:
         where = place(sent.segment_id)
         cluster.detail(f"{cluster.name} sends {values_of(sent.records)} to {where}")
         cluster.report(facts.Aimed(sent.segment_id))
+        cluster.happen(Aimed(sent.segment_id))
         _count(cluster, sent)
         cluster.then(batch_arrives, request._replace(records=sent.records), sent)
     planned = {record for sent in reply.dispatches for record in sent.records}
@@ -118,18 +128,82 @@ def plan_at_the_leader(cluster: Cluster, request: Request) -> None:
 @arrival
 def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
     """Deliver a batch to its primary, which stores or refuses it, and queue the reply."""
-    reply = _store(cluster, sent)
+    if cluster.setup.is_joined or not sent.replica_set[1:]:
+        reply: ReplicateReply | None = _store(cluster, sent)
+    else:
+        reply = TIMEOUT if _is_lost(cluster, sent) else _append_apart(cluster, request, sent)
     if cluster.goes_wrong("duplicates", "the batch is duplicated"):
         cluster.later(batch_arrives_again, request, sent)
-    cluster.then(batch_is_answered, request, sent, reply)
+    if reply is not None:
+        cluster.then(batch_is_answered, request, sent, reply)
 
 
 @arrival
 def batch_arrives_again(cluster: Cluster, _request: Request, sent: Dispatch) -> None:
     """Deliver a duplicate of a batch to its primary, which cannot tell it from a new batch."""
     cluster.detail(f"{values_of(sent.records)} comes again")
-    if cluster.is_up(sent.primary):
-        _append(cluster, sent, is_duplicate=True)
+    if cluster.is_up(sent.primary) and cluster.setup.is_joined:
+        _append(cluster, sent, _reached(cluster, sent), is_duplicate=True)
+    elif cluster.is_up(sent.primary):
+        _append_apart(cluster, None, sent)
+
+
+def _append_apart(cluster: Cluster, request: Request | None, sent: Dispatch) -> Sealed | None:
+    """Store a batch at its primary, and send it to each follower. Return the refusal, if any.
+
+    `request` is None for a duplicate, whose answer nobody waits for.
+    """
+    before = cluster.copies(sent.segment_id).get(sent.primary, Log(sent.base_offset))
+    reply = _append(cluster, sent, frozenset(), is_duplicate=request is None)
+    if isinstance(reply, Sealed):
+        return reply
+    followers = [each for each in sent.replica_set if each != sent.primary]
+    if request is not None:
+        tally = cluster.callers.appends.set((sent.segment_id, before.end), (1, len(followers)))
+        cluster.remember(appends=tally)
+    for each in followers:
+        cluster.then(batch_reaches_follower, request, sent, before, each)
+    return None
+
+
+@arrival
+def batch_reaches_follower(
+    cluster: Cluster, request: Request | None, sent: Dispatch, before: Log, follower: Broker
+) -> None:
+    """[ROL-32] Deliver a batch to one follower. `before` is the primary's copy without the batch.
+
+    The primary answers as soon as a majority holds the batch, or once no follower is left.
+    """
+    segment_id, names = sent.segment_id, values_of(sent.records)
+    old = cluster.copies(segment_id).get(follower)
+    is_reached = _reaches(cluster, sent.primary, follower)
+    pair = Map({sent.primary: before, **({} if old is None else {follower: old})})
+    reached = frozenset([follower] if is_reached else [])
+    copies, reply = cluster.rules.append_with_quorum(
+        pair, (sent.primary, follower), sent.base_offset, sent.records, reached
+    )
+    if copies.get(follower) != old:
+        cluster.keep(Copied("copy", follower, segment_id, old, copies[follower], None, sent))
+    is_held = isinstance(reply, Appended)
+    cluster.detail(f"{follower} {'holds' if is_held else 'does not take'} {names}")
+    key, appends = (segment_id, before.end), cluster.callers.appends
+    if request is None or key not in appends:
+        return
+    holders, left = appends[key][0] + is_held, appends[key][1] - 1
+    if left and not cluster.rules.is_quorum(holders, sent.replica_set):
+        cluster.remember(appends=appends.set(key, (holders, left)))
+        return
+    cluster.remember(appends=appends.delete(key))
+    answer = reply if cluster.rules.is_quorum(holders, sent.replica_set) else NO_QUORUM
+    is_lost = cluster.goes_wrong("batches", "the answer is lost")
+    cluster.then(batch_is_answered, request, sent, TIMEOUT if is_lost else answer)
+
+
+def _reaches(cluster: Cluster, primary: Broker, follower: Broker) -> bool:
+    """Return whether a message from a primary reaches a follower."""
+    if primary in cluster.surroundings.isolated or not cluster.is_up(follower):
+        return False
+    return not cluster.goes_wrong("followers", f"it misses {follower}")
 
 
 @message
@@ -147,14 +221,14 @@ def batch_is_answered(
             else:
                 _fail(cluster, request, Failed("another offset"))
         case Sealed(end):
-            _turn_away(cluster, segment_id)
             window = cluster.setup.window
             is_own = calling.is_own_fence(cluster.front, segment_id, cluster.now, window, rules)
             cluster.front = rules.forget_sealed(cluster.front, sent.range_id, segment_id, end)
+            _turn_away(cluster, segment_id)
             if rules.is_planned_again(is_own, request.is_again):
                 _hold(cluster, segment_id, request)
             else:
-                _fail(cluster, request, reply, is_excused=request.is_again)
+                _fail(cluster, request, reply, is_overlapped=request.is_again)
         case _:
             cluster.front = rules.give_up(cluster.front, sent.range_id, sent.count)
             _fail(cluster, request, reply)
@@ -224,26 +298,33 @@ def _is_taken(cluster: Cluster, request: Request) -> bool:
     refusal = reach_the_leader(cluster, request)
     cluster.report(facts.Requested(request.topic, request.records))
     if refusal is not None:
-        _fail(cluster, request, refusal, is_excused=refusal == NOT_PRIMARY)
+        _fail(cluster, request, refusal, is_overlapped=refusal == NOT_PRIMARY)
     return refusal is None
 
 
 def _store(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
     """Deliver a batch to its primary, and return the reply that reaches the frontend."""
-    if not cluster.is_up(sent.primary):
-        cluster.say(f"{values_of(sent.records)} finds {sent.primary} down")
+    if _is_lost(cluster, sent):
         return TIMEOUT
-    if cluster.goes_wrong("batches", "the batch is lost"):
-        return TIMEOUT
-    reply = _append(cluster, sent)
+    reply = _append(cluster, sent, _reached(cluster, sent))
     is_lost = not isinstance(reply, Sealed) and cluster.goes_wrong("batches", "the answer is lost")
     return TIMEOUT if is_lost else reply
 
 
-def _append(cluster: Cluster, sent: Dispatch, *, is_duplicate: bool = False) -> ReplicateReply:
-    """Store a batch at its primary, copy it to the followers, and return the reply."""
+def _is_lost(cluster: Cluster, sent: Dispatch) -> bool:
+    """Return whether a batch fails to reach its primary."""
+    if not cluster.is_up(sent.primary):
+        cluster.say(f"{values_of(sent.records)} finds {sent.primary} down")
+        return True
+    return cluster.goes_wrong("batches", "the batch is lost")
+
+
+def _append(
+    cluster: Cluster, sent: Dispatch, reached: frozenset[Broker], *, is_duplicate: bool = False
+) -> ReplicateReply:
+    """Store a batch at its primary and at the followers in `reached`, and return the reply."""
     names, segment_id, primary = values_of(sent.records), sent.segment_id, sent.primary
-    before, reached = cluster.copies(segment_id), _reached(cluster, sent)
+    before = cluster.copies(segment_id)
     copies, reply = _stored(cluster, sent, reached)
     old, log = before.get(primary), copies.get(primary, Log(sent.base_offset))
     own = reply if isinstance(reply, Sealed) else Appended(Offset(log.end - 1))
@@ -264,9 +345,11 @@ def _append(cluster: Cluster, sent: Dispatch, *, is_duplicate: bool = False) -> 
         for each in log.records[0 if old is None else len(old.records) :]
         if each.value in produced
     )
-    first = None if before or around.down else holders
-    now = None if any(each.fenced for each in copies.values()) else around.now
-    cluster.report(facts.Stored(segment_id, records, first, now, is_duplicate))
+    is_closing = any(each.fenced for each in copies.values())
+    is_wiping = not cluster.setup.is_joined and segment_id in cluster.callers.wipes
+    cluster.report(
+        facts.Stored(segment_id, records, around.now, is_closing, is_duplicate, is_wiping)
+    )
     return reply
 
 
@@ -277,11 +360,7 @@ def _reached(cluster: Cluster, sent: Dispatch) -> frozenset[Broker]:
         return frozenset()
     if cluster.goes_wrong("followers", "it misses every follower"):
         return frozenset()
-    return frozenset(
-        each
-        for each in filter(cluster.is_up, followers)
-        if not cluster.goes_wrong("followers", f"it misses {each}")
-    )
+    return frozenset(each for each in followers if _reaches(cluster, sent.primary, each))
 
 
 def _stored(cluster: Cluster, sent: Dispatch, reached: frozenset[Broker]) -> Appending:
@@ -309,7 +388,12 @@ def _acknowledge(
 
 
 def _fail(
-    cluster: Cluster, request: Request, reply: Refusal, *, is_excused: bool = False, what: str = ""
+    cluster: Cluster,
+    request: Request,
+    reply: Refusal,
+    *,
+    is_overlapped: bool = False,
+    what: str = "",
 ) -> None:
-    cluster.report(facts.Refused(request.records, error_of(reply), is_excused))
+    cluster.report(facts.Refused(request.records, error_of(reply), is_overlapped))
     cluster.say(f"{what or values_of(request.records)} fails with {error_of(reply)}")

@@ -2,23 +2,47 @@
 
 from collections.abc import Collection
 from itertools import count
+from operator import attrgetter
+from typing import NamedTuple
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act, message
 from malachi_model.checker.model.cluster.leading import leader_of
 from malachi_model.checker.model.cluster.state import OTHER, TOPIC, Refresh
+from malachi_model.checker.model.cluster.tails import Transfer, tail_arrives
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.happenings import Installed, Unanswered
-from malachi_model.reference import calling, ranges, repairs, vnodes
+from malachi_model.checker.model.promises.happenings import Installed, Measured, Unanswered
+from malachi_model.reference import calling, ranges, vnodes
 from malachi_model.reference.calling import Ends, PendingRead
 from malachi_model.reference.frontend import without
 from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Offset, RangeId, Sequence
+from malachi_model.spec.vocabulary import (
+    Broker,
+    Offset,
+    RangeId,
+    Segment,
+    SegmentId,
+    Sequence,
+    VnodeId,
+)
 
 AT_ONCE = -1
 """The id of a recovery whose question and answer (where do ranges end?) are one step."""
+
+
+class Heard(NamedTuple):
+    """The result of a recovery's questions, on its way back to the frontend."""
+
+    ends: Ends
+    """What the rules make of the answers."""
+    mute: frozenset[RangeId]
+    """The ranges whose primary did not answer."""
+    unconfirmed: Map[SegmentId, Offset]
+    """The primaries' ends that no majority has answered, while some replica was silent."""
 
 
 @act("F refreshes")
@@ -61,15 +85,21 @@ def _is_reading(cluster: Cluster) -> bool:
     return cluster.setup.is_today and cluster.name in cluster.callers.refreshes
 
 
-def begin_read(cluster: Cluster) -> int:
-    """Begin a read of the control plane, and return the number that identifies the read."""
-    view, refreshes = cluster.control, cluster.callers.refreshes
+def read_log(cluster: Cluster) -> tuple[View, frozenset[VnodeId]]:
+    """Return a read of the control plane, and the vnodes that did not answer (empty in it)."""
+    view = cluster.control
     unread = frozenset(
         each for _, each in view.ring if cluster.goes_wrong("vnodes", f"{each} does not answer")
     )
-    topics = None
     if unread:
         view = replace(view, vnodes=view.vnodes.update(dict.fromkeys(unread, vnodes.NOTHING)))
+    return view, unread
+
+
+def begin_read(cluster: Cluster) -> int:
+    """Begin a read of the control plane, and return the number that identifies the read."""
+    (view, unread), refreshes, topics = read_log(cluster), cluster.callers.refreshes, None
+    if unread:
         topics = frozenset(each for each in (TOPIC, OTHER) if vnodes.route(view, each) in unread)
     own = refreshes.get(cluster.name, ())
     number = _free({each.number for each in own})
@@ -104,7 +134,8 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
         tell = (cluster.tell,) if rules.is_told_again else ()
         before, read = cluster.front.view, _with_journal(own, journal)
         cluster.front = rules.install(cluster.front, read, *tell)
-        cluster.happen(Installed(before, read.view, (*read.since, *journal), cluster.front.view))
+        replayed, view = (*read.since, *journal), cluster.front.view
+        cluster.happen(Installed(before, read.view, replayed, view, read.since, read.unread))
     left = refreshes.set(name, tuple(others)) if others else refreshes.delete(name)
     cluster.remember(refreshes=left)
     cluster.report(facts.ReadEnded(number, is_installed=own.read is not None))
@@ -134,13 +165,13 @@ def recover(cluster: Cluster) -> None:
     cluster.report(facts.RecoveryBegan(number))
     if cluster.setup.is_today:
         cluster.detail(f"{cluster.name} asks where its ranges end")
-        cluster.then(probes_are_answered, number, _ends(cluster), _marks(cluster))
+        cluster.then(probes_are_answered, number, _ask(cluster), _marks(cluster))
     else:
-        cluster.then(ends_are_answered, number, _ends(cluster))
+        cluster.then(ends_are_answered, number, _ask(cluster))
 
 
 @message
-def probes_are_answered(cluster: Cluster, number: int, ends: Ends, marks: Ends) -> None:
+def probes_are_answered(cluster: Cluster, number: int, heard: Heard, marks: Ends) -> None:
     """Finish a recovery as today's Malachi does: apply the brokers' answers on where ranges end.
 
     `marks` are the offsets up to which a majority holds each active segment. A range without
@@ -148,12 +179,12 @@ def probes_are_answered(cluster: Cluster, number: int, ends: Ends, marks: Ends) 
     """
     cluster.detail(f"{cluster.name} hears where its ranges ended")
     cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
-    _seed(cluster, number, ends)
+    _seed(cluster, number, heard)
     _mark(cluster, marks)
 
 
 @message
-def ends_are_answered(cluster: Cluster, number: int, ends: Ends) -> None:
+def ends_are_answered(cluster: Cluster, number: int, heard: Heard) -> None:
     """Set each range's offset counter to the end that its primary answered.
 
     A range without segments gets 0. If the view has gained a range's first segment since the
@@ -161,10 +192,14 @@ def ends_are_answered(cluster: Cluster, number: int, ends: Ends) -> None:
     """
     cluster.detail(f"{cluster.name} hears where its ranges ended")
     cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
-    segments = (*dict(ends), *ranges.metadata(cluster.front).segments)
+    if cluster.rules.is_in_doubt and (cluster.name, number) in cluster.callers.outdated:
+        cluster.remember(outdated=cluster.callers.outdated - {(cluster.name, number)})
+        cluster.report(facts.RecoveryDiscarded(number))
+        return
+    segments = (*dict(heard.ends), *ranges.metadata(cluster.front).segments)
     listed = {each.range_id for each in segments}
     empty = [each for each in ranges.active_range_ids(cluster.front, TOPIC) if each not in listed]
-    _seed(cluster, number, ends, empty)
+    _seed(cluster, number, heard, empty)
     for range_id in empty:
         seed = cluster.rules.seed_range_state
         cluster.front = seed(cluster.front, range_id, Offset(0), Sequence(0))
@@ -179,11 +214,13 @@ def restart(cluster: Cluster) -> None:
     name, callers = cluster.name, cluster.callers
     for who, _, request in callers.held:
         if who == name:
-            cluster.report(facts.Refused(request.records, "restarted", is_excused=True))
+            cluster.report(facts.Refused(request.records, "restarted", is_overlapped=True))
     cluster.remember(
         held=tuple(each for each in callers.held if each[0] != name),
         refreshes=without(callers.refreshes, name),
         recoveries=frozenset(each for each in callers.recoveries if each[0] != name),
+        outdated=frozenset(each for each in callers.outdated if each[0] != name),
+        doubts=Map(each for each in callers.doubts.items() if each[0][0] != name),
     )
     cluster.reincarnate()
     start(cluster)
@@ -208,7 +245,7 @@ def _free(numbers: Collection[int]) -> int:
 
 def _recover_at_once(cluster: Cluster) -> None:
     cluster.report(facts.RecoveryBegan(AT_ONCE))
-    _seed(cluster, AT_ONCE, _ends(cluster))
+    _seed(cluster, AT_ONCE, _ask(cluster))
     if cluster.setup.is_today:
         _mark(cluster, _marks(cluster))
 
@@ -222,10 +259,10 @@ def _marks(cluster: Cluster) -> Ends:
     for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
         is_led = leader_of(cluster.front, segment_id.range_id) == cluster.name
         if is_led and segment.length is None and segment_id.range_id not in cluster.front.durable:
-            copies, empty = cluster.copies(segment_id), Log(segment.start_offset)
-            live = filter(cluster.is_up, segment.replica_set)
-            answers = {each: copies.get(each, empty).end for each in live}
-            found.append((segment_id, repairs.durable_end(segment, answers)))
+            answers = _answers(cluster, segment_id, segment)
+            mark = cluster.rules.durable_mark(segment, answers)
+            cluster.happen(Measured(segment, answers, mark))
+            found.append((segment_id, mark))
     return tuple(found)
 
 
@@ -243,33 +280,73 @@ def _mark(cluster: Cluster, marks: Ends) -> None:
             cluster.front = replace(front, durable=front.durable.set(range_id, mark))
 
 
-def _ends(cluster: Cluster) -> Ends:
-    """[RFR-29] Return where each range's last segment ends, for a recovery.
+def _answers(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> dict[Broker, Offset]:
+    """Return where each replica of a segment that is up says that its copy ends."""
+    copies, empty = cluster.copies(segment_id), Log(segment.start_offset)
+    end_of = cluster.rules.confirmed_end or attrgetter("end")
+    live = filter(cluster.is_up, segment.replica_set)
+    return {each: end_of(copies.get(each, empty)) for each in live}
 
-    A sealed segment ends as the view lists it. For an active one the primary is asked, and the end
-    is None if it does not answer.
+
+def _ask(cluster: Cluster) -> Heard:
+    """[RFR-29] Find out where each range's last segment ends, for a recovery.
+
+    A sealed segment ends as the view lists it. For an active one the replicas are asked, and the
+    end is None if the primary does not answer.
     """
-    found = []
+    ends, mute, unconfirmed = [], set(), {}
     for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
-        end, asked = edge_of(segment), list(filter(cluster.is_up, segment.replica_set))
-        mute = f"the primary of r{segment_id.range_id.seq} is mute"
-        is_asked = end is None and asked and asked[0] == segment.replica_set[0]
-        if is_asked and not cluster.goes_wrong("recoveries", mute):
-            copies, empty = cluster.copies(segment_id), Log(segment.start_offset)
-            answers = {each: copies.get(each, empty).end for each in asked}
-            end = cluster.rules.recovered_end(segment, answers)
-        found.append((segment_id, end))
-    return tuple(found)
+        end, replicas = edge_of(segment), segment.replica_set
+        fault = f"the primary of r{segment_id.range_id.seq} is mute"
+        is_asked = end is None and replicas and cluster.is_up(replicas[0])
+        if is_asked and not cluster.goes_wrong("recoveries", fault):
+            _catch_up(cluster, segment_id, segment)
+            answers = _answers(cluster, segment_id, segment)
+            end, own = cluster.rules.recovered_end(segment, answers), answers[replicas[0]]
+            cluster.happen(Measured(segment, answers, end))
+            holders = sum(each >= own for each in answers.values())
+            if len(answers) < len(replicas) and 2 * holders <= len(replicas):
+                unconfirmed[segment_id] = own
+        elif end is None:
+            mute.add(segment_id.range_id)
+        ends.append((segment_id, end))
+    return Heard(tuple(ends), frozenset(mute), Map(unconfirmed))
 
 
-def _seed(cluster: Cluster, number: int, ends: Ends, empty: Collection[RangeId] = ()) -> None:
+def _catch_up(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None:
+    """[REP-21] Let a primary send its tail to the followers without which no end is confirmed."""
+    if (rule := cluster.rules.followers_behind) is not None:
+        primary = segment.replica_set[0]
+        for each in rule(segment, _answers(cluster, segment_id, segment)):
+            log = cluster.copies(segment_id)[primary]
+            cluster.send(tail_arrives, Transfer(segment_id, primary, each, log))
+
+
+def _seed(cluster: Cluster, number: int, heard: Heard, empty: Collection[RangeId] = ()) -> None:
     rules = cluster.rules
     if rules.is_recovering(cluster.front):
-        cluster.front = rules.recover(cluster.front, ends)
-    mute = [each.range_id for each, end in ends if end is None]
-    answered = frozenset(each.range_id for each, end in ends if end is not None)
-    cluster.report(facts.RecoveryEnded(number, answered.union(empty), frozenset(mute)))
-    for range_id in mute:
-        cluster.happen(Unanswered(range_id))
+        cluster.front = rules.recover(cluster.front, heard.ends)
+    if rules.is_in_doubt and not cluster.setup.is_today:
+        _note_doubts(cluster, heard)
+    unconfirmed = frozenset(each.range_id for each in heard.unconfirmed)
+    answered = frozenset(each.range_id for each, _ in heard.ends) - heard.mute - unconfirmed
+    cluster.report(facts.RecoveryEnded(number, answered.union(empty), heard.mute, unconfirmed))
+    for range_id in (each.range_id for each, end in heard.ends if end is None):
+        if range_id in heard.mute:
+            cluster.happen(Unanswered(range_id))
         if range_id in cluster.front.unrecovered:
             cluster.say(f"r{range_id.seq} is unrecovered")
+
+
+def _note_doubts(cluster: Cluster, heard: Heard) -> None:
+    """[REP-21] Remember the ends that a recovery could not confirm, and forget the older ones."""
+    name, doubts = cluster.name, cluster.callers.doubts
+    for segment_id, end in heard.ends:
+        key = name, segment_id.range_id
+        if end is not None:
+            doubts = without(doubts, key)
+        elif segment_id in heard.unconfirmed:
+            doubts = doubts.set(key, (segment_id, heard.unconfirmed[segment_id]))
+            pending = {each for each in cluster.callers.recoveries if each[0] == name}
+            cluster.remember(outdated=cluster.callers.outdated | pending)
+    cluster.remember(doubts=doubts)

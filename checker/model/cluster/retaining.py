@@ -1,14 +1,24 @@
 """The script acts of retention, which removes sealed segments and their copies."""
 
-from malachi_model.checker.model.cluster.cluster import Cluster, act, values_of
+from malachi_model.checker.model.cluster.cluster import (
+    Cluster,
+    act,
+    arrival,
+    listed_in,
+    message,
+    values_of,
+)
 from malachi_model.checker.model.cluster.coordinating import begin_job
 from malachi_model.checker.model.cluster.operating import SEGMENT, segment_named
+from malachi_model.checker.model.cluster.refreshing import read_log
 from malachi_model.checker.model.cluster.state import RECORD_SIZE, place
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.facts import size_of
+from malachi_model.checker.model.promises.happenings import Swept
 from malachi_model.reference import calling, vnodes
+from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import RetentionPolicy
-from malachi_model.spec.vocabulary import ByteSize, Millis, SegmentId
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, Record, SegmentId, VnodeId
 
 
 @act(r"F (expires|finds) what is (?:older than (\d+))?(?: or )?(?:more than (\d+) records?)?")
@@ -21,24 +31,92 @@ def expire(cluster: Cluster, verb: str, age: str | None, records: str | None) ->
         None if age is None else Millis(int(age)),
         None if records is None else ByteSize(int(records) * RECORD_SIZE),
     )
+    stored = _stored(cluster)
+    if cluster.setup.is_joined:
+        sweep_disks(cluster, stored, cluster.control, frozenset())
+    elif cluster.rules.orphans(Metadata(), stored):
+        cluster.then(sweep_reads_the_log, stored)
+    cluster.send(apply_retention, policy, verb == "expires")
+
+
+def _stored(cluster: Cluster) -> tuple[SegmentId, ...]:
+    """Return the segments of which some broker has more than that its copy is deleted."""
+    remove, disks = cluster.rules.remove, sorted(cluster.disks.items())
+    return tuple(each for each, copies in disks if any(remove(it) != it for it in copies.values()))
+
+
+@message
+def sweep_reads_the_log(cluster: Cluster, before: tuple[SegmentId, ...]) -> None:
+    """[REP-19] Read the control plane, for a sweep that has already listed the disks."""
+    cluster.detail("the sweep reads the control plane")
+    view, unread = read_log(cluster)
+    if unread:
+        cluster.disturb()
+    cluster.then(sweep_disks, before, view, unread)
+
+
+@message
+def sweep_disks(
+    cluster: Cluster, before: tuple[SegmentId, ...], view: View, unread: frozenset[VnodeId]
+) -> None:
+    """[REP-19] Let each broker delete the copies that a read of the control plane does not list."""
     rules = cluster.rules
+    if not cluster.setup.is_joined:
+        cluster.detail("the sweep compares that with the disks")
+    listed, stored = vnodes.merged(view), _stored(cluster)
+    orphans = rules.orphans(listed, rules.sweepable(view, unread, before, stored))
+    unsure = [
+        each
+        for each in stored
+        if each not in before or vnodes.route(view, each.range_id.topic) in unread
+    ]
+    cluster.happen(Swept(listed, stored, orphans, unsure))
+    for segment_id in orphans:
+        brokers = sorted(cluster.copies(segment_id))
+        if not cluster.setup.is_joined:
+            cluster.detail(f"the sweep deletes {place(segment_id)}")
+            brokers = list(filter(cluster.is_up, brokers))
+        cluster.remove(segment_id, brokers)
+
+
+@message
+def apply_retention(cluster: Cluster, policy: RetentionPolicy, is_removing: bool) -> None:
+    """Find the segments that are over a limit, and remove them if `is_removing`."""
+    rules = cluster.rules
+    if not cluster.setup.is_joined:
+        cluster.detail("retention reads the control plane")
     found = rules.retention_expired(begin_job(cluster), policy, cluster.now)
-    for segment_id in rules.orphans(vnodes.merged(cluster.control), sorted(cluster.disks)):
-        cluster.remove(segment_id, sorted(cluster.copies(segment_id)))
     chosen = [each for each in found if rules.may_expire(cluster.front, each)]
-    if not cluster.surroundings.skews:  # ages mean nothing once a clock has jumped
-        control = cluster.control
-        sizes = ((each, size_of(cluster.records_of(each, control))) for each in cluster.disks)
-        limits, held = (policy.max_age_ms, policy.max_bytes), sorted(e for e in sizes if e[1])
-        cluster.report(facts.Retaining(*limits, cluster.now, frozenset(found), tuple(held)))
-    for segment_id in chosen if verb == "expires" else ():
+    cluster.report(
+        facts.Retaining(
+            policy.max_age_ms,
+            policy.max_bytes,
+            cluster.surroundings.now,
+            frozenset(found),
+            tuple((each, held) for each in sorted(cluster.disks) if (held := _held(cluster, each))),
+            is_removing,
+            is_overlapped=not (cluster.is_whole or cluster.setup.is_joined),
+        )
+    )
+    for segment_id in chosen if is_removing else ():
         _remove(cluster, segment_id)
+
+
+def _held(cluster: Cluster, segment_id: SegmentId) -> tuple[Record, ...]:
+    """Return a segment's records, unless they have expired and only stopped brokers have them."""
+    segment, copies = listed_in(cluster.control, segment_id), cluster.copies(segment_id)
+    is_listed = segment is not None and segment.length != 0
+    if is_listed or any(log.records and cluster.is_up(each) for each, log in copies.items()):
+        return cluster.records_of(segment_id, cluster.control)
+    return ()
 
 
 @act(f"F drops {SEGMENT}")
 def drop(cluster: Cluster, *name: str) -> None:
     """Remove one sealed segment as retention does, without refreshing the frontend's view first."""
-    _remove(cluster, segment_named(*name))
+    segment_id = segment_named(*name)
+    cluster.report(facts.RemovalAsked(cluster.records_of(segment_id, cluster.control)))
+    _remove(cluster, segment_id)
 
 
 def _remove(cluster: Cluster, segment_id: SegmentId) -> None:
@@ -49,4 +127,12 @@ def _remove(cluster: Cluster, segment_id: SegmentId) -> None:
     if rules.is_removal_repeated(reply):
         cluster.front, reply = rules.delete_segment(cluster.front, segment_id, cluster.tell)
     if rules.may_remove_copies(not calling.is_unlisted(reply)):
-        cluster.remove(segment_id, sorted(copies))
+        for broker in sorted(copies):
+            cluster.order(removal_arrives, segment_id, broker)
+
+
+@arrival
+def removal_arrives(cluster: Cluster, segment_id: SegmentId, broker: Broker) -> None:
+    """Let a broker delete its copy of a segment that has expired."""
+    if cluster.is_delivered(broker, f"delete {place(segment_id)}"):
+        cluster.remove(segment_id, (broker,))

@@ -5,10 +5,10 @@ from malachi_model.checker.model.cluster.cluster import TIMEOUT, Cluster, act, a
 from malachi_model.checker.model.cluster.producing import release
 from malachi_model.checker.model.cluster.refreshing import refresh, refresh_quietly
 from malachi_model.checker.model.cluster.state import TOPIC, place, range_named
+from malachi_model.checker.model.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.promises import facts
 from malachi_model.reference import coordinating, vnodes
 from malachi_model.spec.replies import Refusal
-from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import ByteSize, Millis, Offset, Roll, TopicName
 
 OPERATOR = "the operator"
@@ -33,19 +33,37 @@ def send_fences(cluster: Cluster) -> None:
 @arrival
 def fence_arrives(cluster: Cluster, roll: Roll) -> None:
     """Deliver a roll's fence to the primary, which closes its log, unless a fault prevents it."""
-    ended = facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False)
     if not cluster.is_up(roll.primary) or cluster.goes_wrong("fences", "the fence fails"):
-        cluster.detail(f"{cluster.name} hears that {place(roll.segment_id)} was not fenced")
-        cluster.report(replace(ended, is_given_up=True))
-        if not cluster.is_stale:
-            cluster.front = cluster.rules.forget_fence(cluster.front, roll)
-            release(cluster)
+        _give_up(cluster, roll)
     elif closed := _fence(cluster, cluster.name, roll):
-        cluster.then(fence_is_answered, roll, *closed)
-        if cluster.goes_wrong("duplicates", "the fence is answered twice") and not cluster.is_stale:
-            cluster.later(fence_is_answered, roll, *closed)
+        write_back(cluster, [_tail_of(roll, closed[0])], primary_answers, roll, *closed)
     else:
-        cluster.report(ended)
+        cluster.report(facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False))
+
+
+@arrival
+def primary_answers(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -> None:
+    """Let a primary answer a roll's fence. It fails if too few replicas hold its tail."""
+    if not may_seal(cluster, _tail_of(roll, end)):
+        _give_up(cluster, roll)
+        return
+    cluster.then(fence_is_answered, roll, end, size)
+    if cluster.goes_wrong("duplicates", "the fence is answered twice") and not cluster.is_stale:
+        cluster.later(fence_is_answered, roll, end, size)
+
+
+def _give_up(cluster: Cluster, roll: Roll) -> None:
+    cluster.detail(f"{cluster.name} hears that {place(roll.segment_id)} was not fenced")
+    cluster.report(
+        facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False, is_given_up=True)
+    )
+    if not cluster.is_stale:
+        cluster.front = cluster.rules.forget_fence(cluster.front, roll)
+        release(cluster)
+
+
+def _tail_of(roll: Roll, end: Offset) -> Tail:
+    return Tail(roll.segment_id, roll.primary, end)
 
 
 @message
@@ -109,7 +127,7 @@ def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited
         # A script may also name a range that an earlier fault has kept from being made.
         listed = vnodes.merged(cluster.control).ranges
         has_cause = has_waited or not all(each in listed for each in parents)
-        cluster.respond(reply, is_excused=has_cause and not cluster.is_whole)
+        cluster.respond(reply, is_overlapped=has_cause and not cluster.is_whole)
         return
     ready = parents[: len(ready) + 1]
     roll = cluster.rules.active_roll(cluster.front, ready[-1])
@@ -117,10 +135,22 @@ def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited
         next_parent(cluster, parents, ready, has_waited)
     elif not (closed := _fence(cluster, OPERATOR, roll)):
         cluster.respond(TIMEOUT, what="the reshape")
-    elif cluster.setup.is_today:
-        parent_is_closed(cluster, parents, ready, roll, *closed)
     else:
-        cluster.then(parent_is_closed, parents, ready, roll, *closed)
+        tails = [_tail_of(roll, closed[0])]
+        write_back(cluster, tails, parent_answers, parents, ready, roll, *closed)
+
+
+@message
+def parent_answers(
+    cluster: Cluster, parents: RangeIds, ready: RangeIds, roll: Roll, end: Offset, size: ByteSize
+) -> None:
+    """Let a primary answer the fence of a split or merge, if enough replicas hold its tail."""
+    if not may_seal(cluster, _tail_of(roll, end)):
+        cluster.respond(TIMEOUT, what="the reshape")
+    elif cluster.setup.is_today:
+        parent_is_closed(cluster, parents, ready, roll, end, size)
+    else:
+        cluster.then(parent_is_closed, parents, ready, roll, end, size)
 
 
 @message
@@ -136,7 +166,7 @@ def parent_is_closed(
     cluster.front, reply = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
     cluster.report(facts.FenceEnded(OPERATOR, roll.segment_id))
     if isinstance(reply, Refusal):
-        cluster.respond(reply, is_excused=not cluster.is_whole, what="the reshape")
+        cluster.respond(reply, is_overlapped=not cluster.is_whole, what="the reshape")
     elif cluster.setup.is_today:
         next_parent(cluster, parents, ready, True)
     else:
@@ -157,8 +187,9 @@ def pass_time(cluster: Cluster) -> None:
 @act(r"the clock of F jumps by (-?\d+)")
 def jump(cluster: Cluster, by: str) -> None:
     """Set a frontend's clock forward or back."""
-    skews = cluster.surroundings.skews
-    cluster.surround(skews=skews.set(cluster.name, skews.get(cluster.name, 0) + int(by)))
+    skew = cluster.surroundings.skews.get(cluster.name, 0) + int(by)
+    cluster.surround(skews=cluster.surroundings.skews.set(cluster.name, skew))
+    cluster.report(facts.ClockJumped(skew))
     cluster.disturb()
 
 

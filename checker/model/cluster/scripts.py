@@ -6,7 +6,7 @@ from difflib import get_close_matches
 from functools import cache, lru_cache
 from itertools import chain
 
-from malachi_model.checker.model.cluster import consuming, healing, retaining  # noqa: F401 - their acts
+from malachi_model.checker.model.cluster import auditing, consuming, healing, retaining  # noqa: F401 - their acts
 from malachi_model.checker.model.cluster.cluster import PHRASES
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import Task

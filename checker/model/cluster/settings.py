@@ -32,7 +32,11 @@ KINDS_OF_ACTS = (
 
 Each is a method of `choices.Situation`.
 """
-CHOICES = {"callers": ("documented", "today"), "leaders": ("first", "alternating")}
+CHOICES = {
+    "callers": ("documented", "today"),
+    "leaders": ("first", "alternating"),
+    "messages": ("joined", "apart"),
+}
 """The settings of a script that take one of a few words, each with the allowed words."""
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
 """The hash ring. The topic `u` is on v1; `t` hashes above both tokens, and wraps round to v2."""
@@ -72,6 +76,8 @@ class Script:
     """
     leaders: str = "first"
     """A new segment's primary: the lowest broker, or with `alternating` b1 and b2 in turn."""
+    messages: str = "joined"
+    """With `apart`, each message to a follower and each order to a broker is a step of its own."""
 
     @property
     def broker_names(self) -> tuple[Broker, ...]:
@@ -94,7 +100,8 @@ class Script:
         )
         names = tuple(f"f{number}" for number in range(1, self.frontends + 1))
         ring, unreliable = RING[-self.vnodes :], frozenset(self.unreliable)
-        return Setup(names, options, ring, unreliable, is_today=self.callers == "today")
+        is_today, is_joined = self.callers == "today", self.messages == "joined"
+        return Setup(names, options, ring, unreliable, is_today=is_today, is_joined=is_joined)
 
     def in_words(self, faults: int) -> Mapping[str, str]:
         """Describe the script's settings and limits, such as its faults, for the search report."""

@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.calls.rules import WINDOW
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Options
+from malachi_model.reference.repairs import Versions
 from malachi_model.reference.store import Log
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (
@@ -14,6 +15,7 @@ from malachi_model.spec.vocabulary import (
     ConsumeCursor,
     Group,
     Millis,
+    Offset,
     PolicyName,
     Position,
     RangeId,
@@ -140,6 +142,14 @@ class Refresh(NamedTuple):
     """The length of the frontend's journal of commands when the read began."""
 
 
+class Wipe(NamedTuple):
+    """The progress of deleting the copies of a deleted topic's head."""
+
+    replicas: tuple[Broker, ...]
+    wiped: frozenset[Broker]
+    start: Offset
+
+
 @dataclass(frozen=True, slots=True)
 class Surroundings:
     """The environment of the frontends: the clocks, and the current failures of nodes."""
@@ -158,7 +168,7 @@ class Surroundings:
 
 @dataclass(frozen=True, slots=True)
 class Callers:
-    """The state kept outside the frontends: waiting produces, pending reads and cursors."""
+    """The state kept outside the frontends, such as waiting produces, pending reads and cursors."""
 
     held: tuple[tuple[str, SegmentId, Request], ...] = ()
     """The produces that wait for a seal, after a refusal caused by their frontend's own fence."""
@@ -167,6 +177,16 @@ class Callers:
     """The unanswered queries for where ranges end, each as its frontend and a number."""
     cursors: Map[tuple[str, RangeId], ConsumeCursor] = Map()
     """The cursor of each consumer in each range."""
+    appends: Map[tuple[SegmentId, Offset], tuple[int, int]] = Map()
+    """For each batch whose primary waits for followers: how many hold it, and how many are left."""
+    wipes: Map[SegmentId, Wipe] = Map()
+    """The heads of deleted topics that some replica has not wiped yet."""
+    doubts: Map[tuple[str, RangeId], tuple[SegmentId, Offset]] = Map()
+    """[REP-21] By frontend and range, a primary's end that a recovery could not confirm."""
+    outdated: frozenset[tuple[str, int]] = frozenset()
+    """[REP-21] The recoveries whose answers are discarded, as they may be older than a doubt."""
+    versions: Versions = Map()
+    """[REP-22] The versions of the topics' names, which the control plane keeps."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,6 +211,8 @@ class Setup:
 
     The rules for that are `today.with_todays_behaviour`.
     """
+    is_joined: bool = True
+    """Whether a message between brokers, or an order to one, arrives in the step that sends it."""
 
     @property
     def names(self) -> tuple[str, ...]:

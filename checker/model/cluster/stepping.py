@@ -32,6 +32,7 @@ from malachi_model.checker.model.cluster.state import (
     Surroundings,
     Task,
 )
+from malachi_model.checker.model.invariants.of_repairs import checked_in
 from malachi_model.checker.model.promises.facts import Acting, Fact
 from malachi_model.checker.model.promises.harm import verdicts_on
 from malachi_model.checker.model.promises.notes import (
@@ -478,7 +479,8 @@ class Stepper:
         observer = Observer(self._configuration, history, exposures, is_wrong=told.is_wrong)
         observer.take(told.facts)
         touched = [pair for each in (history, *exposures.values()) for pair in each.touched()]
-        broken, met = verdicts_on(observer.answers)
+        (harmed, spoken), (slipped, checked) = verdicts_on(observer.answers), checked_in(told.facts)
+        broken, met = harmed | slipped, spoken | checked
         plain = self.verdict(frozenset(), met, notes)
         return reads.remember(told.tree, (reads.changes(touched), broken, plain.met, plain))
 

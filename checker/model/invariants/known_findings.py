@@ -57,6 +57,10 @@ class Tolerance(NamedTuple):
     holes: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """Each hole, with the invariants that it is known to break."""
 
+    def also(self, invariants: tuple[str, ...]) -> "Tolerance":
+        """Return a tolerance in which each hole may break these invariants too."""
+        return Tolerance(tuple((hole, (*breaks, *invariants)) for hole, breaks in self.holes))
+
     def holes_of(self, invariant: str, opened: frozenset[str]) -> tuple[str, ...]:
         """Return the holes that the run has triggered (`opened`) and that can break `invariant`."""
         return tuple(it for it, breaks in self.holes if it in opened and invariant in breaks)

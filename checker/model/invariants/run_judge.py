@@ -23,6 +23,7 @@ from malachi_model.checker.model.invariants.bindings import (
     bindings_of,
 )
 from malachi_model.checker.model.invariants.known_findings import findings_in
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.invariants.queries import Need
 from malachi_model.checker.model.invariants.run_history import Instant, RunLog
 from malachi_model.checker.model.invariants.run_state import RunState
@@ -81,6 +82,8 @@ def why_not_judged(name: str) -> str | None:
     """Return why an invariant cannot be checked on a stream of events, or None if it can."""
     if name in harm.INVARIANTS:
         return UNANSWERED.get(name)
+    if name in OF_REPAIRS:
+        return "it is about a repair, and takes the internal events of a cluster"
     if name in SAID_TWICE:
         return f"{SAID_TWICE[name]} says the same"
     bindings = [it for it in bindings_of(all_invariants()[name]) if it.judges != "question"]

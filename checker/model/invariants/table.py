@@ -199,8 +199,8 @@ TRIGGERS: Mapping[Event, Trigger] = {
 }
 """For each phrase of `@after`, the events after which the invariant is checked.
 
-Two phrases are not listed: `any change` needs no event (see `SUBJECTS`), and the observer supplies
-`an answer to a client`.
+Three phrases are not listed: `any change` needs no event (see `SUBJECTS`), the observer supplies
+`an answer to a client`, and the cluster's monitors supply `a step of a repair`.
 """
 
 

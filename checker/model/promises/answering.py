@@ -25,6 +25,7 @@ CAUSE = "it needs to know whether a request has a cause to fail, which a case do
 CALLERS = "it is about timers or retention, which a case does not run"
 UNANSWERED: Mapping[str, str] = {
     "no_acknowledged_record_is_hidden": EXPOSURE,
+    "no_cursor_passes_a_promised_record": "a case does not say which consumer read a page",
     "no_consumer_is_caught_up_while_records_are_stored": EXPOSURE,
     "nothing_that_was_confirmed_is_forgotten": EXPOSURE,
     "records_are_kept_where_the_operator_asked": EXPOSURE,

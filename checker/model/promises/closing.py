@@ -1,7 +1,7 @@
 """Judges when segments are closed, and when retention removes them."""
 
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.excuses import excuse, may_fail, on_disturbed
+from malachi_model.checker.model.promises.excuses import BACKLOG, excuse_pending, on_disturbed
 from malachi_model.checker.model.promises.facts import size_of
 from malachi_model.checker.model.promises.observation import Observation
 from malachi_model.spec.answers import Closure, Retained
@@ -41,14 +41,13 @@ def on_fenced(observer: Observation, fact: facts.Fenced) -> None:
     history, own = observer.history, {(fact.who, fact.segment_id)}
     observer.note(fencing=history.fencing - own, closing=history.closing | own)
     expect_closed(observer, fact.segment_id)
-    excuse(observer)
+    excuse_pending(observer)
 
 
 def on_fence_ended(observer: Observation, fact: facts.FenceEnded) -> None:
     """Record that a fence is no longer under way.
 
-    If it fails after an earlier fence of the sender has closed the segment, the fault lasts:
-    the segment refuses batches, and the sender waits for no answer.
+    If its sender hears of a failure although the segment is closed, that fault has left a trace.
     """
     history, own = observer.history, {(fact.who, fact.segment_id)}
     if fact.is_given_up and own <= history.closing:
@@ -65,14 +64,22 @@ def expect_closed(observer: Observation, segment_id: SegmentId) -> None:
         observer.note(closed_by=history.closed_by.set(segment_id, None), forgotten=forgotten)
 
 
+def on_clock_jumped(observer: Observation, fact: facts.ClockJumped) -> None:
+    """Widen the interval in which the frontends' clocks have been."""
+    behind, ahead = observer.history.skews
+    observer.note(skews=(min(behind, fact.skew), max(ahead, fact.skew)))
+
+
 def on_retaining(observer: Observation, fact: facts.Retaining) -> None:
-    """Tell the invariants, for each segment, whether retention keeps or removes it."""
-    history, sizes = observer.history, dict(fact.sizes)
-    is_excused = may_fail(observer) or None in history.closed_by.values()
-    for segment_id in filter(history.written_at.__contains__, sizes):
+    """Work out which records the limits cover, and tell the invariants what was chosen."""
+    history, stored = observer.history, dict(fact.stored)
+    sizes = {each: size_of(records) for each, records in stored.items()}
+    is_late = fact.is_overlapped or BACKLOG.applies(observer, observer.name)
+    covered, skew = history.covered, Millis(history.skews[1] - history.skews[0])
+    for segment_id in filter(history.written_at.__contains__, stored):
         later = (
             each
-            for each in sizes
+            for each in stored
             if each >= segment_id and each.range_id == segment_id.range_id
             if each in history.closed_by and each not in history.forgotten
         )
@@ -81,10 +88,14 @@ def on_retaining(observer: Observation, fact: facts.Retaining) -> None:
         retained = Retained(
             is_removed=segment_id in fact.chosen,
             age=Millis(fact.now - history.written_at[segment_id]),
-            size=ByteSize(sum(sizes.get(each, 0) for each in later)),
+            size=ByteSize(sum(sizes[each] for each in later)),
             closed_for=None if closed_by is None else Millis(fact.now - closed_by),
             max_age=fact.max_age,
             max_bytes=fact.max_bytes,
-            may_fail=is_excused,
+            may_fail=is_late,
+            skew=skew,
         )
         observer.answers.append(retained)
+        if fact.is_removing and retained.is_beyond(retained.age + skew):
+            covered |= {each.value for each in stored[segment_id]}
+    observer.note(covered=covered)

@@ -3,13 +3,13 @@
 from collections.abc import Iterable, Iterator
 
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.excuses import may_fail
+from malachi_model.checker.model.promises.excuses import NO_END, may_fail
 from malachi_model.checker.model.promises.notes import Bookmark
 from malachi_model.checker.model.promises.observation import DUPLICATE, Observation
-from malachi_model.spec.answers import Consumed, Ending, Stream
+from malachi_model.spec.answers import Consumed, Ending, Stream, Written
 from malachi_model.spec.replies import MetadataUnavailable
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Count, Offset, RangeId, Record, Skip
+from malachi_model.spec.vocabulary import Count, Offset, Record, Skip
 
 
 def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
@@ -18,9 +18,9 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
     if not fact.is_judged:
         return
     history = observer.history
-    due, written, expired = (
+    due, written, expired, promised = (
         records.difference([each for each in records if each.range_id.topic != fact.topic])
-        for records in (observer.exposure.due, history.written, history.expired)
+        for records in (observer.exposure.due, history.written, history.expired, history.promised)
     )
     given = {record.value for each in streams for record in each.records}
     missing = sorted(each.value.decode() for each in due - expired if each.value not in given)
@@ -29,9 +29,20 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
     if not fact.has_ancestors:
         active = {each.range_id for each in streams}
         due = frozenset(each for each in due if each.range_id in active)
+        promised = frozenset(each for each in promised if each.range_id in active)
     longest = max((len(page.records) for each in fact.ranges for page in each.pages), default=0)
     observer.answers.append(
-        Consumed(streams, due, written, expired, history.order, fact.budget, longest)
+        Consumed(
+            streams,
+            due,
+            written,
+            expired,
+            history.order,
+            fact.budget,
+            longest,
+            promised,
+            deleted_in(observer, fact.ranges),
+        )
     )
 
 
@@ -42,7 +53,6 @@ def stream_of(observer: Observation, fact: facts.Consuming, got: facts.Pages) ->
     records = [one for page in got.pages for one in page.records]
     new = tuple(told_apart(observer, records, mark)) if records else ()
     skips = tuple(above_the_start(observer, [one for page in got.pages for one in page.skips]))
-    skips = tuple(each for each in skips if not is_deleted(observer, each.source_range_id))
     cursor = got.pages[-1].cursor if got.pages else mark.cursor
     mark = Bookmark(cursor, mark.records + new, mark.skips + skips)
     if fact.consumer:
@@ -51,8 +61,8 @@ def stream_of(observer: Observation, fact: facts.Consuming, got: facts.Pages) ->
         observer.promise({each.value for each in new})
     is_paused = got.is_elsewhere or (fact.is_once and new)
     ended: Ending = "error" if got.error else "paused" if is_paused else "caught up"
-    is_unheard = got.error == MetadataUnavailable.name and not (
-        observer.exposure.ends.issuperset(got.sources)
+    has_no_end = got.error == MetadataUnavailable.name and any(
+        NO_END.applies(observer, observer.name, each) for each in got.sources
     )
     return Stream(
         got.range_id,
@@ -60,25 +70,25 @@ def stream_of(observer: Observation, fact: facts.Consuming, got: facts.Pages) ->
         mark.records,
         mark.skips if fact.has_skips else None,
         "never" if got.is_endless else ended,
-        may_fail(observer) or is_unheard,
+        may_fail(observer) or has_no_end,
     )
 
 
-def is_deleted(observer: Observation, range_id: RangeId) -> bool:
-    """Return whether this frontend serves a range that was deleted, and has not heard of that.
-
-    The observer has forgotten which of its records had expired, so it cannot check a skip.
-    """
-    key, history = (range_id.topic, "keys"), observer.history
-    unheard = history.settings.get(key, ())[observer.exposure.versions.get(key, 0) + 1 :]
-    return None in unheard and all(each.range_id != range_id for each in history.written)
+def deleted_in(observer: Observation, ranges: Iterable[facts.Pages]) -> frozenset[Written]:
+    """Return a deleted topic's records in the ranges that were read, unless the ids are reused."""
+    history = observer.history
+    if not history.deleted:
+        return history.deleted
+    read = {source for each in ranges for source in each.sources}
+    read -= {each.range_id for each in history.written}
+    return frozenset(each for each in history.deleted if each.range_id in read)
 
 
 def told_apart(
     observer: Observation, records: Iterable[Record], mark: Bookmark
 ) -> Iterator[Record]:
     """Yield the delivered records, with a suffix on the value of each network duplicate."""
-    written = observer.history.written
+    written = observer.history.written | observer.history.deleted
     duplicates = {(one.value, one.offset) for one in written if one.value.endswith(DUPLICATE)}
     if duplicates:
         duplicates -= {(each.value, each.offset) for each in mark.records}

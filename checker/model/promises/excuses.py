@@ -1,33 +1,110 @@
-"""Decides when a request has a reason to fail."""
+"""The excuses: when an answer during a run may fail or be stale, and for what reason.
+
+Each follows from what the environment did, and never from a result of the rules. Safety has none,
+and all of them end when service is due. `docs/reference/promises.md` shows the table.
+"""
+
+from collections.abc import Callable
+from typing import Any, NamedTuple
 
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.observation import Observation
-from malachi_model.spec.vocabulary import SegmentId  # noqa: TC001 - a plain import
+from malachi_model.spec.vocabulary import RangeId
 
 
-def has_cause(observer: Observation, name: str) -> bool:
-    """Return whether a frontend has a valid reason to fail requests, such as a stale view."""
-    history = observer.history
-    return (
-        history.is_disturbed
-        or observer.exposures[name].is_behind
-        or any(who != name for who, _ in history.closing)
-    )
+class Excuse(NamedTuple):
+    """One reason for which one condition is not checked."""
+
+    name: str
+    cause: str
+    suspends: str
+    until: str
+    applies: Callable[..., Any]
+    """Takes the observation, a frontend's name and perhaps a range. True if the excuse applies."""
 
 
-def may_fail(observer: Observation) -> bool:
-    """Whether the frontend that runs this step has a valid reason to fail a request now."""
-    return observer.has_failed or has_cause(observer, observer.name)
+def _has_fault(observer: Observation, name: str) -> bool:
+    return observer.history.is_disturbed or (observer.has_failed and name == observer.name)
 
 
-def excuse(observer: Observation, *, everybody: bool = False) -> None:
-    """Allow the pending produces to fail at each frontend that has a valid reason.
+def _is_overlapped(observer: Observation, name: str) -> bool:
+    closing = observer.history.closing
+    return observer.exposures[name].is_behind or any(who != name for who, _ in closing)
 
-    A lasting fault or a stale view is such a reason. With `everybody`, they may fail at all
-    frontends.
-    """
+
+def _has_no_end(observer: Observation, name: str, range_id: RangeId) -> bool:
+    told = observer.exposures[name]
+    return range_id not in told.ends or range_id in told.unconfirmed
+
+
+def _has_an_old_view(observer: Observation, name: str) -> bool:
+    return observer.exposures[name].is_behind or _has_fault(observer, name)
+
+
+def _has_an_older_end(observer: Observation, name: str, range_id: RangeId) -> bool:
+    told = observer.exposures[name]
+    return range_id in told.ends or range_id in told.old_ends
+
+
+def _has_a_backlog(observer: Observation, name: str) -> bool:
+    return _has_an_old_view(observer, name) or None in observer.history.closed_by.values()
+
+
+FAULT = Excuse(
+    "fault",
+    "a fault hit the request, or has left its trace: a stopped broker, a lost answer",
+    "the request succeeds",
+    "the cluster has settled",
+    _has_fault,
+)
+OVERLAP = Excuse(
+    "overlap",
+    "another act came between the request's steps, or has changed what the frontend has read",
+    "the request succeeds",
+    "that act has ended, and the frontend has refreshed",
+    _is_overlapped,
+)
+NO_END = Excuse(
+    "no end",
+    "no recovery has reached the range's primary, or silent replicas left its end unconfirmed",
+    "a read gets no `metadata_unavailable`",
+    "a recovery hears that end from a majority, or from all replicas",
+    _has_no_end,
+)
+UNHEARD = Excuse(
+    "unheard",
+    "another frontend took the record or the command, or its answer was lost",
+    "the answer is up to date",
+    "the frontend has refreshed and recovered",
+    _has_an_old_view,
+)
+MUTE_PRIMARY = Excuse(
+    "mute primary",
+    "the primary did not answer a recovery, and the frontend has an end from another answer",
+    "the answer is up to date",
+    "the primary answers a later recovery",
+    _has_an_older_end,
+)
+BACKLOG = Excuse(
+    "backlog",
+    "a fence or a removal is under way or met a fault, or a restart lost an owed roll",
+    "retention removes all that is over its limit",
+    "the cluster has settled; for a lost roll, after the next roll by age",
+    _has_a_backlog,
+)
+EXCUSES = (FAULT, OVERLAP, NO_END, UNHEARD, MUTE_PRIMARY, BACKLOG)
+
+
+def may_fail(observer: Observation, name: str = "") -> bool:
+    """Return whether a frontend, by default the acting one, may fail a request now."""
+    name = name or observer.name
+    return bool(FAULT.applies(observer, name) or OVERLAP.applies(observer, name))
+
+
+def excuse_pending(observer: Observation, *, everybody: bool = False) -> None:
+    """Let the pending produces fail at each frontend that has an excuse now, or at all of them."""
     for name, told in observer.exposures.items():
-        if told.unexcused and (everybody or has_cause(observer, name)):
+        if told.unexcused and (everybody or may_fail(observer, name)):
             observer.expose(name, unexcused=frozenset())
 
 
@@ -40,7 +117,7 @@ def on_faulted(observer: Observation, _: facts.Faulted) -> None:
 def on_disturbed(observer: Observation, _: facts.Disturbed) -> None:
     """Allow every request to fail until the cluster has settled."""
     observer.note(is_disturbed=True)
-    excuse(observer)
+    excuse_pending(observer)
 
 
 def on_window_passed(observer: Observation, _: facts.WindowPassed) -> None:
@@ -49,21 +126,28 @@ def on_window_passed(observer: Observation, _: facts.WindowPassed) -> None:
         on_disturbed(observer, facts.Disturbed())
 
 
-def on_settled(observer: Observation, fact: facts.Settled) -> None:
-    """Handle the end of all faults: from now on, requests must succeed again.
-
-    Each segment that was waiting to be sealed must be sealed by now.
-    """
-    closed_by = observer.history.closed_by
-    now = {each: fact.now for each, time in closed_by.items() if time is None}
-    none: frozenset[tuple[str, SegmentId]] = frozenset()
-    observer.note(closed_by=closed_by.update(now), fencing=none, closing=none, is_disturbed=False)
-
-
 def on_changed(observer: Observation, fact: facts.Changed) -> None:
     """Mark a frontend's view as stale if it does not know of a change at the control plane."""
     for name, told in observer.exposures.items():
         if name != observer.name or not fact.is_known:
             reads = {at: each._replace(is_overtaken=True) for at, each in told.reads.items()}
             observer.expose(name, is_behind=True, reads=told.reads.update(reads))
-    excuse(observer)
+    excuse_pending(observer)
+
+
+def on_settled(observer: Observation, fact: facts.Settled) -> None:
+    """End the excuse of earlier faults. Each segment that had to be sealed must be so by now."""
+    closed_by = observer.history.closed_by
+    now = {each: fact.now for each, time in closed_by.items() if time is None}
+    observer.note(closed_by=closed_by.update(now), is_disturbed=False)
+    observer.note(fencing=frozenset(), closing=frozenset())
+
+
+def on_service_due(observer: Observation, fact: facts.ServiceDue) -> None:
+    """End every excuse: each frontend owes all records and all settings, and takes requests."""
+    on_settled(observer, facts.Settled(fact.now))
+    history = observer.history
+    for name in observer.exposures:
+        observer.expose(name, due=history.promised, listed=frozenset(), ends=fact.ranges)
+        observer.expose(name, old_ends=frozenset(), unconfirmed=frozenset(), is_behind=False)
+        observer.expose(name, versions=history.confirmed)

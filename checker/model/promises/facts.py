@@ -6,6 +6,7 @@ string among the facts is a phrase for the reader of a trace.
 
 from collections.abc import Hashable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (
@@ -51,6 +52,13 @@ class Disturbed:
 
 
 @dataclass(frozen=True, slots=True)
+class ClockJumped:
+    """A frontend's clock is now ahead of the true time by `skew`, or behind it."""
+
+    skew: int
+
+
+@dataclass(frozen=True, slots=True)
 class WindowPassed:
     """The timeout for a fence's answer (the window) has elapsed."""
 
@@ -66,6 +74,15 @@ class StillHeld:
 class Settled:
     """The cluster has settled: every frontend had time to send its fences and to refresh."""
 
+    now: Millis
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceDue:
+    """The faults have ended and the background jobs have had their rounds: every excuse ends."""
+
+    ranges: frozenset[RangeId]
+    """All ranges that exist."""
     now: Millis
 
 
@@ -109,15 +126,13 @@ class Stored:
     segment_id: SegmentId
     records: tuple[Record, ...]
     """The stored records, with their offsets."""
-    holders: tuple[Broker, ...] | None
-    """The brokers that got the segment's first batch.
-
-    It is None for later batches, and if some broker was down.
-    """
-    now: Millis | None
-    """The current time, or None if a copy is fenced, since the segment's age then stays fixed."""
+    now: Millis
+    is_closing: bool
+    """Whether a copy is fenced, so that the segment's age stays fixed."""
     is_duplicate: bool = False
     """Whether the network delivered the batch a second time."""
+    is_wiping: bool = False
+    """Whether the segment's topic is deleted, its name unused, and its wipe still under way."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,18 +151,23 @@ class Refused:
 
     records: tuple[Record, ...]
     error: str
-    is_excused: bool = False
-    """Whether the specification allows this failure even without any fault.
+    is_overlapped: bool = False
+    """Whether another act came between its steps: a restart, a second fence, a change of leader."""
 
-    It does, for example, if the request was refused twice or is partly stored.
-    """
+
+class Copies(NamedTuple):
+    """How many of the replicas that the control plane lists for a segment hold one record."""
+
+    held: int
+    listed: int
+    segment_id: SegmentId
 
 
 @dataclass(frozen=True, slots=True)
 class OnDisks:
-    """The number of copies that hold each record, keyed by the record's value."""
+    """The copies of each record that lies inside a listed segment, by its value."""
 
-    copies: Map[bytes, int]
+    copies: Map[bytes, Copies]
 
 
 # Other requests
@@ -159,7 +179,8 @@ class Responded:
 
     what: str
     error: str
-    is_excused: bool = False
+    is_overlapped: bool = False
+    """Whether other acts may have come between its steps."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,18 +239,36 @@ class Opened:
 
     segment_id: SegmentId
     now: Millis
+    replica_set: tuple[Broker, ...] | None
+    """Its replicas; None if the command is late, so that its sender's knowledge has changed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Moved:
-    """A segment's replica set is changed."""
+class MoveAsked:
+    """An operator has asked for other replicas of a segment, and may get them."""
 
     segment_id: SegmentId
+    dropped: int
+    """How many of the present replicas the request leaves out."""
+
+
+@dataclass(frozen=True, slots=True)
+class RemovalAsked:
+    """An operator has asked to remove a segment that holds these records."""
+
+    records: tuple[Record, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class DeletionAsked:
+    """An operator has asked to delete a topic, which exists at this moment."""
+
+    topic: TopicName
 
 
 @dataclass(frozen=True, slots=True)
 class Expired:
-    """Retention has removed a segment from the control plane.
+    """The control plane has removed a segment, whoever asked for it.
 
     `records` are the records that the segment held below its sealed end.
     """
@@ -240,7 +279,7 @@ class Expired:
 
 @dataclass(frozen=True, slots=True)
 class TopicDeleted:
-    """A topic is deleted, with all its records."""
+    """The control plane has deleted a topic, whoever asked for it."""
 
     topic: TopicName
 
@@ -324,6 +363,16 @@ class RecoveryEnded:
     number: int
     answered: frozenset[RangeId]
     mute: frozenset[RangeId]
+    """The ranges whose primary did not answer."""
+    unconfirmed: frozenset[RangeId]
+    """The ranges in which a replica was silent, and no majority answered with the primary's end."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryDiscarded:
+    """The frontend discards the answers of a recovery."""
+
+    number: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -400,14 +449,19 @@ class Healed:
 
 @dataclass(frozen=True, slots=True)
 class Retaining:
-    """Retention has chosen the segments to remove."""
+    """Retention has been asked to apply these limits, and has chosen the segments to remove."""
 
     max_age: Millis | None
     max_bytes: ByteSize | None
     now: Millis
+    """The true time, whatever the coordinator's clock says."""
     chosen: frozenset[SegmentId]
-    sizes: tuple[tuple[SegmentId, int], ...]
-    """The size in bytes of each segment that has records on some disk."""
+    stored: tuple[tuple[SegmentId, tuple[Record, ...]], ...]
+    """The records of each segment that has some on a disk."""
+    is_removing: bool
+    """Whether it removes what it has chosen, or only looks."""
+    is_overlapped: bool
+    """Whether orders to delete copies may still be under way."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -417,6 +471,14 @@ class HoleOpened:
     name: str
     unless_heard: RangeId | None = None
     """The hole stays closed if an answer has told the frontend where this range ends."""
+
+
+@dataclass(frozen=True, slots=True)
+class Checked:
+    """The cluster has checked the invariant of a repair, whose precondition was met."""
+
+    invariant: str
+    holds: bool
 
 
 Fact = object

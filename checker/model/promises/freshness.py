@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.excuses import on_disturbed
+from malachi_model.checker.model.promises.excuses import MUTE_PRIMARY, on_disturbed
 from malachi_model.checker.model.promises.notes import OF_EXPOSURE, Exposure, Reading
 from malachi_model.checker.model.promises.observation import Observation
 from malachi_model.spec.answers import Written
@@ -54,19 +54,27 @@ def on_recovery_ended(observer: Observation, fact: facts.RecoveryEnded) -> None:
     that it learned earlier.
     """
     told = observer.exposure
-    stale = (told.ends | told.old_ends) & fact.mute
+    stale = {each for each in fact.mute if MUTE_PRIMARY.applies(observer, observer.name, each)}
     covered = {each for each in told.recoveries[fact.number] if each.range_id not in stale}
+    heard = fact.answered | fact.unconfirmed
     postpone(
         observer,
-        [each for each in awaiting_an_end(observer) - covered if each.range_id in fact.answered],
+        [each for each in awaiting_an_end(observer) - covered if each.range_id in heard],
     )
     observer.expose(
         observer.name,
         due=told.due | covered,
         listed=told.listed - covered,
         ends=told.ends | fact.answered,
+        old_ends=told.old_ends | (fact.unconfirmed - told.ends),
+        unconfirmed=(told.unconfirmed - fact.answered) | fact.unconfirmed,
         recoveries=told.recoveries.delete(fact.number),
     )
+
+
+def on_recovery_discarded(observer: Observation, fact: facts.RecoveryDiscarded) -> None:
+    """Forget a recovery that has told the frontend nothing."""
+    observer.expose(observer.name, recoveries=observer.exposure.recoveries.delete(fact.number))
 
 
 def awaiting_an_end(observer: Observation) -> frozenset[Written]:

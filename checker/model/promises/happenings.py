@@ -1,13 +1,30 @@
-"""The cluster's internal events, which clients do not see. `cluster/holes.py` inspects them."""
+"""The cluster's internal events, which clients do not see.
 
+`cluster/holes.py` and `cluster/monitors.py` inspect them.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
 from typing import Literal, NamedTuple
 
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.coordinating import Copy, FenceAnswer
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply, ReadReply
-from malachi_model.spec.vocabulary import Broker, Dispatch, Offset, Placement, RangeId, SegmentId
+from malachi_model.spec.vocabulary import (
+    Broker,
+    Dispatch,
+    HistoryCursor,
+    Offset,
+    Placement,
+    RangeId,
+    Record,
+    Segment,
+    SegmentId,
+    VnodeId,
+)
 
 
 class Applied(NamedTuple):
@@ -46,7 +63,7 @@ class Copied(NamedTuple):
 
 
 class Turned(NamedTuple):
-    """A frontend's state has changed from `before` to `after`."""
+    """A call has taken a frontend's state from `before` to `after`, which may be the same."""
 
     before: Frontend
     after: Frontend
@@ -59,6 +76,9 @@ class Installed(NamedTuple):
     read: View
     replayed: tuple[Command, ...]
     view: View
+    since: tuple[Command, ...]
+    """The commands that the frontend has journaled since the read began."""
+    unread: frozenset[VnodeId]
 
 
 class TurnedAway(NamedTuple):
@@ -100,6 +120,124 @@ class Passed(NamedTuple):
     view: View
 
 
+class Aimed(NamedTuple):
+    """A frontend sends a batch to a segment."""
+
+    segment_id: SegmentId
+
+
+class Asked(NamedTuple):
+    """A frontend's question to a store during a read, with the records that it got."""
+
+    broker: Broker
+    segment_id: SegmentId
+    offset: Offset
+    records: tuple[Record, ...]
+
+
+class Read(NamedTuple):
+    """A frontend has answered one call of any kind of read."""
+
+    call: str
+    range_id: RangeId
+    start: HistoryCursor
+    budget: int
+    asked: Sequence[Asked]
+    reply: object
+
+
+class FailingOver(NamedTuple):
+    """A failover has chosen the segments to fence, or after the fences those to seal."""
+
+    metadata: Metadata
+    live: Collection[Broker]
+    damaged: Collection[Copy]
+    chosen: Collection[SegmentId]
+    heard: Sequence[tuple[SegmentId, FenceAnswer]] | None = None
+    """The answers to its fences; None before it has sent any."""
+
+
+class Probed(NamedTuple):
+    """The coordinator has looked for fenced copies of active segments, and planned its seals."""
+
+    metadata: Metadata
+    plan: Sequence[Command]
+
+
+class Removed(NamedTuple):
+    """A broker has been told to delete its copy of a segment."""
+
+    before: Log | None
+    left: Log | None
+
+
+class Swept(NamedTuple):
+    """The sweep for orphans has chosen which of the stored segments to delete."""
+
+    metadata: Metadata
+    stored: Collection[SegmentId]
+    chosen: Collection[SegmentId]
+    unsure: Collection[SegmentId]
+    """Those that came after it had listed the disks, or whose vnode did not answer."""
+
+
+class Missed(NamedTuple):
+    """An order, such as to delete a copy, has not reached its broker."""
+
+    broker: Broker
+
+
+class Measured(NamedTuple):
+    """A recovery has asked the replicas of a head where they end, and has chosen a horizon."""
+
+    segment: Segment
+    answers: Mapping[Broker, Offset]
+    end: Offset | None
+
+
+class Naming(NamedTuple):
+    """Healing has made its copy, and is about to name it. `seen` is the segment before the copy."""
+
+    segment_id: SegmentId
+    seen: Segment
+    spare: Broker
+
+
+class Cleared(NamedTuple):
+    """A broker has got the order to delete its copy, because the given move has replaced it."""
+
+    segment_id: SegmentId
+    broker: Broker
+    move: int
+    is_obeyed: bool
+
+
+class Doubting(NamedTuple):
+    """A read has reached the horizon of a range in which a primary has answered with `end`."""
+
+    segment_id: SegmentId
+    end: Offset
+    is_refused: bool
+
+
+class Counted(NamedTuple):
+    """The control plane has judged an operator's command, and so may have a new version."""
+
+    reply: CommandReply
+    before: int
+    after: int
+
+
+class Landed(NamedTuple):
+    """A command that nobody waits for has reached the control plane."""
+
+    command: Command
+    version: int
+    current: int
+    """The version of the command's topic before it landed."""
+    is_applied: bool
+
+
 Happening = (
     Applied
     | Replied
@@ -112,4 +250,17 @@ Happening = (
     | Unanswered
     | Served
     | Passed
+    | Aimed
+    | Read
+    | FailingOver
+    | Probed
+    | Removed
+    | Swept
+    | Missed
+    | Measured
+    | Naming
+    | Cleared
+    | Doubting
+    | Counted
+    | Landed
 )

@@ -8,7 +8,6 @@ from malachi_model.checker.model.promises.facts import Setting
 from malachi_model.reference.frontend import Options
 from malachi_model.spec.answers import Written
 from malachi_model.spec.maps import Map
-from malachi_model.spec.truth import Wish
 from malachi_model.spec.vocabulary import (
     START,
     Attributes,
@@ -78,6 +77,8 @@ class Exposure:
 
     The frontend may ignore such an end (PRD-24).
     """
+    unconfirmed: frozenset[RangeId] = frozenset()
+    """The ranges in which the latest recovery that reached the primary found no majority for it."""
     versions: Map[Setting, int] = Map()
     """For each keyspace, policy and group position, the oldest version that lookups may return."""
     sent: Map[SegmentId, int] = Map()
@@ -103,8 +104,16 @@ class History:
     promised: frozenset[Written] = frozenset()
     """The records that were acknowledged or delivered."""
     expired: frozenset[Written] = frozenset()
-    deleted: frozenset[bytes] = frozenset()
+    deleted: frozenset[Written] = frozenset()
     """The records that were deleted with their topic."""
+    covered: frozenset[bytes] = frozenset()
+    """The records whose removal a retention limit or an operator's request covers."""
+    doomed: frozenset[TopicName] = frozenset()
+    """The topics whose deletion has been asked for since they were created."""
+    dropped: Map[SegmentId, int] = Map()
+    """For each segment, how many of its copies an operator's moves have named for removal."""
+    skews: tuple[int, int] = (0, 0)
+    """How far behind, and how far ahead, any frontend's clock has been."""
     order: frozenset[tuple[bytes, bytes]] = frozenset()
     """Pairs of records with the same key; the first must be delivered before the second."""
     newest: frozenset[tuple[TopicName, bytes | None, bytes]] = frozenset()
@@ -120,8 +129,6 @@ class History:
     Values from unanswered commands are included. The index is the version, and version 0 is `None`.
     """
     confirmed: Map[Setting, int] = Map()
-    wishes: Map[SegmentId, Wish] = Map()
-    """For each segment that has no record yet, the requirements on where its replicas are."""
     opened_at: Map[SegmentId, Millis] = Map()
     written_at: Map[SegmentId, Millis] = Map()
     closed_by: Map[SegmentId, Millis | None] = Map()

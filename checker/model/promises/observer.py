@@ -99,6 +99,10 @@ def on_hole_opened(observer: Observation, fact: facts.HoleOpened) -> None:
         observer.note(holes=observer.history.holes | {fact.name})
 
 
+def on_checked(_observer: Observation, _: facts.Checked) -> None:
+    """Do nothing: the invariants of the repairs need no history, and have no excuse."""
+
+
 def on_phrase(observer: Observation, fact: str) -> None:
     """Add a phrase to the step's description in the trace."""
     observer.phrases.append(fact)

@@ -1,11 +1,11 @@
 """Follows each record from its produce to its removal."""
 
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.excuses import excuse, may_fail
+from malachi_model.checker.model.promises.excuses import excuse_pending, may_fail
 from malachi_model.checker.model.promises.freshness import awaiting_an_end, postpone
 from malachi_model.checker.model.promises.observation import DUPLICATE, Observation
 from malachi_model.checker.model.promises.requests import on_set, wish_for
-from malachi_model.spec.answers import Holding, Receipt, Response, Spread, Written
+from malachi_model.spec.answers import Holding, Receipt, Response, Written
 from malachi_model.spec.laws.placing import domains_of
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
@@ -33,7 +33,7 @@ def on_requested(observer: Observation, fact: facts.Requested) -> None:
 
 
 def on_stored(observer: Observation, fact: facts.Stored) -> None:
-    """Record where records are stored; give a new segment's replicas to the invariants."""
+    """Record where records are stored. Those in a topic that is being wiped go with it."""
     history, segment_id = observer.history, fact.segment_id
     position, keyspace = (
         observer.configuration.options.position_fun,
@@ -50,13 +50,12 @@ def on_stored(observer: Observation, fact: facts.Stored) -> None:
         )
         for each in fact.records
     }
+    if fact.is_wiping:
+        observer.note(deleted=history.deleted | stored)
+        return
     observer.note(written=history.written | stored)
-    if fact.now is not None:
+    if not (fact.is_closing and segment_id in history.written_at):
         observer.note(written_at=history.written_at.set(segment_id, fact.now))
-    if (wish := history.wishes.get(segment_id)) is not None:
-        observer.note(wishes=history.wishes.delete(segment_id))
-        if fact.holders is not None and not may_fail(observer):
-            observer.answers.append(Spread(fact.holders, wish))
 
 
 def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
@@ -65,7 +64,7 @@ def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
     history, told = observer.history, observer.exposure
     values = {each.value for each in fact.records}
     observer.expose(observer.name, unexcused=told.unexcused - values)
-    if values & history.deleted:
+    if any(each.value in values for each in history.deleted):
         return
     stored = observer.promise(values)
     followed = {first for first, second in history.order if second in values}
@@ -99,12 +98,40 @@ def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
 
 
 def on_disks(observer: Observation, fact: facts.OnDisks) -> None:
-    """Tell the invariants the lowest number of copies that any acknowledged record has."""
-    history = observer.history
-    if kept := history.acknowledged.difference(each.value for each in history.expired):
-        fewest = min(fact.copies.get(each, 0) for each in kept)
-        options = observer.configuration.options
-        observer.answers.append(Holding(fewest, options.replication_factor))
+    """Tell the invariants of the acknowledged record that is closest to losing its majority.
+
+    A copy that an operator's move has named counts as if it were still there.
+    """
+    history, most = observer.history, observer.configuration.options.replication_factor
+    holdings = [
+        Holding(it.held + history.dropped.get(it.segment_id, 0), min(it.listed, most))
+        if (it := fact.copies.get(each))
+        else Holding(0, most)
+        for each in history.acknowledged - history.covered
+    ]
+    if holdings:
+        observer.answers.append(min(holdings, key=_margin))
+
+
+def _margin(holding: Holding) -> tuple[int, int]:
+    return 2 * holding.copies - holding.replication_factor, holding.copies
+
+
+def on_removal_asked(observer: Observation, fact: facts.RemovalAsked) -> None:
+    """Allow the records to go that an operator has asked to remove."""
+    observer.note(covered=observer.history.covered | {each.value for each in fact.records})
+
+
+def on_deletion_asked(observer: Observation, fact: facts.DeletionAsked) -> None:
+    """Allow this topic to go, and no later one of its name."""
+    observer.note(doomed=observer.history.doomed | {fact.topic})
+
+
+def on_move_asked(observer: Observation, fact: facts.MoveAsked) -> None:
+    """Allow a segment to lose as many copies as an operator's move has left out."""
+    if fact.dropped:
+        dropped, segment_id = observer.history.dropped, fact.segment_id
+        observer.note(dropped=dropped.set(segment_id, dropped.get(segment_id, 0) + fact.dropped))
 
 
 def on_expired(observer: Observation, fact: facts.Expired) -> None:
@@ -120,12 +147,14 @@ def on_expired(observer: Observation, fact: facts.Expired) -> None:
         if each.range_id == range_id and (each.value.removesuffix(DUPLICATE), each.offset) in places
     }
     observer.note(expired=history.expired | gone)
-    excuse(observer, everybody=True)
+    excuse_pending(observer, everybody=True)
 
 
 def on_topic_deleted(observer: Observation, fact: facts.TopicDeleted) -> None:
-    """Forget the records of a topic."""
+    """Release the records of a topic, if its deletion was asked for. Otherwise they stay owed."""
     history = observer.history
+    if fact.topic not in history.doomed:
+        return
     gone = frozenset(each for each in history.written if each.range_id.topic == fact.topic)
     values = {each.value for each in gone}
     observer.note(
@@ -133,7 +162,10 @@ def on_topic_deleted(observer: Observation, fact: facts.TopicDeleted) -> None:
         promised=history.promised - gone,
         expired=history.expired - gone,
         acknowledged=history.acknowledged - values,
-        deleted=history.deleted | values,
+        deleted=history.deleted | gone,
+        covered=history.covered - values,
+        doomed=history.doomed - {fact.topic},
+        dropped=Map(it for it in history.dropped.items() if it[0].range_id.topic != fact.topic),
         bookmarks=Map(pair for pair in history.bookmarks.items() if pair[0][1].topic != fact.topic),
         newest=frozenset(each for each in history.newest if each[0] != fact.topic),
     )
@@ -142,7 +174,7 @@ def on_topic_deleted(observer: Observation, fact: facts.TopicDeleted) -> None:
         recoveries = Map((at, each - gone) for at, each in told.recoveries.items())
         observer.expose(name, due=told.due - gone, listed=told.listed - gone)
         observer.expose(name, reads=Map(reads), recoveries=recoveries)
-    excuse(observer, everybody=True)
+    excuse_pending(observer, everybody=True)
     # A topic that is created again begins without policy and without positions.
     forgotten = [key for key in observer.history.settings if key[0] == fact.topic]
     on_set(observer, facts.Set(tuple((key, None) for key in sorted(forgotten)), is_confirmed=False))

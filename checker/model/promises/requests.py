@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Hashable
 
 from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.excuses import may_fail
+from malachi_model.checker.model.promises.excuses import UNHEARD, may_fail
 from malachi_model.checker.model.promises.observation import Observation
 from malachi_model.spec.answers import Lookup, Response, Retry, Spread, Timeout
 from malachi_model.spec.laws.placing import domains_of
@@ -37,7 +37,7 @@ def on_refused(observer: Observation, fact: facts.Refused) -> None:
     was pending.
     """
     values, unexcused = {each.value for each in fact.records}, observer.exposure.unexcused
-    is_excused = fact.is_excused or may_fail(observer) or not values <= unexcused
+    is_excused = fact.is_overlapped or may_fail(observer) or not values <= unexcused
     observer.answers.append(Response(fact.error, is_excused, observer.is_wrong))
     observer.expose(observer.name, unexcused=unexcused - values)
 
@@ -45,7 +45,7 @@ def on_refused(observer: Observation, fact: facts.Refused) -> None:
 def on_responded(observer: Observation, fact: facts.Responded) -> None:
     """Tell the invariants a request's response, and whether the request was allowed to fail."""
     observer.answers.append(
-        Response(fact.error, fact.is_excused or may_fail(observer), observer.is_wrong)
+        Response(fact.error, fact.is_overlapped or may_fail(observer), observer.is_wrong)
     )
 
 
@@ -94,7 +94,7 @@ def on_counted(observer: Observation, fact: facts.Counted) -> None:
 
     The count is not checked while the frontend's view may be stale, or after a fault.
     """
-    if may_fail(observer):
+    if UNHEARD.applies(observer, observer.name):
         return
     options = observer.configuration.options
     wish = placement_rules(observer, options.spread_by)
@@ -139,17 +139,14 @@ def policies_of(observer: Observation, topic: TopicName) -> tuple[Hashable, ...]
 
 
 def on_opened(observer: Observation, fact: facts.Opened) -> None:
-    """Record a new segment's opening time and its placement requirements."""
-    history, topic = observer.history, fact.segment_id.range_id.topic
-    observer.note(opened_at=history.opened_at.set(fact.segment_id, fact.now))
-    if not may_fail(observer) and len(policies_of(observer, topic)) == 1:
-        observer.note(wishes=history.wishes.set(fact.segment_id, wish_for(observer, topic)))
+    """Record when a segment was opened, and give its replicas to the invariants.
 
-
-def on_moved(observer: Observation, fact: facts.Moved) -> None:
-    """Drop the placement requirements of a segment whose replicas were changed."""
-    if fact.segment_id in observer.history.wishes:
-        observer.note(wishes=observer.history.wishes.delete(fact.segment_id))
+    They are not checked while the frontend may not have heard of a new policy.
+    """
+    topic = fact.segment_id.range_id.topic
+    observer.note(opened_at=observer.history.opened_at.set(fact.segment_id, fact.now))
+    if fact.replica_set is not None and len(policies_of(observer, topic)) == 1:
+        observer.answers.append(Spread(tuple(sorted(fact.replica_set)), wish_for(observer, topic)))
 
 
 def on_healed(observer: Observation, fact: facts.Healed) -> None:

@@ -8,6 +8,7 @@ budgets of faults, restarts and expiries.
 from collections.abc import Collection, Hashable
 
 from malachi_model.checker.model.calls.rules import NOW, REFERENCE, Rules
+from malachi_model.checker.model.calls.todays_rules import OF_TODAY
 from malachi_model.checker.model.cluster.model import scripted, unmet_faults
 from malachi_model.checker.model.cluster.scripts import mistakes_in
 from malachi_model.checker.model.cluster.settings import Script
@@ -54,6 +55,8 @@ from malachi_model.spec.commands import CreateTopic, SplitRange
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 
+REFUSALS = ("no_request_fails_without_a_cause", "a_consumer_is_never_stuck")
+"""What an open hole may also break beside some repairs, as a repair turns losses into errors."""
 BEHAVIOURS = (
     *(batch_steps, roll_steps, store_steps, duty_steps, read_steps, reshape_steps, refresh_steps),
     *(
@@ -85,7 +88,10 @@ def model_of(
         for line, reason in mistakes_in(world.script):
             raise error_at(name, line, reason)
         breaches = holes_open_today if world.script.callers == "today" else broken_by_holes
-        model = scripted(name, world.script, world.faults, rules, Tolerance(breaches(findings)))
+        tolerance = Tolerance(breaches(findings))
+        if rules.repairs - (OF_TODAY if world.script.callers == "today" else set()):
+            tolerance = tolerance.also(REFUSALS)
+        model = scripted(name, world.script, world.faults, rules, tolerance)
         is_plain = rules.repairs or world.script.acts
         return model if is_plain else with_invariants(model, world, rules, tempting, findings)
     steps = [step for behaviour in BEHAVIOURS for step in behaviour(world, rules)]

@@ -188,7 +188,7 @@ def settings_of(base: str) -> tuple[str, ...]:
 
 def _settings_of_script(base: str) -> str:
     settings = (
-        "faults=N, callers=today, leaders=alternating, repairs=NAME+NAME,"
+        "faults=N, callers=today, leaders=alternating, messages=apart, repairs=NAME+NAME,"
         " without=NAME after -repaired"
     )
     if scope_named(f"{base}:acts=1") is not None:

@@ -262,7 +262,10 @@ class Actions:
             yield from self.heal(name, dice)
         elif alone:  # the broker stays a replica, with what it took alone
             yield f"{name} fails over"
-        yield from (20 + dice.below(400), f"{broker} comes back")
+        yield 20 + dice.below(400)
+        if self.cluster.is_ending:
+            return
+        yield f"{broker} comes back"
         self._troubled.remove(broker)
         yield from self._announce_brokers(dice) if is_told else ()
         for each in led if alone else ():

@@ -7,6 +7,7 @@ from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.cluster.events import ABORTED
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.bindings import all_invariants, bindings_of
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge, why_not_judged
 from malachi_model.checker.model.promises import harm
@@ -21,7 +22,7 @@ NO_EVENT = frozenset({"wait", "store_probe", "failover_candidates"})
 def why_not_in_cluster(name: str) -> str | None:
     """Return why `cluster` does not check an invariant, or None if it does."""
     invariant = all_invariants()[name]
-    if name in harm.INVARIANTS:
+    if name in harm.INVARIANTS or name in OF_REPAIRS:
         return None
     if is_tempting(invariant):
         return "it is known to be false, and judges only its finding"
@@ -36,7 +37,7 @@ def judge_events(run: SeedRun, members: Sequence[Member]) -> None:
     Isolated harm does not count here, because it causes no other violation.
 
     Runs with repairs are skipped, because these invariants describe the documented rules. Such runs
-    are judged only by the guarantees to clients.
+    are judged by the guarantees to clients, and by the invariants of their repairs.
     """
     if not (run.departure or run.harm or run.schedule.shape.repairs):
         references = [f"f{at}" for at, each in enumerate(members, 1) if not each.own]

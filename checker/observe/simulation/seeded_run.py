@@ -7,6 +7,7 @@ from itertools import product
 from typing import Any
 
 from malachi_model.checker.model.cluster import refreshing
+from malachi_model.checker.model.cluster.auditing import Service
 from malachi_model.checker.model.cluster.scripts import task_of
 from malachi_model.checker.model.cluster.state import BITS, record_named
 from malachi_model.checker.observe.histories import native
@@ -19,7 +20,6 @@ from malachi_model.checker.observe.simulation.implementations import BROKERS, Me
 from malachi_model.checker.observe.simulation.run_types import SeedRun
 from malachi_model.checker.observe.simulation.schedule import Action, Dice, Schedule
 from malachi_model.checker.observe.simulation.simulator import RACKS, Simulation
-from malachi_model.reference import vnodes
 from malachi_model.spec.commands import CreateTopic, RegisterSegment
 from malachi_model.spec.vocabulary import Offset, RangeId, SegmentId
 from malachi_model.spec.vocabulary import Sequence as Number
@@ -56,6 +56,7 @@ def _play_actions(actions: Actions, *, until_departure: bool) -> None:
         if until_departure and run.departure:
             return
         start_action(actions, action)
+    cluster.is_ending = True
     cluster.advance()
     if not (until_departure and run.departure):
         come_to_rest(actions)
@@ -112,7 +113,7 @@ def history_of(run: SeedRun) -> Iterator[dict[str, Any]]:
 
 
 def come_to_rest(actions: Actions) -> None:
-    """End the faults, and let timers and the coordinator finish their pending work."""
+    """End the faults, and undo what operators have done to keep segments from being placed."""
     cluster = actions.cluster
     cluster.note(CALM)
     setup, first = cluster.setup, cluster.setup.frontends[0]
@@ -123,24 +124,10 @@ def come_to_rest(actions: Actions) -> None:
         if actions.listed.topics[topic].policy is not None:
             cluster.run_lines(f"{first} binds {topic} to nothing")
     cluster.run_lines(f"{first} refreshes", *actions.restore(first))
-    cluster.run_lines("things settle", f"{first} fails over", f"{first} looks for orphaned fences")
-    catch_up(actions)
-
-
-def catch_up(actions: Actions) -> None:
-    """Refresh all frontends once more if one's view differs from the control plane.
-
-    A refresh replays the frontend's journal, so a second refresh may be needed to match what was
-    read.
-    """
-    cluster = actions.cluster
-    fronts = cluster.parts[: len(cluster.setup.frontends)]
-    if any(vnodes.merged(each.view) != actions.listed for each in fronts):
-        cluster.run_lines("things settle")
 
 
 def audit(actions: Actions) -> None:
-    """Run the final check: write to each range and read all records, through each frontend."""
+    """Run the final check through each frontend: read all, write to each range, and read again."""
     cluster = actions.cluster
     setup, blocks, first = cluster.setup, actions.listed.ranges, cluster.setup.frontends[0]
     positions = {
@@ -153,21 +140,22 @@ def audit(actions: Actions) -> None:
         for key, position in positions.items()
         if blocks[each].key_start <= position < blocks[each].key_end
     }
+    service = Service(setup, cluster.control, cluster.surroundings.down)
+    reads = [
+        f"a new consumer reads {topic} in pages of 16 through {name}"
+        for topic, name in product(setup.topics, setup.frontends)
+    ]
+    cluster.run_lines(*service.before_reads(), *reads, *service.before_writes())
     for name in setup.frontends:
         if name != first:
             cluster.run_lines(f"{name} refreshes")
         for topic in setup.topics:
             records = actions.records(key for each, key in keys.items() if each.topic == topic)
             cluster.run_lines(f"{name} produces {records} to {topic} and waits")
-    cluster.run_lines("things settle")
-    catch_up(actions)
+    cluster.run_lines(*service.after_writes(), "things settle", "service is due")
     cluster.is_final = True
     cluster.count_copies()
-    promised = cluster.history.promised
-    for topic, name in product(setup.topics, setup.frontends):
-        cluster.run_lines(f"a new consumer reads {topic} in pages of 16 through {name}")
-    if cluster.history.promised != promised:  # what one consumer has got, all are owed
-        cluster.run_lines(f"{first} refreshes")
+    cluster.run_lines(*reads, "service is due")
     for topic, consumer in product(setup.topics, CONSUMERS):
         cluster.run_lines(f"{consumer} reads in pages of 16 in {topic} through {first}")
     cluster.run_lines(*(f"{first} sweeps in {topic}" for topic in setup.topics), "things settle")

@@ -11,10 +11,11 @@ from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
 from malachi_model.checker.model.calls.environment import new_backend
 from malachi_model.checker.model.calls.events import Callbacks, run
-from malachi_model.checker.model.calls.repairs import add_repairs
+from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, REFERENCE
 from malachi_model.checker.model.cluster import producing
 from malachi_model.checker.model.cluster.events import Traced
+from malachi_model.checker.model.cluster.monitors import Monitors
 from malachi_model.checker.model.cluster.scripts import task_of
 from malachi_model.checker.model.cluster.settings import UNRELIABLE
 from malachi_model.checker.model.cluster.state import (
@@ -28,8 +29,8 @@ from malachi_model.checker.model.cluster.state import (
 from malachi_model.checker.model.cluster.stepping import configuration_of, first_parts
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
-from malachi_model.checker.model.promises.facts import Consuming, Fact, OnDisks, Retaining
-from malachi_model.checker.model.promises.happenings import Copied
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS, checked_in
+from malachi_model.checker.model.promises.facts import Checked, Consuming, Fact
 from malachi_model.checker.model.promises.harm import INVARIANTS, broken_by
 from malachi_model.checker.model.promises.notes import History  # noqa: TC001 - a plain import
 from malachi_model.checker.model.promises.observer import Observer, editable
@@ -39,8 +40,7 @@ from malachi_model.checker.observe.simulation.run_types import ClientFacts, Clie
 from malachi_model.checker.observe.simulation.schedule import Dice, Schedule
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
-from malachi_model.spec.maps import Map
-from malachi_model.spec.premises import clause_cited
+from malachi_model.spec.premises import clause_cited, in_words
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import ByteSize, Millis, VnodeId
 
@@ -71,6 +71,7 @@ KINDS: Mapping[str, str] = {
     "no_acknowledged_record_is_lost": "lost",
     "no_acknowledged_record_is_hidden": "lost",
     "no_consumer_is_caught_up_while_records_are_stored": "lost",
+    "no_cursor_passes_a_promised_record": "lost",
     "no_record_is_delivered_twice": "duplicated",
     "the_records_of_a_key_are_delivered_in_order": "reordered",
     "a_consumer_gets_only_what_was_produced_for_its_keys": "phantom",
@@ -127,6 +128,7 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
         window=WINDOW,
         first_offset=shape.first_offset,
         most_pages=100 + 8 * shape.actions,
+        is_joined=not REPAIRS.keys() <= {*shape.repairs},
     )
 
 
@@ -147,6 +149,8 @@ class Simulation(Traced):
         *parts, history = first_parts(setup)
         rules = add_repairs(RAFT if mode == "raft" else REFERENCE, schedule.shape.repairs)
         super().__init__(setup, rules, parts)
+        if any(each.own for each in members):  # it may keep a repair with another state
+            self.monitors = Monitors(frozenset())
         own, self._exposures = editable(history)
         self.history: History = own
         """What clients were told so far. The observer changes it in place."""
@@ -154,13 +158,13 @@ class Simulation(Traced):
         self.run = SeedRun(schedule, new_backend(mode, setup.ring, POLICIES), blank)
         self.control = self.run.begun.authority
         self.time = 0
+        self.is_ending = False
+        """Whether the last action has begun, after which a stopped broker stays down."""
         self.is_final = False
         """Whether the run is in its final phase, after all faults and writes."""
         self._dice, self._coverage = Dice(0), coverage
         self._queue: list[QueueEntry] = []
         self._numbers, self._timers = count(), set[str]()
-        self._held: Map[bytes, int] = Map()
-        """For each record value, the number of stored copies that hold it."""
         self._waited: Counter[str] = Counter()
 
     def close_down(self) -> None:
@@ -257,30 +261,19 @@ class Simulation(Traced):
         """Tell the checker of client guarantees how many copies each record has, if that is due."""
         self._has_lost = False
         if self.is_check_due("copies"):
-            self.report(OnDisks(self._held))
-
-    def keep(self, change: Copied) -> None:
-        """Change or remove a broker's copy of a segment, and recount the copies of its records."""
-        old = self.copies(change.segment_id).get(change.broker)
-        before, after = (
-            {one.value for one in e.records} if e else set() for e in (old, change.log)
-        )
-        for value in before ^ after:
-            held = self._held.get(value, 0) + (1 if value in after else -1)
-            self._held = self._held.set(value, held)
-        super().keep(change)
+            super().count_copies()
 
     def report(self, fact: Fact) -> None:
         """Pass a fact, such as an acknowledgement, to the checker of client guarantees.
 
-        Facts about reads and retention are passed only if their costly check is due.
+        Reads are judged only if their costly check is due.
         """
         if type(fact) is Consuming:
             pages = (page for each in fact.ranges for page in each.pages)
             self.run.judged["delivered"] += sum(len(page.records) for page in pages)
             if fact.consumer and not self.is_check_due("reads"):
                 fact = replace(fact, is_judged=False)
-        elif type(fact) is Retaining and not self.is_check_due("retention"):
+        elif type(fact) is Checked and fact.holds:
             return
         self.facts.append(fact)
 
@@ -338,12 +331,21 @@ class Simulation(Traced):
         if self.history.holes is not triggered:  # a hole need not be detected twice
             self.setup = replace(self.setup, holes=HOLES - self.history.holes)
         answers, phrases = observer.answers, observer.phrases
+        for name in sorted(checked_in(facts)[0]):
+            self._add_slip(name, ": ".join(filter(None, (words, "; ".join(phrases)))))
         if not answers:
             return
         self.run.judged["answers"] += len(answers)
         broken = broken_by(answers)
         for name in filter(broken.__contains__, INVARIANTS if broken else ()):
             self._add_harm(name, ": ".join(filter(None, (words, "; ".join(phrases)))))
+
+    def _add_slip(self, name: str, text: str) -> None:
+        """Record the first violation of a repair's invariant, which no hole explains."""
+        if all(each.invariant != name for each in self.run.harm):
+            said = f"{text or 'a step'} breaks this: {in_words(name)}"
+            self.run.harm.append(ClientHarm(name, clause_cited(OF_REPAIRS[name]), said, name, ()))
+            self.note(f"this breaks {name}")
 
     def _add_harm(self, invariant: str, text: str) -> None:
         """Record the first violation of a guarantee, with the known holes that explain it."""

@@ -153,7 +153,7 @@ def _action_lines(run: HarmfulRun, at: int, task: Task) -> Iterator[str]:  # noq
         case "fail_over", suspected if task.is_whole:
             primary = f"from: {node_atom(suspected or 'b1')}"
             yield helper_call("fail_over", own, primary, _reaches_option(run, task))
-        case "command_lands", _:
+        case "command_lands", _, _:
             yield helper_call("land", "late")
         case (name, *_) if name in SILENT:
             pass

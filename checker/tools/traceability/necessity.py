@@ -16,6 +16,7 @@ from pathlib import Path
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.harms import HARMS, witness_of
 from malachi_model.checker.model.defects.seeding import Defect, all_checks, judged_by, names_of
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.mechanisms.goals import kind_of
 from malachi_model.checker.model.scopes.naming import is_scripted, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
@@ -78,20 +79,16 @@ def invariants_to_list() -> tuple[KnownInvariant, ...]:
     """Return the invariants that `necessity.toml` must list, in the order of their clauses.
 
     These are all that some scope of the broker checks. Left out are the invariants of FenceCore,
-    which is a benchmark, and those marked `@tempting`: plausible but false ones, which exist only
-    to show a finding.
+    which is a benchmark, those of the repairs, and those marked `@tempting`: plausible but false
+    ones, which exist only to show a finding.
     """
 
     def order(law: KnownInvariant) -> tuple[str, int, str]:
         chapter, _, number = law.clause.partition("-")
         return chapter, int(number), law.name
 
-    return tuple(
-        sorted(
-            (law for law in searched_invariants().values() if any(map(is_broker, law.scopes))),
-            key=order,
-        )
-    )
+    ours = (law for law in searched_invariants().values() if any(map(is_broker, law.scopes)))
+    return tuple(sorted((law for law in ours if law.name not in OF_REPAIRS), key=order))
 
 
 def is_broker(scope: str) -> bool:

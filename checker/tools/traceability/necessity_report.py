@@ -6,6 +6,7 @@ from dataclasses import asdict, dataclass
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.prove.obligations import invariant_names
 from malachi_model.checker.report.citations import is_checkout, laws_written
 from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
@@ -17,6 +18,7 @@ from malachi_model.checker.tools.traceability.necessity import PAGE, invariants_
 
 TEMPTING = "it only looks true: the unchanged machine breaks it, so no change is needed to show it"
 PROVED = "the prover alone asks it, of every integer and in no world that is searched"
+OF_A_REPAIR = "it is the invariant of a repair, which is meant to break before any other does"
 MEASURE = (
     "it is an invariant of FenceCore, the measure of other checkers, which has a defect of its own"
 )
@@ -44,6 +46,10 @@ def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
         if known is None:
             assert name in invariant_names(), f"nobody judges by {name}"
             yield Exempt(name, PROVED, f"malachi-model prove {name}")
+        elif name in OF_REPAIRS:
+            yield Exempt(
+                name, OF_A_REPAIR, "python -m pytest tests/model/cluster/test_repairs_invariants.py"
+            )
         elif not known.scopes:
             yield Exempt(name, TEMPTING, f"malachi-model findings {broken[name]}")
         else:

@@ -19,7 +19,12 @@ from malachi_model.checker.model.defects.seeding import world_with
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.holes import CAUSES, hole_of
 from malachi_model.checker.model.scopes.counts import recorded_counts
-from malachi_model.checker.model.scopes.naming import is_scripted, parse_name, settings_named
+from malachi_model.checker.model.scopes.naming import (
+    is_scripted,
+    parse_name,
+    settings_named,
+    with_repairs,
+)
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import Options, search
@@ -100,7 +105,8 @@ def test_the_default_check_judges_harm_in_400_000_states_from_six_starts_in_both
     assert len(repaired) >= 6
     assert repaired == {each for each in OPEN if not parse_name(each).repairs}
     for name in OPEN:
-        assert (settings_named(name).script.acts, settings_named(name).faults) == (3, 1)
+        script = settings_named(name).script
+        assert (script.acts, settings_named(name).faults) == (3 - (script.messages == "apart"), 1)
         assert recorded_counts()[name].keys() >= HARMS
         assert not parse_name(name).repairs or "hole" not in " ".join(recorded_counts()[name])
 
@@ -168,16 +174,12 @@ def test_the_run_of_a_finding_is_let_pass_as_its_own_hole_and_is_gone_with_the_r
     others = [each.name for each in CAUSES if each is not hole and each.name != "missing-copy"]
 
     passed = search(world_with(finding.scope, {}, findings=[hole.name, "closed-head"]))
-    repaired = search(scope_named(f"{finding.scope}:repairs={needed_by(hole)}").build())
+    repaired = search(scope_named(with_repairs(finding.scope, with_needs(hole.repairs))).build())
 
     assert (passed.verdict, hole.name in passed.but_for) == ("holds", True)
     assert (repaired.verdict, hole.name in repaired.but_for) == ("holds", False)
     if finding.name not in {"F65", "F72"}:  # these runs open a second hole with the same harm
         assert search(world_with(finding.scope, {}, findings=others)).verdict == "broken"
-
-
-def needed_by(hole):
-    return "+".join(with_needs(hole.repairs))
 
 
 def test_a_breach_that_no_hole_explains_is_news():

@@ -6,11 +6,13 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.core.check_run import scopes_named, with_repairs
-from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
+from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs, with_needs
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.holes import OPENINGS
 from malachi_model.checker.model.cluster.model import scripted
 from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.defects.harms import HARMS
+from malachi_model.checker.model.defects.seeding import judged_by
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.scopes.naming import (
@@ -54,13 +56,19 @@ SHOWN_IN = {
     "enough-fences": "pair",
     "keep-latch": "expired",
     "orphan-sweep": "expired:kinds=produce+roll+expire",
+    "write-back": "lagging:kinds=produce+roll+stop",
+    "confirm-end": "lagging:kinds=stop+restart",
+    "topic-versions": "operated:kinds=commit+topic",
+    "numbered-removals": "orders:kinds=move",
+    "wipe-first": "orders:kinds=produce+topic",
 }
 """The start, and the kinds of acts, with which the open search misses each repair."""
 
 
-def strictly(name, rules=None):
+def strictly(name, rules=None, laws=()):
     world = settings_named(name)
-    return search(scripted(name, world.script, world.faults, rules or rules_of(name), WATCHFUL))
+    model = scripted(name, world.script, world.faults, rules or rules_of(name), WATCHFUL)
+    return search(judged_by(model, laws) if laws else model)
 
 
 @pytest.mark.slow_except("enough-fences")
@@ -68,7 +76,7 @@ def strictly(name, rules=None):
 def test_without_one_repair_the_open_search_finds_its_hole_again(repair):
     start, _, kinds = SHOWN_IN[repair].partition(":")
 
-    report = strictly(f"open-{start}-repaired:{kinds and f'{kinds},'}without={repair}")
+    report = strictly(f"open-{start}-repaired:{kinds and f'{kinds},'}without={repair}", laws=HARMS)
 
     opened = report.trace.moves[-1].parts["history"].holes
     assert [each for each in CAUSES if each.name in opened and repair in each.repairs]
@@ -85,7 +93,10 @@ def test_a_refusal_that_brings_the_winner_is_not_enough(start):
 
     name = f"open-{start}-repaired:faults=0"
 
-    assert strictly(name, with_changes(add_repairs(RAFT), {"bring": on_refusal})).trace is not None
+    assert (
+        strictly(name, with_changes(add_repairs(RAFT), {"bring": on_refusal}), HARMS).trace
+        is not None
+    )
 
 
 @pytest.mark.slow
@@ -414,3 +425,13 @@ def test_copies_that_nobody_lists_are_deleted_and_no_others():
         each for one in run.parts["disks"].values() for log in one.values() for each in log.records
     ]
     assert [each.value for each in held] == [b"q0"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("repair", REPAIRS)
+def test_a_repair_can_be_adopted_alone_with_what_it_needs(repair):
+    """`python -m bench.adoption` searches all scopes."""
+    names = "+".join(with_needs([repair]))
+
+    for scope in ("open-single:", "open-expired:acts=2,", "open-pair:acts=2,"):
+        assert search(scope_named(f"{scope}repairs={names}").build()).verdict == "holds"

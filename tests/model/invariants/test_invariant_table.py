@@ -87,7 +87,12 @@ def test_a_step_that_declares_events_and_carries_none_is_an_error_of_the_model()
 
 
 def test_every_word_of_after_has_a_trigger_or_needs_none():
-    without = {"any change", "an answer to a client", "an acknowledged record"}
+    without = {
+        "any change",
+        "an answer to a client",
+        "an acknowledged record",
+        "a step of a repair",
+    }
 
     assert set(table.TRIGGERS) == set(get_args(premises.Event)) - without
 

@@ -13,6 +13,7 @@ from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.model.cases.case_judge import why_not_in_cases
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.invariants.bindings import all_invariants
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge
 from malachi_model.checker.model.promises import harm
@@ -56,12 +57,14 @@ NOT_IN_STREAMS = {
 OF_PROBES = ("a_failover_fences_no_minority", "a_probe_fences_nothing")
 NOT_IN_CLUSTER = NOT_IN_STREAMS | {"a step of the coordinator that changes nothing": OF_PROBES}
 NOT_IN_RUN = NOT_IN_STREAMS | {
+    "it is about a repair": tuple(OF_REPAIRS),
     "for which a case has no step": (
         *OF_PROBES,
         "an_orphaned_fence_is_sealed_where_it_ends",
         "a_cut_copy_ends_at_the_edge",
         "a_failed_batch_gives_no_offsets_back",
     ),
+    "a case does not say which consumer read a page": ("no_cursor_passes_a_promised_record",),
     "it needs to know what a frontend has been told": (
         "no_acknowledged_record_is_hidden",
         "no_consumer_is_caught_up_while_records_are_stored",

@@ -1,4 +1,9 @@
-"""Each excuse of the observer ends, and hides no harm to records while it lasts."""
+"""Each excuse of the observer ends, and suspends one condition while it lasts."""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -6,9 +11,13 @@ from malachi_model.checker.model.calls.repairs import add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.model import scripted
 from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.cluster.state import record_named
+from malachi_model.checker.model.defects.seeding import judged_by
+from malachi_model.checker.model.promises import excuses
+from malachi_model.checker.model.promises.harm import INVARIANTS
 from malachi_model.checker.search.explore import search
-from malachi_model.spec.replies import Failed
-from malachi_model.spec.vocabulary import Page
+from malachi_model.spec.replies import Failed, MetadataUnavailable
+from malachi_model.spec.vocabulary import Cursor, Page
 
 WRITTEN = ("f1 creates u", "f1 produces p0", "f2 refreshes")
 LASTING = {
@@ -64,7 +73,8 @@ def hiding(read, *given):
 
 def broken(changes, *acts, together=()):
     script = Script(first=(*WRITTEN, *acts), together=together, last=(), brokers=3, replicas=3)
-    trace = search(scripted("", script, 0, with_changes(add_repairs(RAFT), changes))).trace
+    model = scripted("", script, 0, with_changes(add_repairs(RAFT), changes))
+    trace = search(judged_by(model, INVARIANTS.keys())).trace
     return trace and trace.law.name
 
 
@@ -84,7 +94,9 @@ def test_a_lost_or_hidden_record_shows_while_an_excuse_lasts(cause):
 
     assert broken({}, *acts, read) is None
     assert broken({"append_with_quorum": forgetting}, *acts) == "no_acknowledged_record_is_lost"
-    assert broken({"read_consume": hiding}, *acts, read).startswith(("no_consumer", "no_ack"))
+    assert broken({"read_consume": hiding}, *acts, read).startswith(
+        ("no_consumer", "no_ack", "no_cursor")
+    )
 
 
 @pytest.mark.parametrize("cause", PASSING)
@@ -116,3 +128,97 @@ def test_a_restart_excuses_a_forgotten_roll_only_until_the_next_sweep():
         broken(never, *acts, "f1 sweeps", "things settle", *find)
         == "no_record_outlives_its_retention"
     )
+
+
+class Trial(NamedTuple):
+    """The acts that begin and end an excuse, and a defect that breaks what it suspends."""
+
+    begin: tuple[str, ...]
+    end: tuple[str, ...]
+    probe: str
+    changes: dict
+    invariant: str
+
+
+def without_q0(read, *given):
+    page = read(*given)
+    if not isinstance(page, Page):
+        return page
+    return replace(page, records=tuple(each for each in page.records if each.value != b"q0"))
+
+
+def with_a_stranger(read, front, range_id, cursor, *given):
+    page = read(front, range_id, cursor, *given)
+    records = page.records if isinstance(page, Page) else ()
+    stranger = replace(record_named("z0"), offset=9)
+    return Page((*records, stranger), Cursor(0, 10)) if cursor == "start" else page
+
+
+READ = "a new consumer reads in pages of 9 through f2"
+FAILS, CAUGHT_UP = (
+    "no_request_fails_without_a_cause",
+    "no_consumer_is_caught_up_while_records_are_stored",
+)
+TRIALS = {
+    excuses.FAULT: Trial(
+        ("b3 stops",), ("things settle",), "f2 produces z0", {"produce_plan": refusing}, FAILS
+    ),
+    excuses.OVERLAP: Trial(
+        ("f1 rolls",), ("f2 refreshes",), "f2 produces z0", {"produce_plan": refusing}, FAILS
+    ),
+    excuses.NO_END: Trial(
+        ("f2 restarts, but the primary of r0 is mute",),
+        ("f2 recovers",),
+        READ,
+        {"read_consume": lambda *_: MetadataUnavailable()},
+        "a_consumer_is_never_stuck",
+    ),
+    excuses.UNHEARD: Trial(
+        ("f1 produces q0",), ("f2 refreshes",), READ, {"read_consume": without_q0}, CAUGHT_UP
+    ),
+    excuses.MUTE_PRIMARY: Trial(
+        ("f1 produces q0", "f2 refreshes, but the primary of r0 is mute"),
+        ("f2 recovers",),
+        READ,
+        {"read_consume": without_q0},
+        CAUGHT_UP,
+    ),
+    excuses.BACKLOG: Trial(
+        ("f1 rolls",),
+        ("things settle",),
+        "f2 finds what is more than 0 records",
+        {"retention_expired": lambda *_: ()},
+        "no_record_outlives_its_retention",
+    ),
+}
+each_excuse = pytest.mark.parametrize("excuse", excuses.EXCUSES, ids=lambda each: each.name)
+
+
+@each_excuse
+def test_the_suspended_condition_is_checked_again_as_soon_as_its_excuse_ends(excuse):
+    begin, end, probe, changes, invariant = TRIALS[excuse]
+
+    assert broken(changes, *begin, probe) is None
+    assert broken({}, *begin, *end, probe) is None
+    assert broken(changes, *begin, *end, probe) == invariant
+
+
+@each_excuse
+def test_another_condition_is_checked_while_an_excuse_applies(excuse):
+    found = broken({"read_consume": with_a_stranger}, *TRIALS[excuse].begin, READ)
+
+    assert found == "a_consumer_gets_only_what_was_produced_for_its_keys"
+
+
+@each_excuse
+def test_every_excuse_ends_when_service_is_due(excuse):
+    begin, _, probe, changes, invariant = TRIALS[excuse]
+
+    assert broken(changes, *begin, "service is due", probe) == invariant
+
+
+def test_the_manual_shows_the_table_of_excuses():
+    page = (Path(__file__).parents[3] / "docs/reference/promises.md").read_text("utf-8")
+    rows = re.findall(r"(?m)^\| \*(.+?)\* \| (.+?) \| (.+?) \| (.+?) \|$", page)
+
+    assert rows == [each[:4] for each in excuses.EXCUSES]

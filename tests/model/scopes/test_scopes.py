@@ -33,6 +33,7 @@ MADE_OF = {
     ),
     *("memory", "orphaned fences", "pages", "recovery", "replicas", "retention", "size roll"),
     *("split before", "stores", "time", "writers", "first", "together", "last"),
+    *("callers", "messages"),
 }
 """What a world is made of: no state would go on but for it."""
 NOTHING = re.compile(r"none|0|do nothing|(f[0-9]: (none|0|does nothing)(; )?)+")

@@ -9,6 +9,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.prove.obligations import invariant_names
 from malachi_model.checker.report.citations import laws_written
 from malachi_model.checker.report.explanations import searched_invariants
@@ -28,6 +29,7 @@ from malachi_model.checker.tools.traceability.necessity import (
 )
 from malachi_model.checker.tools.traceability.necessity_report import (
     MEASURE,
+    OF_A_REPAIR,
     PROVED,
     TEMPTING,
     exemptions,
@@ -57,7 +59,12 @@ def test_every_other_law_stands_apart_by_a_rule() -> None:
         set(laws_written()) | searched_invariants().keys()
         == standing.keys() | read_entries().keys()
     )
-    assert Counter(standing.values()) == {TEMPTING: 18, PROVED: 27, MEASURE: 8}
+    assert Counter(standing.values()) == {
+        TEMPTING: 18,
+        PROVED: 27,
+        MEASURE: 8,
+        OF_A_REPAIR: len(OF_REPAIRS),
+    }
     assert {law for law, why in standing.items() if why == TEMPTING} <= broken
     assert {law for law, why in standing.items() if why == PROVED} <= set(invariant_names())
 

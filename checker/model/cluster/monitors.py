@@ -1,0 +1,491 @@
+"""Checks the invariants of the repairs on the cluster's internal events.
+
+Each monitor takes one kind of event, and yields the arguments of each case that it shows to its
+invariant. The invariant's clause names the repair that puts it in force.
+"""
+
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
+from functools import cache
+from typing import Any, NamedTuple, TypeVar, get_type_hints
+
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
+from malachi_model.checker.model.cluster.holes import Cluster
+from malachi_model.checker.model.promises.facts import Checked
+from malachi_model.checker.model.promises.happenings import (
+    Aimed,
+    Applied,
+    Cleared,
+    Counted,
+    Doubting,
+    FailingOver,
+    Installed,
+    Landed,
+    Measured,
+    Naming,
+    Probed,
+    Read,
+    Removed,
+    Replied,
+    Swept,
+    Turned,
+    TurnedAway,
+)
+from malachi_model.reference.controlplane import active_segment, segments_of
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.repairs import HealedLog, MovedSegment, RememberingMetadata
+from malachi_model.reference.vnodes import View, metadata_of, route, topic_of
+from malachi_model.spec import commands
+from malachi_model.spec.laws import repairs as laws
+from malachi_model.spec.maps import Map
+from malachi_model.spec.premises import Judgement, clause_cited, premise_of
+from malachi_model.spec.replies import Created, Ok, Records, Refusal
+from malachi_model.spec.truth import Listing
+from malachi_model.spec.vocabulary import (
+    DONE,
+    Cursor,
+    Offset,
+    Page,
+    RangeId,
+    Segment,
+    SegmentId,
+    TopicName,
+)
+
+Cases = Iterator[tuple[object, ...]]
+Showing = TypeVar("Showing", bound=Callable[..., Cases])
+
+
+class Monitor(NamedTuple):
+    """Connects an invariant to a kind of internal event."""
+
+    invariant: Judgement
+    kind: type
+    cases: Callable[[Any, Cluster], Cases]
+    repairs: frozenset[str]
+    """The repairs that must all be on."""
+    is_for_today: bool
+
+
+MONITORS: list[Monitor] = []
+
+
+def shows(
+    invariant: Judgement, beside: Iterable[str] = (), *, is_for_today: bool = True
+) -> Callable[[Showing], Showing]:
+    """Return a decorator that registers the monitor of an invariant.
+
+    It is in force with the invariant's repair, those `beside` it, and all that they need.
+    """
+
+    def keep(function: Showing) -> Showing:
+        (own,) = (each.name for each in REPAIRS.values() if each.clause == clause_cited(invariant))
+        kind, needed = get_type_hints(function)["it"], frozenset(with_needs((own, *beside)))
+        MONITORS.append(Monitor(invariant, kind, function, needed, is_for_today))
+        return function
+
+    return keep
+
+
+@cache
+def in_force(repairs: frozenset[str], is_today: bool) -> frozenset[str]:
+    """Return the names of the invariants that are checked in a cluster with these repairs."""
+    chosen = (each for each in MONITORS if each.is_for_today or not is_today)
+    return frozenset(each.invariant.__name__ for each in chosen if each.repairs <= repairs)
+
+
+@cache
+def _by_kind(names: frozenset[str]) -> dict[type, list[Monitor]]:
+    found: dict[type, list[Monitor]] = {}
+    for each in MONITORS:
+        if each.invariant.__name__ in names:
+            found.setdefault(each.kind, []).append(each)
+    return found
+
+
+class Returned(NamedTuple):
+    """A call that sent commands has returned."""
+
+    before: Frontend
+    after: Frontend
+    replies: tuple[tuple[Replied, View], ...]
+    """Each reply, with the control plane at that time."""
+
+
+class Sending(NamedTuple):
+    """A frontend sends a batch."""
+
+    segment_id: SegmentId
+    has_registered: bool
+    """Whether it has sent a registration in this step."""
+
+
+class Monitors:
+    """The monitors of the named invariants. They remember nothing from one step to the next."""
+
+    def __init__(self, names: frozenset[str]) -> None:
+        self._of = _by_kind(names)
+        self.begin_step()
+
+    def begin_step(self) -> None:
+        """Forget the commands of the step before."""
+        self._replies: tuple[tuple[Replied, View], ...] = ()
+        self._has_registered = False
+
+    def check(self, cluster: Cluster, happening: object) -> Iterator[Checked]:
+        """Yield the result of each invariant whose precondition an internal event meets."""
+        for event in self._with_context(cluster, happening) if self._of else ():
+            for monitor in self._of.get(type(event), ()):
+                invariant, is_met = monitor.invariant, premise_of(monitor.invariant).is_met
+                if cases := [each for each in monitor.cases(event, cluster) if is_met(*each)]:
+                    yield Checked(invariant.__name__, all(invariant(*each) for each in cases))
+
+    def _with_context(self, cluster: Cluster, it: object) -> tuple[object, ...]:
+        if isinstance(it, Replied):
+            self._has_registered |= isinstance(it.command, commands.RegisterSegment)
+            self._replies += ((it, cluster.control if it.is_answered else it.held),)
+        elif isinstance(it, Turned) and self._replies:
+            replies, self._replies = self._replies, ()
+            return it, Returned(it.before, it.after, replies)
+        elif isinstance(it, Aimed):
+            return (Sending(it.segment_id, self._has_registered),)
+        return (it,)
+
+
+# Views
+
+
+@shows(laws.a_reply_leaves_the_logs_copy_of_its_topic)
+def _answered_topics(it: Returned, _: Cluster) -> Cases:
+    logs = {topic_of(each.command): log for each, log in it.replies if each.is_answered}
+    return ((_copy(it.after.view, each), _copy(log, each)) for each, log in logs.items() if each)
+
+
+@shows(laws.a_refresh_keeps_what_replies_brought_and_replays_nothing)
+def _read_topics(it: Installed, _: Cluster) -> Cases:
+    brought, views = {*map(topic_of, it.since)}, (it.before, it.read, it.view)
+    for topic in _topics(views):
+        if route(it.read, topic) not in it.unread:
+            yield *(_copy(each, topic) for each in views), topic in brought
+
+
+@shows(laws.a_topic_that_a_reply_brought_is_journaled)
+def _journaled_topics(it: Returned, _: Cluster) -> Cases:
+    brought = frozenset(
+        topic_of(each.command)
+        for each, _log in it.replies
+        if isinstance(each.reply, Ok | Created) or each.came != each.held
+    )
+    if brought and it.before.journal is not None:
+        yield brought, frozenset(map(topic_of, (it.after.journal or ())[len(it.before.journal) :]))
+
+
+@shows(laws.a_topic_outlives_a_silent_vnode)
+def _unread_topics(it: Installed, _: Cluster) -> Cases:
+    for topic in _topics([it.before]) if it.unread else ():
+        if route(it.read, topic) in it.unread:
+            yield _copy(it.before, topic), _copy(it.view, topic)
+
+
+# Produces
+
+
+@shows(laws.a_segment_is_registered_at_the_listed_edge)
+def _registrations(it: Returned, _: Cluster) -> Cases:
+    for each, _log in it.replies:
+        if isinstance(each.command, commands.RegisterSegment):
+            yield _listing(it.before.view, each.command.range_id), each.command
+
+
+@shows(laws.a_sealed_refusal_is_remembered)
+def _refusals(it: TurnedAway, cluster: Cluster) -> Cases:
+    closed = cluster.front.closed.get(it.segment_id.range_id)
+    yield it.segment_id, closed and closed[0]
+
+
+@shows(laws.a_refused_producer_tries_the_next_segment_first)
+def _batches(it: Sending, cluster: Cluster) -> Cases:
+    if closed := cluster.front.closed.get(it.segment_id.range_id):
+        yield it.segment_id, closed[0], it.has_registered
+
+
+# Reads
+
+
+@shows(laws.no_record_is_served_at_or_above_the_horizon)
+def _served_records(it: Read, cluster: Cluster) -> Cases:
+    if (end := _served_up_to(it, it.range_id)) and not isinstance(it.reply, Refusal):
+        front = cluster.front
+        yield end - 1, _listing(front.view, it.range_id), front.durable.get(it.range_id, 0)
+
+
+# Today's Malachi recovers a range at its primary's end, and asks a majority only afterwards.
+@shows(laws.a_recovery_takes_what_a_majority_holds, is_for_today=False)
+def _recoveries(it: Measured, _: Cluster) -> Cases:
+    yield it.segment, it.answers, it.end
+
+
+# While other holes are open, an acknowledgement may be false or outlive its topic.
+@shows(laws.a_majority_holds_what_a_frontend_takes_for_durable, beside=REPAIRS)
+def _risen_marks(it: Turned, cluster: Cluster) -> Cases:
+    for range_id, mark in () if it.after.durable is it.before.durable else it.after.durable.items():
+        is_higher = mark > it.before.durable.get(range_id, 0)
+        if is_higher and (
+            head := active_segment(metadata_of(cluster.control, range_id.topic), range_id)
+        ):
+            yield (
+                mark,
+                head[1],
+                {each: (log.latch or log).end for each, log in cluster.copies(head[0]).items()},
+            )
+
+
+@shows(laws.a_read_reaches_what_is_known_to_be_durable)
+def _ends_of_ranges(it: Read, cluster: Cluster) -> Cases:
+    front = cluster.front
+    for source, stop in _stops(it, front.view):
+        if source == it.range_id:
+            yield stop, _listing(front.view, source), front.durable.get(source, 0)
+
+
+@shows(laws.an_ancestor_ends_at_its_listed_edge)
+def _ends_of_ancestors(it: Read, cluster: Cluster) -> Cases:
+    view, skips = cluster.front.view, it.reply.skips if isinstance(it.reply, Page) else ()
+    for source, stop in _stops(it, view):
+        if source != it.range_id:
+            own = (each for each in skips if each.source_range_id == source)
+            skipped = max((each.from_offset + (each.offsets or 0) for each in own), default=0)
+            yield stop, _listing(view, source), skipped
+
+
+@shows(laws.every_kind_of_read_refuses_an_unrecovered_range)
+def _reads(it: Read, cluster: Cluster) -> Cases:
+    yield it.range_id in cluster.front.unrecovered, isinstance(it.reply, Refusal)
+
+
+@shows(laws.a_sealed_record_is_read_from_any_replica_or_the_read_fails)
+def _sealed_records(it: Read, cluster: Cluster) -> Cases:
+    gave: dict[tuple[SegmentId, Offset], dict[str, bool]] = {}
+    for broker, segment_id, offset, records in it.asked:
+        gave.setdefault((segment_id, offset), {})[broker] = bool(records)
+    for (segment_id, _), each in gave.items():
+        if (listed := _placed(cluster.front.view, segment_id)) and not listed.is_active:
+            yield listed.replicas, each, isinstance(it.reply, Refusal)
+
+
+def _served_up_to(it: Read, source: RangeId) -> int:
+    """Return the offset after the last record of a range that a store gave to a read, or 0."""
+    given = (each.records for each in it.asked if each.segment_id.range_id == source)
+    return max(((each[-1].offset or 0) + 1 for each in given if each), default=0)
+
+
+def _stops(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
+    """Yield each range that a read took for exhausted, and where, unless a store told it so."""
+    block = metadata_of(view, it.range_id.topic).ranges.get(it.range_id)
+    if block is None or isinstance(it.reply, Refusal) or it.start == DONE:
+        return
+    sources = (it.range_id,) if it.call == "read" else (*block.parents, it.range_id)
+    first, offset = it.start if isinstance(it.start, Cursor) else (0, 0)
+    cursor = getattr(it.reply, "cursor", None)
+    last = cursor.source if isinstance(cursor, Cursor) else len(sources)
+    if isinstance(it.reply, Page):
+        last += len(it.reply.records) < it.budget
+    elif it.call == "read" and isinstance(it.reply, Records):
+        return
+    for source in sources[first:last]:
+        stop = max(offset if source == sources[first] else 0, _served_up_to(it, source))
+        if not any(each.segment_id.range_id == source and each.offset >= stop for each in it.asked):
+            yield source, stop
+
+
+# The control plane
+
+
+@shows(laws.a_range_keeps_its_edge)
+def _listings(it: Applied, _: Cluster) -> Cases:
+    if isinstance(it.command, commands.DeleteSegment | commands.RegisterSegment):
+        segment_id = it.command.segment_id
+        is_deleted = isinstance(it.command, commands.DeleteSegment) and it.reply == Ok()
+        if before := _listing(it.before, segment_id.range_id):
+            yield (
+                before,
+                _listing(it.after, segment_id.range_id),
+                segment_id if is_deleted else None,
+            )
+
+
+@shows(laws.no_range_id_is_given_twice)
+def _range_ids(it: Applied, _: Cluster) -> Cases:
+    if it.after is not it.before and (topic := topic_of(it.command)):
+        old, new = (metadata_of(each, topic).ranges for each in (it.before, it.after))
+        given = [each.seq for each in new if each not in old]
+        yield _first_unused(it.before, topic), _first_unused(it.after, topic), given
+
+
+@shows(laws.a_commit_that_would_move_its_group_back_is_refused)
+def _commits(it: Applied, _: Cluster) -> Cases:
+    if isinstance(it.command, commands.CommitOffset):
+        key, views = (it.command.group, it.command.topic), (it.before, it.after)
+        before, now = (metadata_of(each, key[1]).committed.get(key, Map()) for each in views)
+        yield before, it.command.positions, now, isinstance(it.reply, Refusal)
+
+
+@shows(laws.an_active_segment_keeps_its_replicas)
+def _moves(it: Applied, _: Cluster) -> Cases:
+    if isinstance(it.command, commands.SetSegmentReplicas) and (
+        before := _placed(it.before, it.command.segment_id)
+    ):
+        yield before, _placed(it.after, it.command.segment_id), isinstance(it.reply, Refusal)
+
+
+# Healing, stores and retention
+
+
+@shows(laws.a_cached_head_has_the_listed_replicas)
+def _heads(it: Returned, _: Cluster) -> Cases:
+    if any(isinstance(each.command, commands.SetSegmentReplicas) for each, _log in it.replies):
+        for range_id, head in it.after.heads.items():
+            had = it.before.heads.get(range_id)
+            yield had and had.replica_set, _placed(it.after.view, head.id), head.replica_set
+
+
+@shows(laws.a_move_names_what_its_sender_saw)
+def _sent_moves(it: Returned, _: Cluster) -> Cases:
+    sent = [each.command for each, _log in it.replies]
+    sealed = {each.segment_id for each in sent if isinstance(each, commands.SealSegment)}
+    for move in (each for each in sent if isinstance(each, commands.SetSegmentReplicas)):
+        if seen := _placed(it.before.view, move.segment_id):
+            yield move, seen, move.segment_id in sealed
+
+
+@shows(laws.a_move_replaces_only_what_its_sender_saw)
+def _taken_moves(it: Applied, cluster: Cluster) -> Cases:
+    for before, now, is_refused in _moves(it, cluster):
+        if not is_refused or now != before:
+            yield it.command, before, now
+
+
+@shows(laws.a_fenced_follower_closes_its_head)
+def _probed_heads(it: Probed, cluster: Cluster) -> Cases:
+    seals = {each.segment_id: each for each in it.plan if isinstance(each, commands.SealSegment)}
+    for segment_id, head in it.metadata.segments.items():
+        if head.length is None and head.replica_set and cluster.is_up(head.replica_set[0]):
+            copies, seal = cluster.copies(segment_id).items(), seals.get(segment_id)
+            fenced = {
+                each: log.latch.end for each, log in copies if log.latch and cluster.is_up(each)
+            }
+            yield head.replica_set, fenced, seal and head.start_offset + seal.length
+
+
+@shows(laws.a_failover_goes_on_exactly_with_enough_fences)
+def _failovers(it: FailingOver, _: Cluster) -> Cases:
+    for segment_id, head in it.metadata.segments.items():
+        if head.length is None and head.replica_set:
+            damaged = frozenset(broker for each, broker in it.damaged if each == segment_id)
+            heard = (one.broker for each, one in it.heard or () if each == segment_id)
+            reached = frozenset(it.live if it.heard is None else heard)
+            yield head.replica_set, frozenset(it.live), damaged, reached, segment_id in it.chosen
+
+
+@shows(laws.a_deleted_copy_stays_fenced_at_its_end)
+def _removals(it: Removed, _: Cluster) -> Cases:
+    if it.before is not None:
+        ended, left = (it.before.latch or it.before).end, it.left
+        if left is None:
+            yield ended, None, None, 0
+        else:
+            yield ended, left.latch and left.latch.end, left.start, len(left.records)
+
+
+@shows(laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record)
+def _stored_segments(it: Swept, _: Cluster) -> Cases:
+    listed = it.metadata.segments
+    return ((listed.get(each), each in it.unsure, each in it.chosen) for each in it.stored)
+
+
+# Tails, late commands and late orders
+
+
+@shows(laws.every_majority_has_a_copy_up_to_a_seal)
+def _seals(it: Applied, cluster: Cluster) -> Cases:
+    if isinstance(it.command, commands.SealSegment) and it.after != it.before:
+        segment_id = it.command.segment_id
+        sealed = metadata_of(it.after, segment_id.range_id.topic).segments[segment_id]
+        copies = cluster.copies(segment_id).items()
+        yield sealed, {each: log.end for each, log in copies if each in sealed.replica_set}
+
+
+@shows(laws.an_unconfirmed_end_is_not_hidden_behind_an_empty_page)
+def _doubts(it: Doubting, cluster: Cluster) -> Cases:
+    front, range_id = cluster.front, it.segment_id.range_id
+    mark = min(front.durable.get(range_id, 0), front.offsets.get(range_id, 0))
+    yield _listing(front.view, range_id), it.segment_id, it.end, mark, it.is_refused
+
+
+@shows(laws.each_command_of_an_operator_makes_a_new_version)
+def _versions(it: Counted, _: Cluster) -> Cases:
+    yield it.before, it.after, isinstance(it.reply, Refusal)
+
+
+@shows(laws.no_command_lands_on_a_later_version)
+def _late_commands(it: Landed, _: Cluster) -> Cases:
+    yield it.version, it.current, it.is_applied
+
+
+@shows(laws.no_order_deletes_the_copy_of_a_later_move)
+def _clearings(it: Cleared, cluster: Cluster) -> Cases:
+    copy = cluster.copies(it.segment_id).get(it.broker)
+    yield it.move, copy.move if isinstance(copy, HealedLog) else 0, it.is_obeyed
+
+
+@shows(laws.a_new_replica_knows_its_move)
+def _named_copies(it: Naming, cluster: Cluster) -> Cases:
+    copy, seen = (
+        cluster.copies(it.segment_id).get(it.spare),
+        _placed(cluster.control, it.segment_id),
+    )
+    if copy and copy.records and seen and seen.moves == _moves_of(it.seen):
+        yield seen.moves, copy.move if isinstance(copy, HealedLog) else 0
+
+
+@shows(laws.no_old_head_takes_a_batch_once_its_name_is_used_again)
+def _creations(it: Applied, cluster: Cluster) -> Cases:
+    if isinstance(it.command, commands.CreateTopic) and it.after != it.before:
+        for segment_id, wipe in cluster.callers.wipes.items():
+            if segment_id.range_id.topic == it.command.topic:
+                copies = cluster.copies(segment_id).items()
+                yield wipe.replicas, frozenset(each for each, log in copies if log.fenced)
+
+
+def _listing(view: View, range_id: RangeId) -> Listing:
+    return segments_of(metadata_of(view, range_id.topic), range_id)
+
+
+def _placed(view: View, segment_id: SegmentId) -> laws.Placed | None:
+    it = metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
+    return None if it is None else laws.Placed(it.replica_set, _moves_of(it), it.length is None)
+
+
+def _moves_of(segment: Segment) -> int:
+    return segment.moves if isinstance(segment, MovedSegment) else 0
+
+
+def _topics(views: Collection[View]) -> set[TopicName]:
+    return {topic for view in views for each in view.vnodes.values() for topic in each.topics}
+
+
+def _copy(view: View, topic: TopicName) -> Hashable:
+    it = metadata_of(view, topic)
+    return (
+        it.topics.get(topic),
+        frozenset(pair for pair in it.ranges.items() if pair[0].topic == topic),
+        frozenset(pair for pair in it.segments.items() if pair[0].range_id.topic == topic),
+        frozenset(pair for pair in it.committed.items() if pair[0][1] == topic),
+        topic in it.migrating,
+    )
+
+
+def _first_unused(view: View, topic: TopicName) -> int:
+    """Return the first range id of a topic that no vnode lists, or remembers of a deleted one."""
+    listed = (each.seq + 1 for each in metadata_of(view, topic).ranges if each.topic == topic)
+    remembering = (each for each in view.vnodes.values() if isinstance(each, RememberingMetadata))
+    return max([0, *listed, *(each.next_range_seq.get(topic, 0) for each in remembering)])

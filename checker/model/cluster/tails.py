@@ -1,0 +1,94 @@
+"""[REP-20] The write-back: before a seal, a segment's tail is copied to replicas that lack it."""
+
+from collections.abc import Callable, Iterable
+from typing import Concatenate, NamedTuple
+
+from malachi_model.checker.model.cluster.cluster import (
+    ARRIVING,
+    TASKS,
+    Cluster,
+    Given,
+    arrival,
+    listed_in,
+)
+from malachi_model.checker.model.cluster.state import Task, place
+from malachi_model.reference.store import Log
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Broker, Offset, SegmentId
+
+
+class Tail(NamedTuple):
+    """The end at which a segment is to be sealed, and the broker that has answered with it."""
+
+    segment_id: SegmentId
+    source: Broker
+    end: Offset
+
+
+class Transfer(NamedTuple):
+    """A broker's copy of a segment, on its way to a replica that is behind."""
+
+    segment_id: SegmentId
+    source: Broker
+    target: Broker
+    log: Log
+
+
+def may_seal(cluster: Cluster, tail: Tail) -> bool:
+    """Return whether enough undamaged replicas hold a segment up to the end of its seal."""
+    rule, segment_id = cluster.rules.may_seal, tail.segment_id
+    if rule is None or (segment := listed_in(cluster.control, segment_id)) is None:
+        return True
+    damaged, copies = cluster.surroundings.damaged, cluster.copies(segment_id).items()
+    sound = Map(it for it in copies if (segment_id, it[0]) not in damaged)
+    return rule(segment, tail.source, tail.end, sound)
+
+
+def write_back(
+    cluster: Cluster,
+    tails: Iterable[Tail],
+    after: Callable[Concatenate[Cluster, Given], None],
+    *given: Given.args,
+    **_: Given.kwargs,
+) -> None:
+    """Copy each tail that too few replicas hold to the others, and then run the message `after`."""
+    transfers = [
+        Transfer(tail.segment_id, tail.source, each, copies[tail.source])
+        for tail in tails
+        if not may_seal(cluster, tail)
+        for copies in [cluster.copies(tail.segment_id)]
+        if tail.source in copies and (segment := listed_in(cluster.control, tail.segment_id))
+        for each in segment.replica_set
+        if each not in copies or copies[each].end < tail.end
+    ]
+    _go_on(cluster, tuple(transfers), Task(after.__name__, cluster.name, given))
+
+
+def _go_on(cluster: Cluster, transfers: tuple[Transfer, ...], after: Task) -> None:
+    if transfers:
+        cluster.send(tail_is_written_back, transfers, after)
+    elif not cluster.is_stale or after.name in ARRIVING:
+        TASKS[after.name](cluster, *after.given)
+
+
+@arrival
+def tail_is_written_back(cluster: Cluster, transfers: tuple[Transfer, ...], after: Task) -> None:
+    """Deliver the next copy of a write-back; after the last, go on with the seal."""
+    tail_arrives(cluster, transfers[0])
+    _go_on(cluster, transfers[1:], after)
+
+
+@arrival
+def tail_arrives(cluster: Cluster, sent: Transfer) -> None:
+    """Let a replica add the records that it lacks, unless a fault keeps them from it."""
+    if not cluster.is_up(sent.target) or sent.source in cluster.surroundings.isolated:
+        return
+    if cluster.goes_wrong("followers", f"the tail misses {sent.target}"):
+        cluster.disturb()
+        return
+    old = cluster.copies(sent.segment_id).get(sent.target, Log(sent.log.start))
+    if (new := cluster.rules.with_tail(old, sent.log)) != old:
+        cluster.detail(
+            f"{sent.target} gets the tail of {place(sent.segment_id)} from {sent.source}"
+        )
+        cluster.put("copy", sent.segment_id, sent.target, new)

@@ -1,0 +1,372 @@
+"""The invariants of the repairs: each says that one repair does what its clause says.
+
+They judge the step in which a repair acts, so they break before a client is harmed. Each is checked
+only while its repair is on, and no known hole excuses it.
+"""
+
+from collections.abc import Collection, Hashable, Mapping
+from typing import NamedTuple
+
+from malachi_model.spec.commands import (
+    WHILE_ACTIVE,
+    CommittedPosition,
+    Positions,
+    RegisterSegment,
+    ReplaceSegmentReplicas,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.premises import after, everywhere, where
+from malachi_model.spec.truth import Listing, edge_of, entry_of
+from malachi_model.spec.vocabulary import Broker, Cursor, Offset, Segment, SegmentId
+
+Replicas = tuple[Broker, ...]
+TopicCopy = Hashable
+"""All that a view has about one topic: its settings, ranges, segments, positions and migration."""
+
+
+class Placed(NamedTuple):
+    """Where a segment is listed."""
+
+    replicas: Replicas
+    moves: int
+    """How often the segment has been given other replicas."""
+    is_active: bool
+
+
+# Views
+
+
+@after("a step of a repair")
+@everywhere
+def a_reply_leaves_the_logs_copy_of_its_topic(held: TopicCopy, logged: TopicCopy) -> bool:
+    """[REP-1] When the call returns, whether the command or the call succeeded or not."""
+    return held == logged
+
+
+@after("a step of a repair")
+@everywhere
+def a_refresh_keeps_what_replies_brought_and_replays_nothing(
+    before: TopicCopy, read: TopicCopy, installed: TopicCopy, is_brought: bool
+) -> bool:
+    """[REP-2] A topic stays if a reply has brought it since the read began, else is as read."""
+    return installed == (before if is_brought else read)
+
+
+@after("a step of a repair")
+@everywhere
+def a_topic_that_a_reply_brought_is_journaled(
+    brought: frozenset[str], journaled: frozenset[str]
+) -> bool:
+    """[REP-2] Also after a success that left the view as it was: refreshes go by the journal."""
+    return brought <= journaled
+
+
+@after("a step of a repair")
+@everywhere
+def a_topic_outlives_a_silent_vnode(before: TopicCopy, installed: TopicCopy) -> bool:
+    """[REP-3] Whether or not the frontend has ever read that vnode."""
+    return installed == before
+
+
+# Produces
+
+
+@after("a step of a repair")
+@where("the last listed segment is sealed", lambda listing, _: _last_edge(listing) is not None)
+def a_segment_is_registered_at_the_listed_edge(listing: Listing, sent: RegisterSegment) -> bool:
+    """[REP-4] Under a higher id. The listing is the frontend's when the produce begins."""
+    edge = _last_edge(listing)
+    return edge is None or (sent.start_offset == edge and sent.segment_id > listing[-1][0])
+
+
+@after("a step of a repair")
+@everywhere
+def a_sealed_refusal_is_remembered(refusing: SegmentId, closed: SegmentId | None) -> bool:
+    """[REP-5] The frontend notes that this segment of the range is closed, or a later one."""
+    return closed is not None and closed >= refusing
+
+
+@after("a step of a repair")
+@where("a batch goes to a closed segment", lambda target, closed, _: target <= closed)
+def a_refused_producer_tries_the_next_segment_first(
+    target: SegmentId, closed: SegmentId, has_registered: bool
+) -> bool:
+    """[REP-5] A batch goes back to a closed segment only on the reply to a registration."""
+    return target > closed or has_registered
+
+
+# Reads
+
+
+@after("a step of a repair")
+@everywhere
+def no_record_is_served_at_or_above_the_horizon(
+    served: Offset, listing: Listing, mark: Offset
+) -> bool:
+    """[REP-6] It lies below a listed edge, or below what a majority is known to hold."""
+    edges = (edge_of(each) or each.start_offset for _, each in listing)
+    return served < max([mark, *edges])
+
+
+@after("a step of a repair")
+@everywhere
+def a_recovery_takes_what_a_majority_holds(
+    head: Segment, answers: Mapping[Broker, Offset], end: Offset | None
+) -> bool:
+    """[REP-6] And nothing, if a silent replica that is level with the primary would change it."""
+    replicas, top = head.replica_set, answers[head.replica_set[0]]
+    least = _held_by_a_majority([answers.get(each, head.start_offset) for each in replicas])
+    most = _held_by_a_majority([answers.get(each, top) for each in replicas])
+    return end == (least if least == most else None)
+
+
+@after("a step of a repair")
+@where("the mark lies in the active segment", lambda mark, head, _: mark > head.start_offset)
+def a_majority_holds_what_a_frontend_takes_for_durable(
+    mark: Offset, head: Segment, ends: Mapping[Broker, Offset]
+) -> bool:
+    """[REP-6] The disks bear out each rise of the mark, whatever the frontend took it from."""
+    held = [ends.get(each, head.start_offset) for each in head.replica_set]
+    return mark <= max(head.start_offset, _held_by_a_majority(held))
+
+
+@after("a step of a repair")
+@everywhere
+def a_read_reaches_what_is_known_to_be_durable(
+    stop: Offset, listing: Listing, mark: Offset
+) -> bool:
+    """[REP-7] Where a frontend ends a read by itself, it lists no more records below its mark."""
+    return not _lists_any(listing, stop, mark)
+
+
+@after("a step of a repair")
+@where("the ancestor has a listed edge", lambda _, listing, __: _last_edge(listing) is not None)
+def an_ancestor_ends_at_its_listed_edge(stop: Offset, listing: Listing, skipped: Offset) -> bool:
+    """[REP-8] A read leaves no listed record of it behind, and reports no loss above that edge."""
+    edge = _last_edge(listing)
+    return edge is None or (not _lists_any(listing, stop, edge) and skipped <= edge)
+
+
+@after("a step of a repair")
+@where("the range is unrecovered", lambda is_unrecovered, _: is_unrecovered)
+def every_kind_of_read_refuses_an_unrecovered_range(is_unrecovered: bool, is_refused: bool) -> bool:
+    """[REP-8] A read by offset and a history too, and not only a consumer's page."""
+    return is_refused or not is_unrecovered
+
+
+@after("a step of a repair")
+@where("a replica does not give the record", lambda _, gave, __: not all(gave.values()))
+def a_sealed_record_is_read_from_any_replica_or_the_read_fails(
+    replicas: Replicas, gave: Mapping[Broker, bool], is_refused: bool
+) -> bool:
+    """[REP-9] Unless one gives the record, all are asked, and no `eof` is believed."""
+    return any(gave.values()) or (gave.keys() >= {*replicas} and is_refused)
+
+
+# The control plane
+
+
+@after("a step of a repair")
+@everywhere
+def a_range_keeps_its_edge(before: Listing, now: Listing, deleted: SegmentId | None) -> bool:
+    """[REP-10] Its last id and its edge stay until a higher id opens. Deleted records do go."""
+    (last, _), left = before[-1], None if deleted is None else entry_of(now, deleted)
+    if opened := dict(now).keys() - dict(before).keys():
+        return min(opened) > last
+    is_kept = (max(dict(now), default=None), _last_edge(now)) == (last, _last_edge(before))
+    return is_kept and (left is None or left.length == 0)
+
+
+@after("a step of a repair")
+@everywhere
+def no_range_id_is_given_twice(unused: int, still_unused: int, given: Collection[int]) -> bool:
+    """[REP-11] The first id that no vnode lists or remembers never falls, and none is below it."""
+    return min([still_unused, *given]) >= unused
+
+
+@after("a step of a repair")
+@where("a commit would lower a position", lambda before, asked, *_: _lowers(before, asked))
+def a_commit_that_would_move_its_group_back_is_refused(
+    before: Positions, asked: Positions, now: Positions, is_refused: bool
+) -> bool:
+    """[REP-12] As a whole: none of its positions is taken."""
+    return not _lowers(before, asked) or (is_refused and now == before)
+
+
+@after("a step of a repair")
+@where("the segment is active", lambda before, *_: before.is_active)
+def an_active_segment_keeps_its_replicas(before: Placed, now: Placed, is_refused: bool) -> bool:
+    """[REP-13] The command that would replace them is refused."""
+    return not before.is_active or (is_refused and now == before)
+
+
+# Healing, stores and retention
+
+
+@after("a step of a repair")
+@everywhere
+def a_cached_head_has_the_listed_replicas(
+    before: Replicas, listed: Placed | None, now: Replicas
+) -> bool:
+    """[REP-14] After a move, those that the view lists if it is active, and else its old ones."""
+    return now == (listed.replicas if listed is not None and listed.is_active else before)
+
+
+@after("a step of a repair")
+@everywhere
+def a_move_names_what_its_sender_saw(
+    sent: SetSegmentReplicas, seen: Placed, is_sealed_with_it: bool
+) -> bool:
+    """[REP-15] The old set, and the number of moves or that it is meant for an active segment."""
+    moves = WHILE_ACTIVE if seen.is_active and not is_sealed_with_it else seen.moves
+    return _expected_by(sent) == (seen.replicas, moves)
+
+
+@after("a step of a repair")
+@everywhere
+def a_move_replaces_only_what_its_sender_saw(
+    taken: SetSegmentReplicas, before: Placed, now: Placed
+) -> bool:
+    """[REP-15] And each move that is taken is counted."""
+    fitting = [before.moves, WHILE_ACTIVE] if before.is_active else [before.moves]
+    is_as_seen = _expected_by(taken) in [(before.replicas, each) for each in fitting]
+    return is_as_seen and now.moves == before.moves + 1
+
+
+@after("a step of a repair")
+@where("a follower is fenced", lambda replicas, fenced, _: bool(fenced.keys() & replicas[1:]))
+def a_fenced_follower_closes_its_head(
+    replicas: Replicas, fenced: Mapping[Broker, Offset], sealed_at: Offset | None
+) -> bool:
+    """[REP-16] After a pass the primary is fenced too, and the seal is sent with its end."""
+    is_closed = sealed_at is not None and sealed_at == fenced.get(replicas[0])
+    return is_closed or not fenced.keys() & replicas[1:]
+
+
+@after("a step of a repair")
+@everywhere
+def a_failover_goes_on_exactly_with_enough_fences(
+    replicas: Replicas,
+    live: frozenset[Broker],
+    damaged: frozenset[Broker],
+    reached: frozenset[Broker],
+    goes_on: bool,
+) -> bool:
+    """[REP-17] It begins, and it seals, if it is needed and reaches n - q + 1 sound replicas."""
+    majority, alive = len(replicas) // 2 + 1, live.intersection(replicas)
+    is_needed = replicas[0] not in live or len(alive) < majority or not damaged.isdisjoint(replicas)
+    return goes_on == (is_needed and len(alive & reached - damaged) >= len(replicas) - majority + 1)
+
+
+@after("a step of a repair")
+@everywhere
+def a_deleted_copy_stays_fenced_at_its_end(
+    ended: Offset, fenced_at: Offset | None, start: Offset | None, records: int
+) -> bool:
+    """[REP-18] What is left has no record, and starts at that end, so that a read below fails."""
+    return (fenced_at, start, records) == (ended, ended, 0)
+
+
+@after("a step of a repair")
+@everywhere
+def a_sweep_deletes_exactly_the_copies_without_a_listed_record(
+    listed: Segment | None, is_unsure: bool, is_deleted: bool
+) -> bool:
+    """[REP-19] Those of a segment that it knows to be unlisted, or sealed and empty."""
+    is_orphan = listed is None or edge_of(listed) == listed.start_offset
+    return is_deleted == (is_orphan and not is_unsure)
+
+
+# Tails, late commands and late orders
+
+
+@after("a step of a repair")
+@where(
+    "a replica has the segment",
+    lambda sealed, ends: any(each >= (edge_of(sealed) or 0) for each in ends.values()),
+)
+def every_majority_has_a_copy_up_to_a_seal(sealed: Segment, ends: Mapping[Broker, Offset]) -> bool:
+    """[REP-20] The replicas that are short of its edge are no majority.
+
+    If none has it, the seal was meant for another segment of that id, which other repairs prevent.
+    """
+    edge, replicas = edge_of(sealed) or 0, sealed.replica_set
+    short = sum(ends.get(each, sealed.start_offset) < edge for each in replicas)
+    return 2 * short <= len(replicas) or all(each < edge for each in ends.values())
+
+
+@after("a step of a repair")
+@everywhere
+def an_unconfirmed_end_is_not_hidden_behind_an_empty_page(
+    listing: Listing, segment_id: SegmentId, end: Offset, mark: Offset, is_refused: bool
+) -> bool:
+    """[REP-21] The read fails exactly while that head is active, and is not served to that end."""
+    head = entry_of(listing, segment_id)
+    return is_refused == (
+        head is not None and head.length is None and max(mark, head.start_offset) < end
+    )
+
+
+@after("a step of a repair")
+@everywhere
+def each_command_of_an_operator_makes_a_new_version(
+    before: int, now: int, is_refused: bool
+) -> bool:
+    """[REP-22] Unless it is refused; also if it changes nothing else."""
+    return now == before if is_refused else now > before
+
+
+@after("a step of a repair")
+@everywhere
+def no_command_lands_on_a_later_version(named: int, current: int, is_applied: bool) -> bool:
+    """[REP-22] However long it was under way."""
+    return named == current or not is_applied
+
+
+@after("a step of a repair")
+@everywhere
+def no_order_deletes_the_copy_of_a_later_move(order: int, copy: int, is_obeyed: bool) -> bool:
+    """[REP-23] It deletes every other copy."""
+    return is_obeyed == (copy <= order)
+
+
+@after("a step of a repair")
+@everywhere
+def a_new_replica_knows_its_move(moves: int, copy: int) -> bool:
+    """[REP-23] Its copy is newer than the orders of all moves so far."""
+    return copy > moves
+
+
+@after("a step of a repair")
+@everywhere
+def no_old_head_takes_a_batch_once_its_name_is_used_again(
+    replicas: Replicas, fenced: frozenset[Broker]
+) -> bool:
+    """[REP-24] Its replicas that are still open are no majority."""
+    return 2 * len({*replicas} - fenced) <= len(replicas)
+
+
+def _last_edge(listing: Listing) -> Offset | None:
+    return edge_of(listing[-1][1]) if listing else None
+
+
+def _lists_any(listing: Listing, start: Offset, end: Offset) -> bool:
+    """Whether a listed segment has an offset from `start` to below `end`."""
+    spans = ((each.start_offset, edge_of(each)) for _, each in listing)
+    return any(max(start, low) < (end if high is None else min(end, high)) for low, high in spans)
+
+
+def _held_by_a_majority(ends: list[Offset]) -> Offset:
+    return max(end for end in ends if 2 * sum(each >= end for each in ends) > len(ends))
+
+
+def _lowers(before: Positions, asked: Positions) -> bool:
+    return any(_rank(at) < _rank(before.get(each, at)) for each, at in asked.items())
+
+
+def _rank(position: CommittedPosition) -> tuple[int, ...]:
+    return position if isinstance(position, Cursor) else ()
+
+
+def _expected_by(move: SetSegmentReplicas) -> tuple[Replicas, int] | None:
+    return (move.expected, move.moves) if isinstance(move, ReplaceSegmentReplicas) else None
