@@ -14,7 +14,7 @@ from typing import NamedTuple
 from bench.race import machine
 from malachi_model.checker.commands.core.check_run import scopes_named
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.tools.distribution.search_parts import Part, parts_of
+from malachi_model.checker.tools.distribution.search_parts import Part, split_search
 
 HEADING = """\
 | scope | acts | parts | states | CPU seconds | states of the largest | its CPU seconds | peak MB |
@@ -44,7 +44,7 @@ def row(scope: str, acts: int, total: int) -> None:
     """Search a scope in so many parts, and print their sums and the most that one of them took."""
     name = f"{scope}{',' if ':' in scope else ':'}acts={acts}"
     costs = []
-    for part in parts_of(acts, total) if total > 1 else [None]:
+    for part in split_search(acts, total) if total > 1 else [None]:
         with ProcessPoolExecutor(1, get_context("fork")) as process:
             costs.append(process.submit(cost_of, name, part).result())
     states, seconds, peaks = zip(*costs, strict=True)

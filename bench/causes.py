@@ -22,7 +22,7 @@ from malachi_model.checker.conform.known_failures import (
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.reports.summary import group_by_cause
 from malachi_model.checker.conform.scenarios import shipped_scenarios
-from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_one
+from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_scenario
 from malachi_model.checker.model.defects.defects import FAULTS
 
 TODAY = date(2027, 1, 1)
@@ -43,7 +43,7 @@ def results_of(broker: FaultyBroker) -> list[ScenarioResult]:
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     telling = (each for each in shipped_scenarios() if each.ops & broker.calls.keys())
-    return [run_one(bench, each, "L3", shrink=False) for each in telling]
+    return [run_scenario(bench, each, "L3", shrink=False) for each in telling]
 
 
 def first_clause(results: Sequence[ScenarioResult]) -> str:

@@ -25,7 +25,7 @@ import psutil
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.model.calls.terms import write_line
-from malachi_model.checker.observe.logs.lines import events_of
+from malachi_model.checker.observe.logs.lines import events_from_files
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
 from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_report import LogReport
@@ -276,7 +276,7 @@ def rate_of(paths: Sequence[Path], filling: int) -> float:
     with rarely_collecting():
         for path in paths:
             report, begun = LogReport(), time.process_time()
-            judge, read = EventLogJudge(report), events_of([path], report)
+            judge, read = EventLogJudge(report), events_from_files([path], report)
             for event in islice(read, filling):
                 judge.take(event)
             if filling:

@@ -29,7 +29,7 @@ from malachi_model.checker.conform.channel import (
 )
 from malachi_model.checker.conform.messages import LEVELS, Level, Limits, Message, Welcome
 from malachi_model.checker.conform.parallel import rarely_collecting
-from malachi_model.checker.conform.pipes_and_sockets import listen, start
+from malachi_model.checker.conform.pipes_and_sockets import start_over_pipes, start_over_tcp
 from malachi_model.checker.conform.scenarios import Scenario, shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.suite_run import (
@@ -178,9 +178,12 @@ def subjects() -> list[tuple[str, Callable[[], Channel], Level]]:
     sample = [sys.executable, str(SAMPLE)]
     return [
         ("reference, in process, L3", lambda: InProcess(adapter), "L3"),
-        *((f"sample, stdio, {each}", lambda: start(sample, LIMITS), each) for each in LEVELS[1:]),
-        ("reference, stdio, L3", lambda: start(SERVE, LIMITS), "L3"),
-        ("reference, TCP, L3", lambda: listen([*SERVE, "--tcp"], LIMITS), "L3"),
+        *(
+            (f"sample, stdio, {each}", lambda: start_over_pipes(sample, LIMITS), each)
+            for each in LEVELS[1:]
+        ),
+        ("reference, stdio, L3", lambda: start_over_pipes(SERVE, LIMITS), "L3"),
+        ("reference, TCP, L3", lambda: start_over_tcp([*SERVE, "--tcp"], LIMITS), "L3"),
     ]
 
 

@@ -10,7 +10,7 @@ from collections import Counter
 
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import Defect, judged_by, names_of
-from malachi_model.checker.model.mechanisms.goals import kind_of
+from malachi_model.checker.model.mechanisms.goals import scope_kind
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes.naming import entry_of, parse_name, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
@@ -20,12 +20,12 @@ from malachi_model.checker.search.explore import search
 
 def defaults_for(fault: Defect) -> list[Scope]:
     """The default scope of the fault's world in `raft`, then its kind in the other mode."""
-    own, kind = parse_name(fault.scope).world, kind_of(settings_named(fault.scope) or World())
+    own, kind = parse_name(fault.scope).world, scope_kind(settings_named(fault.scope) or World())
     default = [each for each in SCOPES if each.level is Level.QUICK]
     twins = [each for each in default if each.mode == "raft" and parse_name(each.name).world == own]
     others = (each for each in default if each.mode == "authoritative")
     return twins + [
-        each for each in others if kind_of(settings_named(each.name) or World()) == kind
+        each for each in others if scope_kind(settings_named(each.name) or World()) == kind
     ]
 
 

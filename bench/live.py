@@ -26,7 +26,7 @@ from malachi_model.checker.observe.live import frames, live_run
 from malachi_model.checker.observe.live.connections import Access, Address
 from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.frames import ApiKey, Fields, Push, Start
-from malachi_model.checker.observe.live.positions import position_in, token_of
+from malachi_model.checker.observe.live.positions import decode_token, encode_token
 
 WANTED = 2_000
 ACCESS = Access("bench", "bench", logins=10**6)
@@ -57,7 +57,7 @@ class ListServer:
         with suppress(asyncio.IncompleteReadError, OSError):
             while True:
                 body = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
-                writer.write(self._frame(*frames.split(frames.REQUEST, body)))
+                writer.write(self._frame(*frames.split_frame(frames.REQUEST, body)))
 
     def _frame(self, key: int, correlation: int, payload: bytes) -> bytes:
         if key == self._unknown:
@@ -67,10 +67,10 @@ class ListServer:
             self._opened = correlation
         if key != ApiKey.APPEND:
             answer = FIXED | asked | self._answer(key, asked)
-            return frames.success(frames.LAYOUTS[key][1], correlation, answer)
+            return frames.success_frame(frames.LAYOUTS[key][1], correlation, answer)
         self._records += (each["record"] for each in asked["batch"])
         ack = {"kind": Push.APPEND_ACK, "n": asked["sequence"] + 1, "errors": []}
-        return frames.success(frames.PUSH, self._opened, FIXED | ack)
+        return frames.success_frame(frames.PUSH, self._opened, FIXED | ack)
 
     def _answer(self, key: int, asked: Fields) -> Fields:
         answer: Fields = {}
@@ -88,7 +88,7 @@ class ListServer:
         elif key == ApiKey.JOIN_GROUP:
             answer = {"ranges": [0]}
         elif key == ApiKey.OPEN_CONSUME:
-            answer = {"token": token_of(asked["topic"], 0, (0, self._committed))}
+            answer = {"token": encode_token(asked["topic"], 0, (0, self._committed))}
         elif key == ApiKey.FETCH_RANGE:
             answer = {"page": self._page(asked)}
         return answer
@@ -102,13 +102,13 @@ class ListServer:
         ]
         end = at + len(batch)
         counts = {"skip": 0, "backlog": len(self._records) - end, "expired": 0, "exact": 1}
-        after = {"next": token_of(topic, 0, (0, end)), "ack": {"source": 0, "offset": end}}
+        after = {"next": encode_token(topic, 0, (0, end)), "ack": {"source": 0, "offset": end}}
         return {**after, **counts, "batch": batch}
 
 
 def offset_in(token: bytes, topic: str) -> int:
     """Return the offset of one of the server's own tokens."""
-    found = position_in(token, topic)
+    found = decode_token(token, topic)
     assert found is not None
     return found[1][1]
 

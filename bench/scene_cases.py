@@ -19,7 +19,7 @@ from malachi_model.checker.prove.paths import (
     using_draw,
 )
 from malachi_model.checker.prove.solving import Clause, Solver, Values
-from malachi_model.checker.prove.stand_ins import concrete, symbolic_lengths
+from malachi_model.checker.prove.stand_ins import symbolic_lengths, with_concrete_integers
 
 Shape = frozenset[tuple[str, int]]
 """The picks of a scene."""
@@ -78,7 +78,7 @@ def departure(scene: Scene, found: Explored, draw: RandomDraw | ReplayedDraw) ->
     if len(fitting) != 1:
         return Difference(draw.picks, draw.values, f"{len(fitting)} paths are for them")
     [(path, values)] = fitting
-    promised = concrete(path.outcome, values)
+    promised = with_concrete_integers(path.outcome, values)
     if promised != outcome:
         return Difference(draw.picks, draw.values, f"{promised} is not {outcome}")
     return None

@@ -9,7 +9,7 @@ from types import MappingProxyType
 import click
 
 from malachi_model.checker.commands.options import ALL_COMMANDS, LazyGroup
-from malachi_model.checker.support.checkouts import INSTALLED, unused_edit
+from malachi_model.checker.support.checkouts import INSTALLED, ignored_edited_file
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, error_line, worst
 from malachi_model.checker.support.output import complain, flush_streams
 
@@ -130,7 +130,9 @@ def cli() -> None:
 
     Start with `malachi-model check` or `malachi-model explore`. Each command has its own --help.
     """
-    if click.get_current_context().invoked_subcommand in OF_MODELS and (edit := unused_edit()):
+    if click.get_current_context().invoked_subcommand in OF_MODELS and (
+        edit := ignored_edited_file()
+    ):
         complain(
             f"{edit} is not what runs: this command is installed from {INSTALLED}."
             " To use this checkout, run `make setup` in it, and then its .venv/bin/malachi-model"
@@ -150,7 +152,7 @@ cli.ending = (
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run one command and return its exit code; any error is one line on standard error."""
+    """Run one command, flush its output, and return its exit code; lost output is a failure."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
@@ -166,7 +168,7 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def run_command(arguments: Sequence[str]) -> Exit:
-    """Run one command and return its exit code."""
+    """Run one command and return its exit code; print any error on standard error."""
     if sys.flags.optimize >= STRIPS_DOCSTRINGS:
         complain("PYTHONOPTIMIZE=2 strips the sentences of the invariants: unset it")
         return Exit.USAGE

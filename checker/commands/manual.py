@@ -39,7 +39,7 @@ def _page_lines() -> Iterator[str]:
     """Yield the lines of the page: a table of the commands, then a section for each."""
     top = click.Context(cli, info_name=PROGRAM)
     sections = {
-        title: [each for name in commands for each in _contexts(top, name)]
+        title: [each for name in commands for each in _command_contexts(top, name)]
         for title, commands in GROUPS.items()
     }
     rows = Counter(
@@ -56,7 +56,7 @@ def _page_lines() -> Iterator[str]:
             yield from _command_section(context, shared)
 
 
-def _contexts(parent: click.Context, name: str) -> Iterator[click.Context]:
+def _command_contexts(parent: click.Context, name: str) -> Iterator[click.Context]:
     """Yield the context of a command, and then those of its subcommands."""
     assert isinstance(parent.command, click.Group)
     command = parent.command.get_command(parent, name)
@@ -64,7 +64,7 @@ def _contexts(parent: click.Context, name: str) -> Iterator[click.Context]:
     context = click.Context(command, parent, name)
     yield context
     for inner in command.list_commands(context) if isinstance(command, click.Group) else ():
-        yield from _contexts(context, inner)
+        yield from _command_contexts(context, inner)
 
 
 def _command_section(context: click.Context, shared: list[str]) -> Iterator[str]:

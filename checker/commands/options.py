@@ -37,7 +37,7 @@ def int_option(
     )
 
 
-def formats(*forms: str, said: str) -> Callable[[Callable[..., Any]], Any]:
+def format_option_for(*forms: str, said: str) -> Callable[[Callable[..., Any]], Any]:
     """Return the `--format` option; the first of the given formats is the default."""
     kinds = click.Choice(forms)
     return click.option(
@@ -45,7 +45,7 @@ def formats(*forms: str, said: str) -> Callable[[Callable[..., Any]], Any]:
     )
 
 
-format_option = formats("text", "json", said="Text for people, or one JSON object.")
+format_option = format_option_for("text", "json", said="Text for people, or one JSON object.")
 
 UNITS = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 SIZE = re.compile(r"([0-9]+(?:\.[0-9]+)?)([KMGT]?)B?", re.IGNORECASE)
@@ -127,7 +127,7 @@ OPTIONS = (
 
 
 def search_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options that control a search to a command. It gets them as the argument `given`."""
+    """Add the options that control a search, such as `--workers`, to a command."""
     for option in reversed(OPTIONS):
         command = option(command)
     return command
@@ -190,19 +190,21 @@ def repair_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def repairs_named(names: str | None, *, is_repaired: bool) -> tuple[str, ...]:
-    """Return the repairs that `--repaired` or `--repairs` ask for."""
+    """Return the requested repairs and those that they need; print which ones were added."""
     if names is None and not is_repaired:
         return ()
-    from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs  # noqa: PLC0415 - help does not wait for it
+    from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies  # noqa: PLC0415 - help does not wait for it
 
     if names is None:
         return tuple(REPAIRS)
     asked = names.replace(",", " ").split()
     if is_repaired or not asked:
         raise click.UsageError("give --repaired for all repairs, or --repairs with some names")
-    found = with_needs(asked)
+    found = with_dependencies(asked)
     if added := [each for each in found if each not in asked]:
-        needing = [each for each in found if each in asked and {*with_needs([each])} & {*added}]
+        needing = [
+            each for each in found if each in asked and {*with_dependencies([each])} & {*added}
+        ]
         verb = "needs" if len(needing) == 1 else "need"
         complain(f"also enabling {', '.join(added)}, which {' and '.join(needing)} {verb}")
     return found
@@ -232,11 +234,13 @@ class StrictGroup(click.Group):
         name, command, arguments = super().resolve_command(ctx, args)
         if command is not None:
             context = click.Context(command, ctx, name, **command.context_settings)
-            refuse_repeated(command, context, arguments)
+            refuse_repeated_options(command, context, arguments)
         return name, command, arguments
 
 
-def refuse_repeated(command: click.Command, context: click.Context, arguments: list[str]) -> None:
+def refuse_repeated_options(
+    command: click.Command, context: click.Context, arguments: list[str]
+) -> None:
     """Raise UsageError if a single-valued option is given more than once."""
     try:
         _, _, order = command.make_parser(context).parse_args(list(arguments))

@@ -7,7 +7,7 @@ import argparse
 import sys
 
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.support.wording import DataFileError
 
 
@@ -20,7 +20,9 @@ def main() -> None:
     parser.add_argument("--repairs", metavar="NAME,...", default="")
     given = parser.parse_args()
     try:
-        repairs = with_needs(REPAIRS if given.repaired else given.repairs.replace(",", " ").split())
+        repairs = with_dependencies(
+            REPAIRS if given.repaired else given.repairs.replace(",", " ").split()
+        )
     except DataFileError as error:
         parser.error(str(error))
     if given.wrong is None:

@@ -57,7 +57,7 @@ def draw_new_topic(walker: Walker, _broker: str) -> Drawn:
     return {"topic": name, "bits": walker.chance.choice((0, 1, 2, 3, 33))}
 
 
-def draw_binding(walker: Walker, _broker: str) -> Drawn:
+def draw_policy_binding(walker: Walker, _broker: str) -> Drawn:
     """Pick a random topic and policy name (or None) for `bind_topic_policy`."""
     return {"topic": walker.topic(), "policy": walker.chance.choice((None, "", *POLICY_NAMES))}
 
@@ -118,14 +118,14 @@ def draw_view(walker: Walker, _broker: str) -> Drawn:
 
 
 def draw_journal(walker: Walker, _broker: str) -> Drawn:
-    """Pick commands for `replay_journal`: usually the last journal, else random commands."""
+    """Draw commands for `replay_journal`: usually the walker's last journal, which is cleared."""
     taken, walker.taken = walker.taken, ()
     if taken and walker.mostly():
         return {"commands": taken}
     return {"commands": tuple(walker.command() for _ in range(2))}
 
 
-def draw_recovery(walker: Walker, broker: str) -> Drawn:
+def draw_range_state(walker: Walker, broker: str) -> Drawn:
     """Pick random arguments for `seed_range_state`: a range, an offset and a sequence."""
     sequence = vocabulary.Sequence(walker.chance.randrange(4))
     range_id = walker.range_id(broker)
@@ -151,7 +151,7 @@ DRAWN: Mapping[str, Draw] = {
     "merge_ranges": lambda walker, broker: {
         name: walker.active_range(broker) for name in ("first", "second")
     },
-    "bind_topic_policy": draw_binding,
+    "bind_topic_policy": draw_policy_binding,
     "produce": a_batch,
     "produce_plan": a_batch,
     "adopt_offsets": draw_adopt_offsets,
@@ -162,7 +162,7 @@ DRAWN: Mapping[str, Draw] = {
     "forget_sealed": draw_forget_sealed,
     "put_cache": draw_view,
     "replay_journal": draw_journal,
-    "seed_range_state": draw_recovery,
+    "seed_range_state": draw_range_state,
     "read_consume": draw_page,
     "stream_history": draw_history_page,
 }

@@ -49,7 +49,7 @@ Clauses = Iterator[str]
 """The ids of the clauses that a mismatch may break, the most specific first."""
 
 
-def with_clause(
+def with_specific_clause(
     finding: CallMismatch, before: Frontend, args: Arguments, reply: object = None
 ) -> CallMismatch:
     """Return the mismatch with a more specific clause, if the state before the call gives one.
@@ -95,7 +95,7 @@ def _produce_clauses(it: MismatchContext) -> Clauses:
 
 
 def _adopt_clauses(it: MismatchContext) -> Clauses:
-    """Yield PRD-24 if the primary's answer is not about the frontend's head."""
+    """Yield PRD-24 if the call's segment is not the frontend's head."""
     head = it.before.heads.get(it.args["range"])
     if head is None or head.id != it.args["segment"]:
         yield "PRD-24"
@@ -199,7 +199,7 @@ def _read_clauses(it: MismatchContext) -> Clauses:
 
 
 def _cursor_or_start(cursor: object) -> Cursor:
-    """Return the cursor, or the first position if it is only a marker."""
+    """Return the value if it is a `Cursor`, or else a cursor at the very start."""
     return cursor if isinstance(cursor, Cursor) else Cursor(0, 0)  # type: ignore[arg-type] # the start
 
 

@@ -94,7 +94,9 @@ class InProcess:
             nonlocal asked
             asked += 1
             if answer is None or asked > self._effects:
-                raise ChannelError("error/protocol", too_many_requests(asked, answer is not None))
+                raise ChannelError(
+                    "error/protocol", forbidden_request_message(asked, answer is not None)
+                )
             return answer(reuse_expected(effect, due))
 
         try:
@@ -125,7 +127,7 @@ def reuse_expected(message: Message, due: DueFun | None) -> Message:
     return expected.message if expected is not None and expected.message == message else message
 
 
-def too_many_requests(asked: int, is_call: bool) -> str:
+def forbidden_request_message(asked: int, is_call: bool) -> str:
     """Return the error message for an adapter that sent requests it may not send.
 
     It sent either too many requests in one call, or a request between two calls.

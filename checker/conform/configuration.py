@@ -13,7 +13,11 @@ import click
 
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.messages import LEVELS, Limits
-from malachi_model.checker.conform.pipes_and_sockets import connect, listen, start
+from malachi_model.checker.conform.pipes_and_sockets import (
+    connect,
+    start_over_pipes,
+    start_over_tcp,
+)
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.suite_run import Bench, Connect
 from malachi_model.checker.support.exits import CommandError
@@ -38,7 +42,7 @@ class AdapterSpec:
     """The repairs that the reference runs with, if the reference itself is being tested."""
 
     def connect(self, limits: Limits) -> Connect:
-        """Return a function that starts the adapter or connects to it.
+        """Return a function that starts the adapter or connects to it. Raises CommandError.
 
         Exactly one of a program, an address and the reference must be named.
         """
@@ -51,7 +55,9 @@ class AdapterSpec:
             return lambda: InProcess(adapter, limits.effects)
         if self.address is not None:
             return partial(connect, *host_and_port(self.address), limits)
-        return partial(listen if self.tcp else start, self.argv, limits, self.folder)
+        return partial(
+            start_over_tcp if self.tcp else start_over_pipes, self.argv, limits, self.folder
+        )
 
     def bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
         """Return a `Bench`, which starts this adapter on first use and plays scenarios on it."""
@@ -96,7 +102,7 @@ def is_file(path: Path) -> bool:
 
 
 def host_and_port(address: str) -> tuple[str, int]:
-    """Split an address such as `127.0.0.1:7000` into host and port."""
+    """Split an address such as `127.0.0.1:7000` into host and port. Raises CommandError."""
     host, _, port = address.rpartition(":")
     if not host or not PORT.fullmatch(port) or int(port) >= 2**16:
         raise CommandError(f"--connect is {address!r}, and not HOST:PORT")
@@ -160,8 +166,8 @@ def bounded_type(option: str) -> click.IntRange:
     return click.IntRange(least, most)
 
 
-def read(path: Path) -> dict[str, Any]:
-    """Return the options that a configuration file sets, with paths relative to its folder."""
+def read_configuration(path: Path) -> dict[str, Any]:
+    """Return a configuration file's options, with its paths resolved. Raises CommandError."""
     try:
         content = read_toml(path)
     except UnreadableError as error:

@@ -81,7 +81,7 @@ class Transition:
 
 
 def digest(text: str) -> str:
-    """Return a hash of a string, twelve characters long."""
+    """Return the first twelve hexadecimal digits of a string's SHA-256 hash."""
     return hashlib.sha256(text.encode()).hexdigest()[:12]
 
 
@@ -164,7 +164,7 @@ def encode_transition(one: Transition) -> dict[str, Any]:
 
 
 def decode_transition(line: str) -> Transition:
-    """Decode a transition from a line of `edges.jsonl`."""
+    """Decode a line of `edges.jsonl`. It holds no end state, so `after` is set to `before`."""
     term = json.loads(line)
     before = loaded_frontend(term, BLANK.options)
     args = OPERATIONS[term["op"]].decode(term["args"])
@@ -252,7 +252,7 @@ def exhaustive_suite(scope: str, welcome: Welcome, profiles: Iterable[Profile]) 
     scenarios = tuple(
         scenario
         for number, several in enumerate(groups.values(), 1)
-        for scenario in scenarios_of(f"local-{scope}-{number}", world, several, can, ways)
+        for scenario in scenarios_for_state(f"local-{scope}-{number}", world, several, can, ways)
     )
     return Exhaustive(scope, found.hash, len(found.transitions), scenarios, tuple(left_out))
 
@@ -293,9 +293,9 @@ def why_untestable(
     """Return why a transition cannot be tested with an adapter, or an empty string."""
     can = welcome.capabilities
     ops = (
-        ops_of(one)
+        required_calls(one)
         if can.load
-        else {*ops_of(one), "open", *(each.op for each in calls_leading_to(one, ways))}
+        else {*required_calls(one), "open", *(each.op for each in calls_leading_to(one, ways))}
     )
     if OPERATIONS[one.op].profile not in wanted:
         return "its profile is not asked for"
@@ -307,7 +307,7 @@ def why_untestable(
 def why_unreachable(one: Transition, can: Capabilities, ways: Ways) -> str:
     """Return why an adapter cannot reach a transition's start state, or an empty string."""
     behind = () if can.load else calls_leading_to(one, ways)
-    if can.view == "log" and None in map(log_of, views_of((*behind, one))):
+    if can.view == "log" and None in map(log_of, required_views((*behind, one))):
         return "the adapter takes views as logs, and no commands lead to this one"
     if can.position == "oracle" and len(one.before.view.ring) != 1:
         return "topics are routed by another hash there"
@@ -323,7 +323,7 @@ def calls_leading_to(one: Transition, ways: Ways) -> tuple[Transition, ...]:
     return ways.get(one.before, ())
 
 
-def views_of(several: Iterable[Transition]) -> Iterator[View]:
+def required_views(several: Iterable[Transition]) -> Iterator[View]:
     """Yield every view that must be sent to an adapter to play these transitions."""
     for one in several:
         yield one.before.view
@@ -331,14 +331,14 @@ def views_of(several: Iterable[Transition]) -> Iterator[View]:
         yield from (each.view.view for each in one.heard if isinstance(each.view, Installed))
 
 
-def ops_of(one: Transition) -> set[str]:
+def required_calls(one: Transition) -> set[str]:
     """Return the names of the calls that an adapter must support to replay a transition."""
     front = one.before
     behind = {"journal": front.journal is not None, "unrecovered": bool(front.unrecovered)}
     return {one.op, *(op for op, is_needed in behind.items() if is_needed)}
 
 
-def scenarios_of(
+def scenarios_for_state(
     name: str, world: environment.Backend, several: list[Transition], can: Capabilities, ways: Ways
 ) -> Iterator[Scenario]:
     """Yield the scenarios that test all calls that start in the same frontend state.
@@ -348,7 +348,7 @@ def scenarios_of(
     """
     about = f"what a frontend may do in one state of a scope: {len(several)} calls"
     if can.load:
-        yield Scenario(name, world, tuple(load_and_call(several, can)), (), about)
+        yield Scenario(name, world, tuple(load_and_call_steps(several, can)), (), about)
         return
     before = calls_leading_to(several[0], ways)
     for number, one in enumerate(several, 1):
@@ -356,11 +356,11 @@ def scenarios_of(
         steps = (*opening_calls(begun), *map(call_step, (*before, one)))
         log = log_of(begun.view)
         told = () if log is None else log.commands
-        there = environment.world_at(world, begun.view, told)
+        there = environment.with_plane_history(world, begun.view, told)
         yield Scenario(f"{name}-{number}", there, steps, (), about)
 
 
-def load_and_call(several: list[Transition], can: Capabilities) -> Iterator[Step]:
+def load_and_call_steps(several: list[Transition], can: Capabilities) -> Iterator[Step]:
     """Yield steps that load one state and make each call from it.
 
     If the adapter can fork, a last step checks that the original state is unchanged.

@@ -211,15 +211,15 @@ def defective_calls(name: str) -> Iterator[tuple[str, Run]]:
 def run_with_defect(
     take: Taking, fault: Function, run: Run, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Run a call whose effects are wrapped by `take` with the defective function `fault`."""
+    """Run a call after `take` has put the defect `fault` into its effects."""
     return run(front, args, take(fault, effects))
 
 
 # Mistakes that were seen in production
 
 
-def stuck_before_empty(call: Run) -> Run:
-    """[RDG-5] Add a bug to a read: in a gap, it gets stuck if the next segment is empty."""
+def stall_before_empty(call: Run) -> Run:
+    """[RDG-5] Wrap a read so that it returns nothing in a gap before an empty segment."""
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Read, but return nothing in a gap before an empty segment."""
@@ -325,8 +325,8 @@ def broker_with_defect(name: str) -> FaultyBroker:
     return FaultyBroker(name, fault.title, dict(defective_calls(played)), sentence=sentence)
 
 
-def page_over_budget(call: Run) -> Run:
-    """[RDG-9] Make a read exceed its limit, by keeping a full page from each store."""
+def overfull_read(call: Run) -> Run:
+    """[RDG-9] Return a `read_consume` that may exceed its record limit; `call` is ignored."""
     del call
     return operation_with("read_consume", reading.no_clamp).run
 
@@ -337,14 +337,14 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
         "P1",
         "PAGE-OVER-BUDGET",
         ("read_consume",),
-        page_over_budget,
+        overfull_read,
         sentence="A page over several segments holds more records than were asked for",
     ),
     broker_with_bug(
         "P2",
         "STUCK-BEFORE-EMPTY",
         ("read", "read_consume"),
-        stuck_before_empty,
+        stall_before_empty,
         sentence="A reader in a hole stays there for ever when the next segment is empty",
     ),
     broker_with_bug("P3", "LATE-SEAL-HIDES-THE-HEAD", BOTH, as_documented, hole="F49"),

@@ -85,7 +85,7 @@ def put_cache_keeping(
     return put_cache(front, view, unread)
 
 
-def replay_with(
+def replay_with_repairs(
     names: Collection[str], _replay: object, front: Frontend, commands: Iterable[Command]
 ) -> Frontend:
     """[RFR-8] Apply commands to a frontend's view as a control plane with these repairs would."""
@@ -203,7 +203,7 @@ def _produce_in_range(
 
 
 def _reset_to_edge(front: Frontend, range_id: RangeId) -> Frontend:
-    """Set a range's next offset to the end of its last closed segment; return the frontend.
+    """Return the frontend with a range's next offset at the end of its last closed segment.
 
     A segment counts as closed if it is sealed or has refused a batch. A frontend that can still
     append to a segment keeps its next offset.
@@ -232,8 +232,8 @@ def _reset_to_edge(front: Frontend, range_id: RangeId) -> Frontend:
 # Reads: Malachi's own horizon also moves with each seal, so a range of horizons is allowed
 
 
-def clamp_marks(op: str, inner: Function, front: Frontend, *given: object) -> object:
-    """Make a call, then lower each range's acknowledged end (`durable`) to its next offset."""
+def clamp_durable_ends(op: str, inner: Function, front: Frontend, *given: object) -> object:
+    """Make a call, then cap each range's acknowledged end (`durable`) at its next offset."""
     after, reply = CALLS[op].sort(front, inner(front, *given))
     if any(mark > after.offsets.get(each, 0) for each, mark in after.durable.items()):
         marks = {e: min(mark, after.offsets.get(e, Offset(0))) for e, mark in after.durable.items()}

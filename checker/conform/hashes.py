@@ -44,13 +44,13 @@ A broker uses the hash to place replicas and to find the range of a key.
 """
 
 
-def explains(mistake: SharedDefect, finding: CallMismatch) -> bool:
+def could_explain(mistake: SharedDefect, finding: CallMismatch) -> bool:
     """Return whether a mismatch is in a field that this wrong hash would affect."""
     is_produced = mistake is PLACEMENT or finding.op.startswith("produce")
     return is_produced and any(PLACES[mistake].search(each.path) for each in finding.places)
 
 
-def hash_defects(
+def detect_wrong_hashes(
     bench: Bench, results: Sequence[ScenarioResult], level: Level
 ) -> Iterator[SharedDefect]:
     """Yield a defect if the broker places replicas, or hashes keys, unlike `phash2`.
@@ -60,13 +60,17 @@ def hash_defects(
     """
     findings = [failure.finding for each in results for failure in each.failures]
     for mistake, steps in ((PLACEMENT, _placement_steps()), (POSITION, _key_hash_steps())):
-        if not any(explains(mistake, each) for each in findings):
+        if not any(could_explain(mistake, each) for each in findings):
             continue
         scenario, welcome = Scenario(mistake.name, new_backend("raft"), steps), bench.welcome()
         if getattr(welcome.capabilities, mistake.name) == "phash2":
             played = tuple(e for e in steps if not isinstance(e, BrokerCall) or e.op in welcome.ops)
             found = bench.play(scenario, played, level).finding
-            if found is not None and explains(mistake, found) and found.places[0].path != "effect":
+            if (
+                found is not None
+                and could_explain(mistake, found)
+                and found.places[0].path != "effect"
+            ):
                 yield mistake
 
 

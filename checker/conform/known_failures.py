@@ -92,7 +92,7 @@ class CheckedResult:
         return not self.complaint
 
 
-def key_of(finding: CallMismatch) -> CauseKey:
+def cause_key(finding: CallMismatch) -> CauseKey:
     """Return the key with which a mismatch is looked up in the list of known failures."""
     return finding.key
 
@@ -184,7 +184,7 @@ def index_entries(entries: Iterable[KnownFailure]) -> KnownFailures:
 
 
 def compare_with_known(result: ScenarioResult, known: KnownFailures, today: date) -> CheckedResult:
-    """Check whether a scenario's result is what the list of known failures expects.
+    """Return a scenario's result, with a complaint if the known failures do not expect it.
 
     An entry that is keyed by this scenario's id takes precedence over entries for failure causes.
     """
@@ -284,7 +284,7 @@ def known_failures_toml(
         for each, old in zip(found, olds, strict=True):
             if old is not None:
                 left.pop(old.key, None)
-            new.append(entry_of(each, old, shared, played, today))
+            new.append(build_entry(each, old, shared, played, today))
         first, *others = new
         mistake = mistakes.get(found[0].key)
         said = summarise(found[0].failure.finding) if mistake is None else mistake.text
@@ -294,7 +294,7 @@ def known_failures_toml(
     return "".join([*lines, *(f"\n{entry_toml(each)}" for each in rest)])
 
 
-def entry_of(
+def build_entry(
     found: "FoundCause",
     old: KnownFailure | None,
     shared: KnownFailure | None,
@@ -316,7 +316,7 @@ def entry_of(
 
 
 def without_played(entry: KnownFailure, played: AbstractSet[str]) -> KnownFailure | None:
-    """Remove the played scenarios from a known failure; return None if none remain."""
+    """Return a known failure without the scenarios that were played; None if none remain."""
     if entry.scenarios is None:
         return None if entry.id in played else entry
     names = entry.scenarios - played
@@ -357,7 +357,9 @@ def found_causes(results: Iterable[CheckedResult]) -> Iterator[FoundCause]:
     shown: dict[CauseKey, list[tuple[str, ShrunkFailure]]] = {}
     for each in results:
         for failure in each.result.failures:
-            shown.setdefault(key_of(failure.finding), []).append((each.result.scenario.id, failure))
+            shown.setdefault(cause_key(failure.finding), []).append(
+                (each.result.scenario.id, failure)
+            )
     for key, several in shown.items():
         best = min(several, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))
         yield FoundCause(key, *best, frozenset(name for name, _ in several))

@@ -52,7 +52,7 @@ def topic_commands(found: Metadata, topic: vocabulary.TopicName) -> Iterator[Tim
     for range_id, block in sorted(blocks.items()):
         if range_id not in made:
             *_, parent = block.parents
-            if width(block) < width(blocks[parent]):
+            if key_width(block) < key_width(blocks[parent]):
                 made.add(RangeId(topic, Sequence(range_id.seq + 1)))
                 yield commands.SplitRange(parent), None
             else:
@@ -60,7 +60,7 @@ def topic_commands(found: Metadata, topic: vocabulary.TopicName) -> Iterator[Tim
         yield from range_commands(found, range_id)
 
 
-def width(block: vocabulary.Range) -> int:
+def key_width(block: vocabulary.Range) -> int:
     """Return the number of key positions that a range covers."""
     return block.key_end - block.key_start
 

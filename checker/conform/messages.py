@@ -19,7 +19,7 @@ from malachi_model.checker.model.calls.terms import (
     fields,
     items,
     text,
-    wrong,
+    wrong_value,
 )
 from malachi_model.checker.model.calls.wire_codecs import Codec, Schema, boolean
 from malachi_model.checker.model.calls.wire_values import BOOK, LoggedView, ring, view
@@ -172,7 +172,7 @@ def word_codec(*words: str) -> Codec[Any]:
     def decode(term: Term, path: str) -> Term:
         """Return the term if it is one of the words; raise MalformedError if not."""
         if term not in words:
-            raise wrong(path, " or ".join(words), term)
+            raise wrong_value(path, " or ".join(words), term)
         return term
 
     return Codec(lambda value: value, decode, {"enum": list(words)})
@@ -191,7 +191,7 @@ def set_codec(codec: Codec[str]) -> Codec[Any]:
 def _check_version(term: Term, path: str) -> Term:
     """Return the protocol version; raise MalformedError if it is not supported."""
     if term != PROTOCOL or term is True:
-        raise wrong(path, f"{PROTOCOL}, the only supported version", term)
+        raise wrong_value(path, f"{PROTOCOL}, the only supported version", term)
     return term
 
 
@@ -238,9 +238,9 @@ def check_fields(message: Message, *names: str) -> None:
 
 
 def read_welcome(message: Message) -> Welcome:
-    """Decode a `welcome` message."""
+    """Decode a `welcome` message. Raises MalformedError."""
     if type_of(message) != "welcome":
-        raise wrong("type", "welcome", message["type"])
+        raise wrong_value("type", "welcome", message["type"])
     rest = {"capabilities": {}, "token": "", **message}
     check_fields(rest, *WELCOME, "capabilities", "token")
     found = {name: codec.decode(message[name], name) for name, codec in WELCOME.items()}
@@ -271,7 +271,7 @@ def read_effect(message: Message) -> tuple[Kind, Effect]:
     for known, codec in EFFECTS.items():
         if kind == known:
             return known, codec.decode(message["args"], f"effect.{known}")
-    raise wrong("kind", " or ".join(EFFECTS), kind)
+    raise wrong_value("kind", " or ".join(EFFECTS), kind)
 
 
 FETCH = "fetch"

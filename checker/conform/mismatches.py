@@ -11,7 +11,13 @@ from malachi_model.checker.conform.phrases import with_short_ids
 from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.cases import broken_clauses
 from malachi_model.checker.model.cases.broken_clauses import CALLS, OF_CALL, READS, STATE, VIEWS
-from malachi_model.checker.support.differences import ABSENT, PathChange, differences, scalar, shown
+from malachi_model.checker.support.differences import (
+    ABSENT,
+    PathChange,
+    differences,
+    format_scalar,
+    shown,
+)
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.clauses import clauses, sentence_of
 from malachi_model.spec.replies import Refusal
@@ -122,8 +128,8 @@ class CallMismatch:
             due, came = self.places[0].before, self.places[0].after
         else:
             due, came = next(iter(self.allowed), ABSENT), self.observed
-        expected = kind_of(due, came)
-        got = "a crash" if self.outcome == "fail/crash" else kind_of(came, due)
+        expected = describe_kind(due, came)
+        got = "a crash" if self.outcome == "fail/crash" else describe_kind(came, due)
         if got == expected:
             got = f"another {got}"
         rule = f"expected {expected}, got {got}" if self.allowed else self.outcome
@@ -150,12 +156,12 @@ class CallMismatch:
     def _message_lines(self) -> Iterator[str]:
         """Yield a line for the observed message, and for the first allowed ones."""
         if self.observed is not None:
-            yield f"  observed: {brief(self.observed)}"
+            yield f"  observed: {format_truncated(self.observed)}"
         for number, each in enumerate(self.allowed[:ALLOWED], 1):
-            yield f"  allowed {number} of {len(self.allowed)}: {brief(each)}"
+            yield f"  allowed {number} of {len(self.allowed)}: {format_truncated(each)}"
 
 
-def kind_of(value: object, other: object) -> str:
+def describe_kind(value: object, other: object) -> str:
     """Describe a value in general words: its error name, its type, or `a higher number`.
 
     A number is described relative to `other`.
@@ -173,12 +179,11 @@ def kind_of(value: object, other: object) -> str:
 
 def difference_in_words(place: PathChange) -> str:
     """Format a difference: the field's path, the allowed value and the observed value."""
-    return (
-        f"{with_short_ids(place.path)}: {brief(place.before)} is allowed, {brief(place.after)} came"
-    )
+    allowed, came = format_truncated(place.before), format_truncated(place.after)
+    return f"{with_short_ids(place.path)}: {allowed} is allowed, {came} came"
 
 
-def brief(value: object) -> str:
+def format_truncated(value: object) -> str:
     """Format a value on one line, truncated if it is long."""
     text = phrases.format_compactly(value) or phrases.in_words(value)
     return text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
@@ -186,7 +191,7 @@ def brief(value: object) -> str:
 
 def format_value(value: object) -> str:
     """Format a value for readers, with enums as their values, such as `sealed`."""
-    return shown(value, lambda one: str(one.value) if isinstance(one, Enum) else scalar(one))
+    return shown(value, lambda one: str(one.value) if isinstance(one, Enum) else format_scalar(one))
 
 
 def first_path(places: tuple[PathChange, ...]) -> str:

@@ -67,7 +67,7 @@ class Oracles:
         UnaskedError if there is none.
         """
         found, needed = self._ways(*asked, front, world)
-        if self.ask is not None and any(self._has_changed(question) for question in needed):
+        if self.ask is not None and any(self._refresh_answer(question) for question in needed):
             return self.foresee(asked, front, world)
         return found
 
@@ -88,15 +88,15 @@ class Oracles:
         return found
 
     def _hash_result(self, question: Question) -> Any:  # noqa: ANN401 # by the question
-        """Return a hash result of the adapter; raise UnaskedError if there is none yet."""
+        """Return a hash result, and note that this call needs it. Raises UnaskedError."""
         self._needed[question] = None
-        self._has_changed(question)
+        self._refresh_answer(question)
         if question not in self._known:
             raise UnaskedError
         return self._known[question]
 
-    def _has_changed(self, question: Question) -> bool:
-        """Ask the adapter for a hash result once per run; return whether it has changed."""
+    def _refresh_answer(self, question: Question) -> bool:
+        """Ask the adapter once per run and cache its answer; return whether it has changed."""
         if self.ask is None or question in self._asked:
             return False
         answer = self.ask(question)
@@ -139,7 +139,7 @@ class OracleAnswers:
         self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
 
     def of(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, ways.Foresee]:
-        """Return what is needed to run the reference with the adapter's hashing on these brokers.
+        """Begin a run on these brokers; return what the reference needs to hash as the adapter.
 
         That is the cache of the adapter's answers, an unopened frontend that uses it, and the
         function that predicts a call.

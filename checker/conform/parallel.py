@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.conform.messages import Level
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_one
+from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_scenario
 
 ALLOCATIONS = 500_000
 """The number of allocations between garbage collections of the youngest generation."""
@@ -79,7 +79,7 @@ def run_in_workers(
             theirs.close()
             processes.append(process)
             lines[ours] = -1
-        yield from dispatch(lines, scenarios)
+        yield from dispatch_scenarios(lines, scenarios)
     except BaseException:
         # Nobody waits any more for what they are at.
         for process in processes:
@@ -126,7 +126,9 @@ def raise_interrupt(_number: int, _frame: FrameType | None) -> None:
     raise KeyboardInterrupt
 
 
-def dispatch(lines: dict[Connection, int], scenarios: Sequence[Scenario]) -> Iterator[Placed]:
+def dispatch_scenarios(
+    lines: dict[Connection, int], scenarios: Sequence[Scenario]
+) -> Iterator[Placed]:
     """Send each scenario to the next idle worker, and yield the results with their indexes."""
     places = iter(range(len(scenarios)))
     busy: dict[Connection, int] = {}
@@ -146,7 +148,7 @@ def send_next(
     scenarios: Sequence[Scenario],
     busy: dict[Connection, int],
 ) -> None:
-    """Send the next scenario to a worker, if any is left."""
+    """Send the next scenario, if any is left, to a worker, and mark that worker as busy."""
     place = next(places, None)
     if place is not None:
         try:
@@ -157,7 +159,7 @@ def send_next(
 
 
 def receive_result(line: Connection) -> ScenarioResult:
-    """Receive a result from a worker. Raises StartError if it could not start its adapter."""
+    """Return a worker's result. Raises its StartError, or WorkerError for any other failure."""
     try:
         found: ScenarioResult | StartError | str = line.recv()
     except (EOFError, OSError):
@@ -193,7 +195,7 @@ def try_scenario(
 ) -> ScenarioResult | StartError | str:
     """Play a scenario and return its result, or the StartError or traceback if that fails."""
     try:
-        return run_one(bench, scenario, level, shrink=shrink)
+        return run_scenario(bench, scenario, level, shrink=shrink)
     except StartError as error:
         return error
     except Exception:  # noqa: BLE001 # whatever it is, the other process has to tell of it

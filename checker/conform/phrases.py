@@ -11,10 +11,10 @@ from typing import Any
 from malachi_model.checker.conform.steps import BrokerCall, Fork, Load, StateCheck, Step, ViewOf
 from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
-from malachi_model.checker.model.calls.recorded_calls import answer
+from malachi_model.checker.model.calls.recorded_calls import write_reply
 from malachi_model.checker.model.calls.recording_codecs import form_of
 from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.support.differences import as_compound, scalar
+from malachi_model.checker.support.differences import as_compound, format_scalar
 from malachi_model.checker.support.wording import counted, in_brief
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.spec import vocabulary
@@ -42,7 +42,7 @@ def in_words(one: object) -> str:
     """
     content, kind = as_compound(one), type(one).__name__
     if content is None:
-        return str(one.value) if isinstance(one, Enum) else scalar(one)
+        return str(one.value) if isinstance(one, Enum) else format_scalar(one)
     if not content.has_names:
         opening, closing = "{}" if content.opening == "{" else "[]"
         return opening + ", ".join(map(in_words, content.members.values())) + closing
@@ -111,7 +111,7 @@ def format_for_report(one: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911
 
 
 def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # of any call
-    """Format the reply of a produce, a read or a roll; return None for any other reply."""
+    """Format the reply of a produce, a read or a roll; return "" for `Ok`, and otherwise None."""
     if isinstance(reply, Planned):
         return ", ".join(f"{key_text(one.segment_id)} at {one.first}" for one in reply.dispatches)
     if isinstance(reply, Produced):
@@ -148,10 +148,10 @@ def step_lines(steps: Sequence[Step], replies: Mapping[int, object], wrong: int)
         mark = "  <- not allowed" if at == wrong else ""
         faults = "".join(map(_format_fault, step.faults)) if isinstance(step, BrokerCall) else ""
         number = f"{at + 1:>{len(str(len(steps)))}}"
-        yield f"{number}. {_describe(step)}{said and f': {said}'}{faults}{mark}"
+        yield f"{number}. {_describe_step(step)}{said and f': {said}'}{faults}{mark}"
 
 
-def _describe(step: Step) -> str:
+def _describe_step(step: Step) -> str:
     """Describe one step of a scenario in a line."""
     match step:
         case BrokerCall(broker, op, args):
@@ -205,5 +205,5 @@ def _format_reply(reply: Any) -> str:  # noqa: ANN401 # of any call or effect
     if isinstance(reply, Metadata):
         return f"{counted(len(reply.ranges), 'range')}, {counted(len(reply.segments), 'segment')}"
     if isinstance(reply, CommandReply | Eof | Records) or hasattr(reply, "last"):
-        return in_brief(answer(reply), 120)
+        return in_brief(write_reply(reply), 120)
     return format_for_report(reply, format_records)

@@ -16,7 +16,12 @@ from pathlib import Path
 from typing import IO
 
 from malachi_model.checker.conform import channel
-from malachi_model.checker.conform.channel import AnswerFun, ChannelError, DueFun, too_many_requests
+from malachi_model.checker.conform.channel import (
+    AnswerFun,
+    ChannelError,
+    DueFun,
+    forbidden_request_message,
+)
 from malachi_model.checker.conform.messages import BYE, Limits, Message
 from malachi_model.checker.model.calls.terms import MalformedError, excerpt, read_line, write_line
 
@@ -79,7 +84,9 @@ class Streams:
                 return received
             asked += 1
             if answer is None or asked > self._limits.effects:
-                raise ChannelError("error/protocol", too_many_requests(asked, answer is not None))
+                raise ChannelError(
+                    "error/protocol", forbidden_request_message(asked, answer is not None)
+                )
             message = answer(received)
 
     def notify(self, message: Message) -> None:
@@ -195,7 +202,7 @@ class Streams:
         return f"{said}; it wrote half a line: {excerpt(bytes(self._buffer[:200]))}"
 
     def _exit_error(self) -> ChannelError:
-        """Return the error that describes how the adapter exited or closed its output."""
+        """Wait briefly for the adapter to exit; return an error that says how it ended."""
         deadline = time.monotonic() + GRACE_MS / MILLIS
         while (how := self._ended()) is None and time.monotonic() < deadline:
             time.sleep(0.005)
@@ -341,7 +348,7 @@ class Program:
             file.close()
 
 
-def start(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Program:
+def start_over_pipes(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Program:
     """Start a program that talks over its standard input and output."""
     child = spawn(argv, {}, (subprocess.PIPE,) * 3, folder)
     stdin, stdout, stderr = child.stdin, child.stdout, child.stderr
@@ -417,7 +424,7 @@ def listening_socket() -> socket.socket:
         raise StartError(said) from None
 
 
-def listen(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Socket:
+def start_over_tcp(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Socket:
     """Start a program that connects back over TCP, and wait for its connection."""
     token = secrets.token_hex(16)
     with listening_socket() as server:

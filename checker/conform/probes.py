@@ -88,7 +88,7 @@ RECORD_SEAL = _call_step(
 )
 
 
-def _with_a_new_vnode() -> BrokerCall:
+def _new_vnode_step() -> BrokerCall:
     """Return a `put_cache` call in which the topic has moved to a new, unreadable vnode."""
     new = vocabulary.VnodeId("vnode_1")
     view = vnodes.sharded([(vnodes.DEFAULT_VNODE, 0), (new, 2**32 - 1)])
@@ -141,7 +141,7 @@ def _view_probes() -> Iterator[RepairProbe]:
     yield _make_probe(FETCH, OPEN, *SEALED, seeded, PLAN, LISTED, hole="partial-view")
     older = (commands.RegisterSegment(ROOT, FIRST, (B1,), Offset(0)),)
     yield _make_probe("no-replay", OPEN, _call_step("replay_journal", commands=older), LISTED)
-    yield _make_probe("keep-topics", OPEN, _with_a_new_vnode(), active)
+    yield _make_probe("keep-topics", OPEN, _new_vnode_step(), active)
 
 
 def _call_probes() -> Iterator[RepairProbe]:
@@ -212,7 +212,7 @@ def run_probes(
     obstacle: Callable[[RepairProbe], Seen | None],
     play: Callable[[Scenario, Repairs], CallMismatch | None],
 ) -> ProbeResults:
-    """Play the scenarios that detect a broker's repairs, and return their results.
+    """Play the probes until the adapter breaks down, and return which repairs they found.
 
     `obstacle` returns why a scenario cannot be played, or None. `play` returns the mismatch of a
     run, or None.

@@ -87,9 +87,9 @@ class Walker:
         if found.exchanges:
             self._outside.world = found.exchanges[-1].world
         self._fronts[step.broker] = found.front
-        self._remember(step, found.reply)
+        self._save_for_later(step, found.reply)
 
-    def _remember(self, step: BrokerCall, reply: object) -> None:
+    def _save_for_later(self, step: BrokerCall, reply: object) -> None:
         """Save the journal or the cursor in a reply, for use by later calls."""
         if step.op == "take_journal" and isinstance(reply, tuple):
             self.taken = reply
@@ -98,7 +98,7 @@ class Walker:
             self.cursors[step.args["range"]] = cursor
 
     def metadata(self, broker: str | None = None) -> Metadata:
-        """Return the control plane's metadata or, if a broker is named, that of its view."""
+        """Return a broker's view as metadata, or the control plane's if no broker is named."""
         if not self.brokers or (broker is None and self.mode != "memory"):
             return merged(self._outside.world.authority)
         return merged(self._fronts[broker or self.brokers[0]].view)
@@ -120,7 +120,7 @@ class Walker:
         return sorted(key for key, one in listed if one.state.value == "active")
 
     def active_range(self, broker: str) -> RangeId:
-        """Draw the id of an active range, if there is one."""
+        """Draw a range that is active in the broker's view, or else the first topic's root."""
         listed = self.metadata(broker).ranges.items()
         active = [key for key, one in listed if one.state.value == "active"]
         return self.choose(active, RangeId(TOPICS[0], Sequence(0)))

@@ -12,7 +12,12 @@ from typing import Any
 from malachi_model.checker.model.calls.calls import OPTIONS
 from malachi_model.checker.model.calls.terms import Term, fields, to_json_bytes
 from malachi_model.checker.model.calls.wire_codecs import Codec, fields_writer, memoize, record_of
-from malachi_model.checker.model.calls.wire_values import BOOK, as_listed, codecs_of, record_codec
+from malachi_model.checker.model.calls.wire_values import (
+    BOOK,
+    codecs_of,
+    record_codec,
+    without_deleted_ids,
+)
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
@@ -39,7 +44,9 @@ class State:
     view: Metadata
 
 
-merged: Callable[[vnodes.View], Metadata] = memoize(lambda view: as_listed(vnodes.merged(view)))
+merged: Callable[[vnodes.View], Metadata] = memoize(
+    lambda view: without_deleted_ids(vnodes.merged(view))
+)
 """Merges the metadata of all vnodes of a view, with caching."""
 
 
@@ -73,7 +80,7 @@ class StateReader:
         self._last: dict[str, tuple[bytes, object]] = {}
 
     def read(self, term: Term, path: str = "state") -> dict[str, object]:
-        """Decode the fields of a reported state, except those that the adapter cannot report."""
+        """Decode the reportable fields of a state. Raises MalformedError if it is invalid."""
         found = fields(term, path)
         missing = [name for name in self.names if name not in found]
         if missing or found.keys() - PARTS.keys():

@@ -17,11 +17,11 @@ from malachi_model.checker.model.calls.environment import Backend, Injected
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, write_args
-from malachi_model.checker.model.calls.recorded_calls import answer as written_reply
+from malachi_model.checker.model.calls.recorded_calls import write_reply as written_reply
 from malachi_model.checker.model.calls.recording_codecs import form_of
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases.call_cases import begun as case_begun
-from malachi_model.checker.model.cases.case_files import locate_error, parse, read
+from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
 from malachi_model.checker.model.cases.machine import MadeCall, encode_args, options_of
 from malachi_model.checker.model.cases.recordings import case_of_recording
@@ -96,7 +96,7 @@ def scenario_of(name: str, case: CallCase) -> Scenario:
     begun, called = run.caller.machine.world, run.calls()
     heading = case.heading
     about = heading.about or heading.name
-    return Scenario(name, begun, tuple(case_steps(called)), heading.clauses, about)
+    return Scenario(name, begun, tuple(steps_of_calls(called)), heading.clauses, about)
 
 
 def scenario_of_recording(path: Path) -> Scenario:
@@ -104,17 +104,17 @@ def scenario_of_recording(path: Path) -> Scenario:
     return scenario_of(path.stem, case_of_recording(path))
 
 
-def case_steps(called: Iterable[MadeCall]) -> Iterator[Step]:
-    """Yield the steps for a case's calls; a restart repeats the frontend's last `open`."""
+def steps_of_calls(called: Iterable[MadeCall]) -> Iterator[Step]:
+    """Yield the scenario steps for a case's calls; a restart repeats the last `open`."""
     last: dict[str, MadeCall] = {}
     for one in called:
         if one.call == "open":
             last[one.frontend] = one
-        yield from steps_of(last[one.frontend] if one.call == "restart" else one)
+        yield from steps_of_call(last[one.frontend] if one.call == "restart" else one)
 
 
-def steps_of(called: MadeCall) -> Iterator[Step]:
-    """Yield the scenario steps for one call of a case; none if it concerns no broker."""
+def steps_of_call(called: MadeCall) -> Iterator[Step]:
+    """Yield the scenario steps for one call of a case; none for a coordinator's decision."""
     broker, args = called.frontend, called.args
     match called.call:
         case "open":
@@ -160,7 +160,7 @@ RECORDED = ".jsonl"
 @cache
 def shipped_scenarios() -> tuple[Scenario, ...]:
     """Return the shipped scenarios, sorted by id. An id is the file's name, and never changes."""
-    return tuple(map(shipped_named, shipped_names()))
+    return tuple(map(shipped_scenario, shipped_names()))
 
 
 @cache
@@ -171,14 +171,14 @@ def shipped_names() -> tuple[str, ...]:
 
 
 @cache
-def shipped_named(name: str) -> Scenario:
+def shipped_scenario(name: str) -> Scenario:
     """Return the shipped scenario with this id."""
     text = files(SUITES).joinpath(name + SUFFIX).read_text("utf-8")
-    return replace(of_text(name, text), profiles=profiles_of(name))
+    return replace(of_text(name, text), profiles=profiles_in_name(name))
 
 
-def profiles_of(name: str) -> tuple[Profile, ...]:
-    """Return the profile (group of calls) with which a scenario's name begins, in a tuple.
+def profiles_in_name(name: str) -> tuple[Profile, ...]:
+    """Return a tuple of the profile that a scenario's name begins with, if there is one.
 
     The tuple is empty for a scenario that mixes profiles.
     """
@@ -215,7 +215,7 @@ def read_scenarios(paths: Iterable[Path]) -> Iterator[Scenario]:
 
 
 def playable_file(path: Path, *, is_named: bool) -> Path:
-    """Return the file to play for a saved run: the recording beside `path`, or else `path`.
+    """Return the recording beside `path` if it should be played instead, or else `path`.
 
     `findings --out` writes such a recording beside each case file.
     """
@@ -230,7 +230,7 @@ def playable_file(path: Path, *, is_named: bool) -> Path:
 
 
 def read_scenario(path: Path) -> Scenario:
-    """Read a case or a recording from a file as a scenario."""
+    """Read a case or a recording from a file as a scenario. Raises MalformedError."""
     written = ""
     try:
         if path.suffix == RECORDED:
@@ -238,7 +238,7 @@ def read_scenario(path: Path) -> Scenario:
         written = read(path)
         return replace(of_text(path.stem, written), path=path)
     except MalformedError as error:
-        raise MalformedError(locate_error(path, written, error)) from None
+        raise MalformedError(error_with_location(path, written, error)) from None
 
 
 class UnwritableError(Exception):
@@ -255,7 +255,7 @@ def case_of(scenario: Scenario, steps: tuple[Step, ...], about: str = "") -> Cal
 
 
 def to_case_steps(step: Step) -> Iterator[CallStep]:
-    """Yield the case steps that represent one scenario step."""
+    """Yield the case step for one scenario step. Raises UnwritableError if there is none."""
     match step:
         case BrokerCall():
             yield to_case_call(step)
@@ -286,7 +286,7 @@ def view_arguments(view: ViewOf) -> dict[str, Term]:
 
 
 def fault_answers(faults: tuple[Injected, ...]) -> dict[str, Term]:
-    """Convert a call's injected faults to the answers that a case file lists for that call.
+    """Convert a call's injected faults to a case's `answers`. Raises UnwritableError.
 
     They are keyed by the kind of effect, such as `command` or `read`.
     """

@@ -15,8 +15,8 @@ from malachi_model.checker.conform.reports.summary import Rerun
 from malachi_model.checker.conform.scenarios import (
     Scenario,
     read_scenarios,
-    shipped_named,
     shipped_names,
+    shipped_scenario,
 )
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.conform.walks import WalkKind, walk, walks
@@ -73,7 +73,7 @@ class ConformSettings:
             )
             wanted = (name for name in shipped_names() if name_matches(name, self.only))
             own = (each.scenario for each in probes() if each.repair in self.demanded)
-            known = [*own, *map(shipped_named, wanted), *drawn]
+            known = [*own, *map(shipped_scenario, wanted), *drawn]
         names = {one.id for one in known}
         others = (walk_named(name) for name in dict.fromkeys(self.only) if name not in names)
         return known + [one for one in others if one is not None]
@@ -109,7 +109,7 @@ class ConformSettings:
         ]
 
 
-def known_failures(path: Path | None) -> tuple[KnownFailure, ...]:
+def load_known_failures(path: Path | None) -> tuple[KnownFailure, ...]:
     """Read the list of known failures, if a path is given. Raises CommandError."""
     try:
         return () if path is None else read_known(path)
@@ -118,7 +118,7 @@ def known_failures(path: Path | None) -> tuple[KnownFailure, ...]:
 
 
 def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:
-    """Return the named profiles (groups of calls), or all profiles if none is named."""
+    """Return the named profiles, or all if none is named. Raises CommandError if unknown."""
     names = [each for each in names if each != DEFENSIVE]
     for name in names:
         if name not in PROFILES:
@@ -128,7 +128,7 @@ def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:
     return tuple(one for one in PROFILES if not names or one in names)
 
 
-def refuse_unmatched(known: Iterable[KnownFailure], scenarios: Sequence[Scenario]) -> None:
+def check_known_names(known: Iterable[KnownFailure], scenarios: Sequence[Scenario]) -> None:
     """Raise CommandError if a known failure names a scenario that does not exist.
 
     Scenarios that are generated, at random or from a scope's transitions, are exempt: not every run
@@ -153,7 +153,7 @@ def needs_random_scenarios(only: Sequence[str]) -> bool:
 
 
 def may_match_prefix(pattern: str, prefix: str) -> bool:
-    """Return whether a glob, up to its first wildcard, fits names that begin with `prefix`."""
+    """Return whether a glob may match a name with this prefix, judging by its literal start."""
     begun = re.split(r"[*?[]", pattern, maxsplit=1)[0]
     return begun.startswith(prefix) or (begun != pattern and prefix.startswith(begun))
 
@@ -169,7 +169,7 @@ def name_matches(name: str, only: Sequence[str]) -> bool:
 
 
 def walk_named(name: str) -> Scenario | None:
-    """Generate the random scenario with this name, such as `walk-core-3`, or return None."""
+    """Generate the random scenario with a name like `walk-core-3`; None for any other name."""
     found = WALK.fullmatch(name)
     kinds: tuple[WalkKind, ...] = (*PROFILES, "mixed")
     kind = next((one for one in kinds if found and one == found[1]), None)

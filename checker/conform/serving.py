@@ -20,7 +20,7 @@ from malachi_model.checker.model.calls import environment, terms
 from malachi_model.checker.model.calls.calls import Kind
 from malachi_model.checker.model.calls.environment import ANSWERS, Effect, Performed, PolicyEffect
 from malachi_model.checker.model.calls.operations import OPERATIONS, Operation
-from malachi_model.checker.model.calls.recorded_calls import owned_by
+from malachi_model.checker.model.calls.recorded_calls import metadata_of_vnode
 from malachi_model.checker.model.calls.repairs import decide_command
 from malachi_model.checker.model.calls.terms import MalformedError, Term, count, text
 from malachi_model.checker.model.calls.wire_values import as_view, ring
@@ -57,7 +57,7 @@ class HarnessEffects(environment.Environment):
     def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
         """Send one request (such as a command or a read) to the harness; return the answer."""
         answer: Any = ANSWERS[kind].decode(
-            self._request(kind, environment.EFFECTS[kind].encode(effect)), "answer"
+            self._send_request(kind, environment.EFFECTS[kind].encode(effect)), "answer"
         )
         if isinstance(answer, environment.CommandAnswer) and isinstance(
             effect, environment.CommandEffect
@@ -71,7 +71,7 @@ class HarnessEffects(environment.Environment):
                     pass
         return Performed(self.world, answer, view)
 
-    def _request(self, kind: str, args: Term) -> Term:
+    def _send_request(self, kind: str, args: Term) -> Term:
         """Send an effect to the harness, and return the value of its answer."""
         self._count += 1
         asked: Message = {"type": "effect", "id": self._count, "call": self._number, "kind": kind}
@@ -85,7 +85,7 @@ class HarnessEffects(environment.Environment):
         """
         topic = vnodes.topic_of(command)
         if FETCH in self._repairs and topic is not None:
-            said = self._request(messages.FETCH, {"topic": topic})
+            said = self._send_request(messages.FETCH, {"topic": topic})
             if (listed := messages.FETCHED.decode(said, "answer")) is not None:
                 return with_topic(view, as_view(listed), topic)
         return decide_command(self._repairs, partial(vnodes.submit, now=self.now), view, command)[0]
@@ -116,7 +116,7 @@ class ReferenceAdapter:
         """Handle one message and return the reply, or None for `bye`."""
         kind = messages.type_of(message)
         if kind == "call":
-            return self._call(message, effect)
+            return self._handle_call(message, effect)
         if kind == "snapshot":
             front = self._frontend(message)
             return self._response("state", message, reported_state.encode_state(front))
@@ -124,10 +124,10 @@ class ReferenceAdapter:
             return self._welcome()
         if kind == "bye":
             return None
-        self._prepare(kind, message)
+        self._set_up_brokers(kind, message)
         return {"type": "ready", "id": message["id"]}
 
-    def _prepare(self, kind: str, message: Message) -> None:
+    def _set_up_brokers(self, kind: str, message: Message) -> None:
         """Execute a `reset`, `load` or `fork` message."""
         match kind:
             case "reset":
@@ -142,7 +142,7 @@ class ReferenceAdapter:
             case _:
                 raise MalformedError(f"unknown message type {kind[:60]}")
 
-    def _call(self, message: Message, effect: AnswerFun) -> Message:
+    def _handle_call(self, message: Message, effect: AnswerFun) -> Message:
         """Execute a `call` message on a frontend, and return the reply or the crash."""
         operation = self.operations[text(message["op"], "op")]
         name = text(message["broker"], "broker")
@@ -202,7 +202,10 @@ def loaded_frontend(message: Message, hashing: Options) -> Frontend:
 def frontend_in_state(front: Frontend, found: reported_state.State) -> Frontend:
     """Return a frontend in the state `found`, with the options and the vnode ring of `front`."""
     view = front.view
-    owners = {each: owned_by(found.view, each, view, found.view.migrating) for each in view.vnodes}
+    owners = {
+        each: metadata_of_vnode(found.view, each, view, found.view.migrating)
+        for each in view.vnodes
+    }
     parts = {name: getattr(found, name) for name in reported_state.PARTS}
     return replace(front, **parts | {"view": replace(view, vnodes=view.vnodes.update(owners))})
 

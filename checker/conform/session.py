@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 from malachi_model.checker.conform import messages, mismatches, ways
-from malachi_model.checker.conform.breaches import with_clause
+from malachi_model.checker.conform.breaches import with_specific_clause
 from malachi_model.checker.conform.channel import Channel, ChannelError, ExpectedMessage
 from malachi_model.checker.conform.logged_views import log_of
 from malachi_model.checker.conform.messages import Level, Limits, Message, Welcome
@@ -23,7 +23,7 @@ from malachi_model.checker.conform.steps import (
     Step,
     ViewOf,
 )
-from malachi_model.checker.conform.turns import CallChecker, check_id, reordered_ways
+from malachi_model.checker.conform.turns import CallChecker, check_id, reordered_behaviours
 from malachi_model.checker.conform.variants import NONE, Repairs
 from malachi_model.checker.conform.ways import UNLEARNED, Behaviour, CallInput, PossibleState
 from malachi_model.checker.model.calls.calls import Arguments
@@ -118,7 +118,7 @@ class AdapterSession:
         """Reset the adapter; return a mismatch if it answers anything other than `ready`."""
         try:
             received = self._channel.exchange(messages.reset(self._next_id()))
-            self._expect(received, "ready")
+            self._check_message(received, "ready")
         except (ChannelError, MalformedError) as error:
             return replace(channel_mismatch(error), messages=self._number)
         return None
@@ -128,7 +128,7 @@ class AdapterSession:
         self._number += 1
         return self._number
 
-    def _expect(self, received: Message, kind: str, *names: str) -> None:
+    def _check_message(self, received: Message, kind: str, *names: str) -> None:
         """Raise MalformedError unless a message has the expected type, fields and id."""
         if messages.type_of(received) != kind:
             raise MalformedError(f"said {messages.type_of(received)[:60]} instead of {kind}")
@@ -139,37 +139,37 @@ class AdapterSession:
         """Play one step, and return its mismatch or None."""
         match step:
             case BrokerCall():
-                return self._call(step)
+                return self._play_call(step)
             case Load():
-                return self._load(step)
+                return self._play_load(step)
             case Fork():
-                return self._fork(step)
+                return self._play_fork(step)
             case StateCheck():
                 return self._judge_state(step.broker, "")
             case OuterEvent():
                 self._outside.apply_event(step)
                 return None
 
-    def _load(self, step: Load) -> CallMismatch | None:
+    def _play_load(self, step: Load) -> CallMismatch | None:
         """Load a state into a broker, and check that the broker then reports this state."""
         ours = self._blank.options
         told = replace(step.front.options, position_fun=ours.position_fun, rank_fun=ours.rank_fun)
         front = replace(step.front, options=told)
         log = log_of(front.view) if self._is_logged else None
         message = messages.load(self._next_id(), step.broker, front, log)
-        self._expect(self._channel.exchange(message), "ready")
+        self._check_message(self._channel.exchange(message), "ready")
         self._branches[step.broker] = (PossibleState(front),)
         return self._judge_state(step.broker, "load")
 
-    def _fork(self, step: Fork) -> CallMismatch | None:
+    def _play_fork(self, step: Fork) -> CallMismatch | None:
         """Copy a broker under a new name, unless shrinking has removed the source broker."""
         if step.source in self._branches:
             message = messages.fork(self._next_id(), step.broker, step.source)
-            self._expect(self._channel.exchange(message), "ready")
+            self._check_message(self._channel.exchange(message), "ready")
             self._branches[step.broker] = self._branches[step.source]
         return None
 
-    def _call(self, step: BrokerCall) -> CallMismatch | None:
+    def _play_call(self, step: BrokerCall) -> CallMismatch | None:
         """Make one call of a broker, check all its messages, and return a mismatch or None."""
         operation = self._showing.mask_operation(OPERATIONS[step.op])
         is_open = step.op == "open"
@@ -178,7 +178,7 @@ class AdapterSession:
             # Shrinking may have taken the call that opens it, or nobody knows its state any more.
             return None
         told, ours = self._outside.arguments(step.args, is_logged=self._is_logged)
-        turn = self._start_turn(call_input(step, operation, ours), branches, step.broker)
+        turn = self._new_call_checker(call_input(step, operation, ours), branches, step.broker)
         args = encoded(operation, told)
         message = messages.call(
             self._number, step.broker, step.op, args, step.now, show=self._is_shown
@@ -190,7 +190,9 @@ class AdapterSession:
         if turn.replies:
             self._replies[self._at] = turn.replies[0]
         if turn.finding is not None:
-            return with_clause(replace(turn.finding, broker=step.broker), branches[0].front, ours)
+            return with_specific_clause(
+                replace(turn.finding, broker=step.broker), branches[0].front, ours
+            )
         if not ended.branches:
             # It took what it need not take, and nothing is said of what came of it.
             self._branches.pop(step.broker, None)
@@ -203,13 +205,13 @@ class AdapterSession:
         if not is_none:
             self._branches[step.broker] = ended.branches
         if self._is_shown and received["type"] == "reply":
-            found = self._judge_reply(step.broker, step.op, received)
+            found = self._judge_reply_state(step.broker, step.op, received)
         else:
             found = None if is_none else self._judge_state(step.broker, step.op)
         if found is None:
             self._record_holes(step.broker)
             return None
-        return with_clause(found, branches[0].front, ours, *turn.replies)
+        return with_specific_clause(found, branches[0].front, ours, *turn.replies)
 
     def _record_holes(self, broker: str) -> None:
         """Record in `holes` each hole on which all of a broker's possible states agree.
@@ -227,7 +229,7 @@ class AdapterSession:
             PossibleState(each.front, each.holes - agreed) for each in branches
         )
 
-    def _start_turn(
+    def _new_call_checker(
         self, asked: CallInput, branches: tuple[PossibleState, ...], broker: str
     ) -> CallChecker:
         """Return an object that checks one call's messages against what the reference allows.
@@ -236,16 +238,16 @@ class AdapterSession:
         needs.
         """
         world, repairs = self._outside.world, self._repairs
-        self._oracles.ask = self._ask_hash
+        self._oracles.ask = self._ask_position_or_rank
         try:
             found = [
                 way
                 for each in branches
-                for way in ways.all_ways(asked, each, world, self._foresee, repairs)
+                for way in ways.allowed_behaviours(asked, each, world, self._foresee, repairs)
             ]
             if asked.operation.name == UNLEARNED.name:
-                found += self._unrecovered_ways(asked, branches, broker)
-            others = reordered_ways(
+                found += self._unknown_end_behaviours(asked, branches, broker)
+            others = reordered_behaviours(
                 asked, tuple(each.front for each in branches), found, world, repairs
             )
         finally:
@@ -263,7 +265,7 @@ class AdapterSession:
             repairs,
         )
 
-    def _unrecovered_ways(
+    def _unknown_end_behaviours(
         self, asked: CallInput, branches: tuple[PossibleState, ...], broker: str
     ) -> list[Behaviour]:
         """Return the extra behaviours allowed for a call of `seed_unrecovered_range`.
@@ -286,7 +288,7 @@ class AdapterSession:
         if self._level == "L3" and not self._is_shown:
             # The next that is due is the state.
             return ExpectedMessage(reply, partial(encode_state_text, front))
-        ahead = partial(self._look_ahead, broker, front, world)
+        ahead = partial(self._precompute_next_call, broker, front, world)
         if front is self._blank:
             # Nothing was opened: the name stands for what it stood for before.
             before = self.fronts(broker)
@@ -297,7 +299,7 @@ class AdapterSession:
             return ExpectedMessage(reply, ahead)
         return self._showing.expected_message(reply, "state", shown, ahead)
 
-    def _look_ahead(self, broker: str, front: Frontend, world: Backend) -> None:
+    def _precompute_next_call(self, broker: str, front: Frontend, world: Backend) -> None:
         """Precompute the next call on the reference while the adapter is still working."""
         step = self._later
         if not isinstance(step, BrokerCall) or step.op == "open":
@@ -311,7 +313,7 @@ class AdapterSession:
                 self._foresee(asked, each, world)
         encoded(asked.operation, step.args)
 
-    def _ask_hash(self, question: Question) -> Position | tuple[Broker, ...]:
+    def _ask_position_or_rank(self, question: Question) -> Position | tuple[Broker, ...]:
         """Ask the adapter for a key's position, or for its order of brokers for a segment."""
         if isinstance(question, SegmentId):
             universe = self._oracles.universe
@@ -326,24 +328,24 @@ class AdapterSession:
     def _call_oracle(self, oracle: str, args: dict[str, Term]) -> Term:
         """Make one of the calls that reveal the adapter's hashing, and return its reply."""
         received = self._channel.exchange(messages.call(self._next_id(), "", oracle, args, 0))
-        self._expect(received, "reply", "value")
+        self._check_message(received, "reply", "value")
         return received["value"]
 
     def _judge_state(self, broker: str, op: str) -> CallMismatch | None:
-        """Request a snapshot of a broker's state, and return a mismatch if it is wrong."""
+        """At level L3, request a broker's state and return a mismatch if it is wrong."""
         fronts = self.fronts(broker)
         if self._level != "L3" or not fronts:
             return None
         message = messages.snapshot(self._next_id(), broker)
-        ahead = partial(self._look_ahead, broker, fronts[0], self._outside.world)
+        ahead = partial(self._precompute_next_call, broker, fronts[0], self._outside.world)
         before: Message = {"type": "state", "id": self._number}
         due = self._showing.expected_message(before, "value", fronts[0], ahead)
         received = self._channel.exchange(message, None, lambda: due)
         if due is None or received is not due.message:
-            self._expect(received, "state", "value")
+            self._check_message(received, "state", "value")
         return self._judge_reported(broker, op, fronts, received["value"])
 
-    def _judge_reply(self, broker: str, op: str, reply: Message) -> CallMismatch | None:
+    def _judge_reply_state(self, broker: str, op: str, reply: Message) -> CallMismatch | None:
         """Check the state that came with a reply; it must be present only for an open broker."""
         fronts = self.fronts(broker)
         if ("state" in reply) != bool(fronts):
@@ -398,7 +400,7 @@ def channel_mismatch(error: ChannelError | MalformedError, op: str = "") -> Call
 
 
 def storage_brokers(steps: Sequence[Step]) -> tuple[Broker, ...]:
-    """Return the sorted names of all brokers on which these steps may place a segment."""
+    """Return the sorted names of the storage brokers that these steps give to frontends."""
     found: set[Broker] = set()
     for step in steps:
         if isinstance(step, Load):

@@ -35,7 +35,7 @@ class StepShrinker(Generic[Item]):
         """The simpler forms of each step, cached so that a repeated trial is recognised."""
 
     def fails(self, steps: Sequence[Item]) -> bool:
-        """Return whether a candidate run fails, using the cached result if there is one."""
+        """Return whether a candidate run fails, with caching; False once no trials are left."""
         run, key = tuple(steps), tuple(map(id, steps))
         if key not in self._tried:
             if self.left <= 0:
@@ -45,7 +45,7 @@ class StepShrinker(Generic[Item]):
         return self._tried[key][1]
 
     def shrink(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
-        """Remove and simplify steps in turn, until neither is possible."""
+        """Remove and simplify steps in turn, until nothing changes or no trials are left."""
         while self.left > 0:
             before = steps
             steps = self._simplify_steps(self._remove_steps(steps))

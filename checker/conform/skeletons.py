@@ -73,7 +73,7 @@ ALIASES: Mapping[str, str] = MappingProxyType(
 """Other common names of the languages in `SKELETONS`."""
 
 
-def configuration(skeleton: Skeleton) -> str:
+def configuration_text(skeleton: Skeleton) -> str:
     """Return the text of the configuration file for a skeleton."""
     program = ", ".join(f'"{part}"' for part in skeleton.program)
     return f"program = [{program}]\n{skeleton.asked}"

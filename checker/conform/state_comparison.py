@@ -75,7 +75,7 @@ class StateComparison:
         return self._settled(operation)
 
     def _mask_reply(self, reply: object) -> object:
-        """Mask a reply if it is metadata; return any other reply unchanged."""
+        """Clear the unreportable fields of a metadata reply; leave other replies as they are."""
         return self._mask_view(reply) if isinstance(reply, Metadata) else reply
 
     def read(self, term: Term) -> State:

@@ -9,7 +9,7 @@ from malachi_model.checker.model.calls import environment as world
 from malachi_model.checker.model.calls.environment import Backend, Injected
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.wire_codecs import Memoized
-from malachi_model.checker.model.calls.wire_values import LoggedView, blank_unread
+from malachi_model.checker.model.calls.wire_values import LoggedView, empty_unread_vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.vocabulary import Millis, VnodeId
@@ -84,7 +84,7 @@ class RunEnvironment:
         self._remembered: dict[str, Views] = {}
 
     def apply_event(self, step: Step) -> None:
-        """Apply a step in which another party acts on the control plane or on a store."""
+        """Apply another party's step: save a snapshot, or change the control plane or a store."""
         if isinstance(step, OuterEvent) and step.call == "snapshot":
             self._remembered[step.args["name"]] = plane_views(self.world)
         else:
@@ -97,12 +97,12 @@ class RunEnvironment:
 
         Placeholders for views are replaced by real views.
         """
-        views = [self._views(each) for each in args.values() if isinstance(each, ViewOf)]
+        views = [self._resolve_view(each) for each in args.values() if isinstance(each, ViewOf)]
         if views:
             return fill_views(args, is_logged, *views)
         return (views_as_logs(args) if is_logged else args), args
 
-    def _views(self, wanted: ViewOf) -> Views:
+    def _resolve_view(self, wanted: ViewOf) -> Views:
         """Return the current control plane, or the saved snapshot that `wanted` names."""
         now = plane_views(self.world)
         return self._remembered.get(wanted.remembered or "", now)
@@ -117,14 +117,14 @@ def after_outer_event(begun: Backend, step: Step) -> Backend:
     """
     match step:
         case OuterEvent("authority_command", args):
-            return world.tell(begun, args["command"], EPOCH)[0]
+            return world.apply_outside_command(begun, args["command"], EPOCH)[0]
         case OuterEvent("store_append" | "store_force" as call, args):
             batch = args["segment"], args["base_offset"], args["records"]
-            return world.append_at(begun, *batch, is_forced=call == "store_force")[0]
+            return world.append_to_log(begun, *batch, is_forced=call == "store_force")[0]
         case OuterEvent("store_fence", args):
-            return world.fence_at(begun, args["segment"], args["start_offset"])[0]
+            return world.fence_segment_log(begun, args["segment"], args["start_offset"])[0]
         case OuterEvent("store_drop", args):
-            return world.drop_at(begun, args["segment"])
+            return world.drop_segment(begun, args["segment"])
         case _:
             return begun
 
@@ -142,7 +142,7 @@ def fill_views(
         if isinstance(value, ViewOf):
             view, log = next(coming)
             if value.blank:
-                view, log = blank_unread(view, log, value.blank)
+                view, log = empty_unread_vnodes(view, log, value.blank)
             told[name], ours[name] = (log if is_logged else view), view
     return told, ours
 

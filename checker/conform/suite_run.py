@@ -134,7 +134,7 @@ class Bench:
             return self.play(scenario, scenario.steps, max(level, "L1"), repairs).finding
 
         if self.found is None:
-            self.found = run_probes(partial(probe_obstacle, self.welcome()), play)
+            self.found = run_probes(partial(why_unplayable, self.welcome()), play)
         return self.found
 
     def repairs(self, demanded: frozenset[str]) -> Repairs:
@@ -148,7 +148,7 @@ class Bench:
         level: Level,
         repairs: Repairs | None = None,
     ) -> PlayResult:
-        """Play steps, restarting the adapter if it has exited. Raises StartError if that fails."""
+        """Play steps, first starting the adapter if needed. Raises StartError if that fails."""
         repairs = self.repairs(scenario.demanded) if repairs is None else repairs
         try:
             channel, welcome = self._ensure_started()
@@ -215,7 +215,7 @@ The cache of the reference's results is keyed by identity, so it needs that.
 """
 
 
-def probe_obstacle(welcome: Welcome, probe: RepairProbe) -> Seen | None:
+def why_unplayable(welcome: Welcome, probe: RepairProbe) -> Seen | None:
     """Return why an adapter cannot play a scenario that detects a repair, or None if it can."""
     if probe.repair in welcome.capabilities.unseen:
         return "unseen"
@@ -239,7 +239,7 @@ def start_error(error: ChannelError, complaints: bytes) -> StartError:
     return StartError(f"{said} and said: {printable(reason.decode(errors='replace'))}")
 
 
-def run_one(
+def run_scenario(
     bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = True
 ) -> ScenarioResult:
     """Play a scenario; if it fails, confirm the failure by a second run and shrink it.
@@ -277,7 +277,7 @@ class Trial:
             return ScenarioResult(
                 scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack
             )
-        first = self._play_first()
+        first = self._play_allowing_repairs()
         if first.finding is None and not first.calls:
             return self._make_result(
                 first, "inconclusive", note="it makes no call of an open broker"
@@ -293,7 +293,7 @@ class Trial:
             note = f"the adapter could not be started again: {error}"
             return self._stopped_result(first, first.finding, note)
 
-    def _play_first(self) -> PlayResult:
+    def _play_allowing_repairs(self) -> PlayResult:
         """Play the scenario, and play it again if its failure may be due to a repair.
 
         At the broker's first failure, a few short scenarios find out which repairs it has. If it
@@ -306,7 +306,7 @@ class Trial:
         return first
 
     def _blame_repair(self, finding: CallMismatch, steps: tuple[Step, ...]) -> CallMismatch:
-        """Return the mismatch, with a repair's clause if the call only lacks a required repair."""
+        """Return the mismatch, citing a required repair's clause if replays show it is missing."""
 
         def passes(repairs: Repairs) -> bool:
             """Return whether the steps up to the mismatch pass with these repairs."""
@@ -347,10 +347,11 @@ class Trial:
         return self._make_result(played, finding.outcome, finding=finding, steps=steps, note=note)
 
     def _confirm_failure(self, first: PlayResult, found: CallMismatch) -> ScenarioResult:
-        """Replay the scenario: shrink it if it fails the same way, else report it as flaky."""
+        """Replay a failed scenario; return it as flaky, or else as a (usually shrunk) failure."""
         again = self._play(self.scenario.steps)
-        if signature(again) != signature(first):
-            note = f"once {signature(first) or 'pass'}, then {signature(again) or 'pass'}"
+        if failure_signature(again) != failure_signature(first):
+            once, then = (failure_signature(each) or "pass" for each in (first, again))
+            note = f"once {once}, then {then}"
             return ScenarioResult(self.scenario, "flaky", None, first.calls, found, note=note)
         if found.outcome.startswith("error/"):
             self.bench.fatal.add(found.signature)
@@ -359,7 +360,7 @@ class Trial:
         shown = self._play(small)
         behind = tuple(self._further_failures(found))
         finding = replace(self._blame_repair(shown.finding or found, small), near=near)
-        level = self._passed_level(finding.outcome)
+        level = self._retry_at_lower_levels(finding.outcome)
         more = {"steps": small, "lines": shown.lines, "behind": behind}
         return self._make_result(first, finding.outcome, level, finding=finding, **more)
 
@@ -389,7 +390,7 @@ class Trial:
                 return
             small = steps[: found.step + 1]
             if found.outcome.startswith("error/"):
-                if signature(self._play(steps)) == found.signature:
+                if failure_signature(self._play(steps)) == found.signature:
                     yield ShrunkFailure(found, small)
                 return
             if found.cause in causes:
@@ -403,8 +404,8 @@ class Trial:
             yield ShrunkFailure(replace(shown, near=near), small)
             steps = without_failing_step(steps, found)
 
-    def _passed_level(self, outcome: Outcome) -> Level | None:
-        """Return the highest conformance level that a failed scenario still passes, or None."""
+    def _retry_at_lower_levels(self, outcome: Outcome) -> Level | None:
+        """Replay a failed scenario at lower levels; return the highest it passes, or None."""
         while outcome in LOWER:
             level = LOWER[outcome]
             if level == "L0":
@@ -433,7 +434,7 @@ def without_failing_step(
     return (*steps[: found.step], *rest)
 
 
-def signature(played: PlayResult) -> str:
+def failure_signature(played: PlayResult) -> str:
     """Return the outcome, call and wrong field of a run's mismatch; empty if it passed."""
     return "" if played.finding is None else played.finding.signature
 

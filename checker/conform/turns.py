@@ -16,8 +16,8 @@ from malachi_model.checker.conform.ways import (
     PossibleState,
     StoreRead,
     allowed_read_results,
-    is_readable,
-    other_ways,
+    behaviours_in_other_orders,
+    is_read_allowed,
 )
 from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import Kind
@@ -94,7 +94,7 @@ class CallChecker:
         """A tuple of the broker's decoded reply; empty after a crash or an earlier mismatch."""
 
     def expected_message(self) -> ExpectedMessage | None:
-        """Return the message that the adapter will most likely send next, or None.
+        """Predict, remember and return the adapter's next message; None if it is unknown.
 
         It is taken from the first allowed behaviour that matches the messages so far.
         """
@@ -129,7 +129,7 @@ class CallChecker:
         return found
 
     def answer(self, message: messages.Message) -> messages.Message:
-        """Answer an adapter's request, such as a read, even if the request is not allowed."""
+        """Check an adapter's request, such as a read, and answer it even if it is not allowed."""
         if messages.is_fetch(message):
             return messages.answer_fetch(message, self._world, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
@@ -137,7 +137,9 @@ class CallChecker:
 
     def _encoded_answer(self, kind: Kind, effect: Effect) -> Term:
         """Return the answer to an adapter's request, encoded for the protocol."""
-        return environment.ANSWERS[kind].encode(self._for_adapter(self._answer_to(kind, effect)))
+        return environment.ANSWERS[kind].encode(
+            self._with_logged_view(self._answer_to(kind, effect))
+        )
 
     def _answer_to(self, kind: Kind, effect: Effect) -> Answer:
         """Check an adapter's request against the allowed behaviours, and return its answer."""
@@ -145,7 +147,7 @@ class CallChecker:
             return self._world.policies.get(effect.name)
         if self.finding is not None:
             return CommandAnswer(OVER, "keep") if kind == "command" else OVER
-        if self._is_loose or not self._is_allowed(effect):
+        if self._is_loose or not self._accept_request(effect):
             return self._answer_unexpected(kind, effect)
         self._seen.append(effect)
         fault = self._script.next(kind, effect)
@@ -168,7 +170,7 @@ class CallChecker:
             self._seen.append(effect)
             fault = self._script.next(kind, effect)
             view = self._alive[0].front.view
-            settled = environment.perform(self._world, effect, fault, view, self._asked.now)
+            settled = environment.perform_request(self._world, effect, fault, view, self._asked.now)
             self._world = settled.world
             self._remember_read(effect, settled.answer, fault)
             return settled.answer
@@ -184,7 +186,7 @@ class CallChecker:
             return True
         op, args = self._asked.operation.name, self._asked.args
         return isinstance(effect, environment.ReadEffect) and any(
-            is_readable(each.front, op, args["range"], effect) for each in self._alive
+            is_read_allowed(each.front, op, args["range"], effect) for each in self._alive
         )
 
     def _remember_read(
@@ -195,16 +197,16 @@ class CallChecker:
             assert isinstance(answer, ReadReply)
             self._heard.append(StoreRead(effect, answer, fault is None))
 
-    def _is_allowed(self, effect: Effect) -> bool:
+    def _accept_request(self, effect: Effect) -> bool:
         """Return whether the specification allows the adapter to send this request next.
 
         If so, drop the allowed behaviours that send something else.
         """
         at = len(self._seen)
-        found = [each for each in self._alive if is_next(each, at, effect)]
+        found = [each for each in self._alive if is_request_at(each, at, effect)]
         if not found and self._others is not None:
             self._allow_other_orders()
-            found = [each for each in self._alive if is_next(each, at, effect)]
+            found = [each for each in self._alive if is_request_at(each, at, effect)]
         if found:
             self._alive = found
         return bool(found)
@@ -233,7 +235,7 @@ class CallChecker:
         if is_due and self._due is not None:
             self.replies = (self._due[1],)
         if not is_due:
-            self._read_end(message)
+            self._check_last_message(message)
         elif len(self._alive) > 1:
             self._check_reply(self._alive[0].reply)
         if len(self._alive) <= 1:
@@ -246,7 +248,7 @@ class CallChecker:
             found[each.front] = found.get(each.front, frozenset()) | each.holes
         return CallEnd(tuple(map(PossibleState._make, found.items())), self._world)
 
-    def _read_end(self, message: messages.Message) -> None:
+    def _check_last_message(self, message: messages.Message) -> None:
         """Decode and check a reply or a crash that differs from the predicted message."""
         kind = messages.type_of(message)
         if kind not in {"reply", "crash"}:
@@ -288,7 +290,7 @@ class CallChecker:
             or self._accept_undocumented()
         ):
             return
-        if self._is_finished():
+        if self._may_reply_now():
             self._record_mismatch("fail/reply", observed, "answers what is not allowed")
         else:
             self._record_mismatch(
@@ -297,7 +299,7 @@ class CallChecker:
 
     def _accept_reply(self, observed: object) -> bool:
         """Return whether this reply is allowed; if so, drop the behaviours with another reply."""
-        is_any = self._are_effects_free()
+        is_any = self._checks_only_reply()
         found = [
             each
             for each in self._alive
@@ -322,7 +324,7 @@ class CallChecker:
         return bool(kept)
 
     def _accept_undocumented(self) -> bool:
-        """Accept any answer if the arguments are outside their documented types.
+        """Return whether any reply is allowed because an argument has an undocumented type.
 
         Unless the call is a query, the state of the broker is unknown afterwards.
         """
@@ -332,14 +334,14 @@ class CallChecker:
             self._alive = []
         return True
 
-    def _are_effects_free(self) -> bool:
+    def _checks_only_reply(self) -> bool:
         """Return whether only the reply is checked, not the commands and reads before it."""
         is_reader = self._asked.operation.name in READS.calls
         return self._is_loose or is_reader or self._level in {"L0", "L1"}
 
-    def _is_finished(self) -> bool:
+    def _may_reply_now(self) -> bool:
         """Return whether the call may reply now, with no further command, append or read."""
-        return self._are_effects_free() or any(
+        return self._checks_only_reply() or any(
             len(each.exchanges) == len(self._seen) for each in self._alive
         )
 
@@ -367,7 +369,7 @@ class CallChecker:
             outcome, 0, "", op, said, clause or clause_of_call(op), observed, allowed, places
         )
 
-    def _for_adapter(self, value: Answer) -> Answer:
+    def _with_logged_view(self, value: Answer) -> Answer:
         """Return an answer with its view replaced by a command log, if this adapter needs that."""
         if not (
             self._is_logged
@@ -380,7 +382,7 @@ class CallChecker:
         return CommandAnswer(value.reply, Installed(log))
 
 
-def reordered_ways(
+def reordered_behaviours(
     asked: CallInput,
     fronts: tuple[Frontend, ...],
     ways: list[Behaviour],
@@ -395,7 +397,11 @@ def reordered_ways(
     """
     if asked.operation.grouped is None:
         return None
-    others = (each for front in fronts for each in other_ways(asked, front, world, repairs))
+    others = (
+        each
+        for front in fronts
+        for each in behaviours_in_other_orders(asked, front, world, repairs)
+    )
     is_whole = not any(isinstance(each.reply, Refusal) for each in ways)
     is_asked = asked.operation.grouped.is_hashed and not is_whole
     return iter(list(others)) if is_asked else others
@@ -411,8 +417,8 @@ def check_id(message: messages.Message, number: int) -> None:
         raise MalformedError(said)
 
 
-def is_next(one: Behaviour, at: int, effect: Effect) -> bool:
-    """Return whether `effect` is request number `at` (from 0) of the predicted call `one`."""
+def is_request_at(one: Behaviour, at: int, effect: Effect) -> bool:
+    """Return whether a predicted behaviour sends `effect` as its request number `at` (from 0)."""
     if at >= len(one.exchanges):
         return False
     asked = one.exchanges[at].effect

@@ -97,7 +97,7 @@ class Variant(NamedTuple):
     """The function that computes the view after a command, if the broker fetches that view."""
 
 
-def variants(
+def call_variants(
     op: str,
     repairs: Repairs,
     front: Frontend,
@@ -114,7 +114,9 @@ def variants(
         len({*vnodes.merged(front.view).topics, *vnodes.merged(world.authority).topics}) > 1
     )
     yield from (
-        each for each in _variants(op, repairs) if has_topics or each.bring is not forms.fetch_vnode
+        each
+        for each in _repair_combinations(op, repairs)
+        if has_topics or each.bring is not forms.fetch_vnode
     )
     if op == "put_cache" and "no-replay" in repairs.every:
         older = forms.maybe_newer_topics(front.view, as_view(args["view"]), world)
@@ -129,7 +131,7 @@ def variants(
 
 
 @cache
-def _variants(op: str, repairs: Repairs) -> tuple[Variant, ...]:
+def _repair_combinations(op: str, repairs: Repairs) -> tuple[Variant, ...]:
     """Return the allowed implementations of a call for a broker with these repairs.
 
     The call may have all the repairs, all but one optional repair, or only the required ones.
@@ -139,7 +141,7 @@ def _variants(op: str, repairs: Repairs) -> tuple[Variant, ...]:
         optional.remove(HORIZON)  # there it only keeps its marks
     last: tuple[Function, ...] = ()
     if HORIZON in repairs.optional and STEADY not in repairs.every and not CALLS[op].is_query:
-        last = (partial(forms.clamp_marks, ALIKE.get(op, op)),)
+        last = (partial(forms.clamp_durable_ends, ALIKE.get(op, op)),)
     found = [
         each._replace(changes=each.changes + last)
         for left_out in dict.fromkeys([(), *((each,) for each in optional), tuple(optional)])
@@ -156,16 +158,16 @@ def _implementations(op: str, repairs: Repairs, left_out: Collection[str]) -> It
     names = repairs.every.difference(left_out)
     is_fetched = FETCH in names and _changes_call(FETCH, op)
     bring = forms.fetch_topic if is_fetched else None
-    yield Variant(changes_of(op, names), bring)
-    inner = [changes_of(op, names - {FETCH})]
+    yield Variant(repair_wrappers(op, names), bring)
+    inner = [repair_wrappers(op, names - {FETCH})]
     if op in PRODUCES and AT_EDGE in names:
         by_range = forms.produce_by_range if op == "produce" else forms.plan_by_range
         own = (by_range,) if PAST_CLOSED in names else (by_range, forms.ignore_refusals)
-        inner.append(own + changes_of(op, names - {FETCH, AT_EDGE, PAST_CLOSED}))
+        inner.append(own + repair_wrappers(op, names - {FETCH, AT_EDGE, PAST_CLOSED}))
     if not is_fetched:
         yield from map(Variant, inner[1:])
         return
-    yield Variant(changes_of(op, names), forms.fetch_vnode)
+    yield Variant(repair_wrappers(op, names), forms.fetch_vnode)
     outer: list[tuple[Function, ...]] = [(partial(forms.keep_every_view, ALIKE.get(op, op)),)]
     # A broker whose command function alone was repaired drops the view of a call that fails.
     outer += [()] if FETCH in repairs.optional else []
@@ -175,25 +177,25 @@ def _implementations(op: str, repairs: Repairs, left_out: Collection[str]) -> It
 
 @cache
 def _horizon_variant(op: str, repairs: Repairs, above: int) -> Variant:
-    """Return the variant of a read that stops `above` offsets past the lowest horizon."""
+    """Return a variant of a read that stops `above` offsets past the lowest allowed read limit."""
     other = partial(forms.read_to_own_horizon, above)
-    changes = changes_of(op, repairs.every)
+    changes = repair_wrappers(op, repairs.every)
     return Variant(tuple(other if e is reference.read_to_the_horizon else e for e in changes))
 
 
 @cache
 def _keep_topics_variant(repairs: Repairs, topics: tuple[TopicName, ...]) -> Variant:
     """Return the variant of `put_cache` that keeps the old view of these topics."""
-    changes = changes_of("put_cache", repairs.every)
+    changes = repair_wrappers("put_cache", repairs.every)
     return Variant((*changes, partial(forms.put_cache_keeping, topics)))
 
 
-def changes_of(op: str, names: Collection[str]) -> tuple[Function, ...]:
+def repair_wrappers(op: str, names: Collection[str]) -> tuple[Function, ...]:
     """Return the wrappers that the named repairs put around the call `op`, innermost first."""
     found = (each.changes.get(ALIKE.get(op, op)) for each in REPAIRS.values() if each.name in names)
     changes = tuple(cast("Function", each) for each in found if each is not None)
     if op == "replay_journal" and (of_plane := OF_PLANE.intersection(names)):
-        return (partial(forms.replay_with, of_plane), *changes)
+        return (partial(forms.replay_with_repairs, of_plane), *changes)
     if op in PRODUCES and PAST_CLOSED in names:
         return (*changes, forms.produce_on_real_view)
     return changes
@@ -203,4 +205,4 @@ def with_repairs(
     operations: Mapping[str, Operation], names: Collection[str]
 ) -> Mapping[str, Operation]:
     """Return the table of operations with the named repairs applied to each."""
-    return {op: wrap_operation(each, changes_of(op, names)) for op, each in operations.items()}
+    return {op: wrap_operation(each, repair_wrappers(op, names)) for op, each in operations.items()}

@@ -100,7 +100,7 @@ def random_steps(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...
     ops = [op for op in WEIGHTS if OPERATIONS[op].profile in profiles_of(kind)]
     weights = [WEIGHTS[op] * (3 if OPERATIONS[op].profile == kind else 1) for op in ops]
     if walker.evenly():
-        add_past(walker)
+        add_topic_history(walker)
     for broker in ("f1", "f2")[: chance.choice((1, 1, 2))]:
         walker.add_step(BrokerCall(broker, "open", walker.options()))
         walker.brokers.append(broker)
@@ -125,8 +125,8 @@ def profiles_of(kind: WalkKind) -> frozenset[Profile]:
     return frozenset({"core"} if kind == "core" else {"core", "plan", kind})
 
 
-def add_past(walker: Walker) -> None:
-    """Add steps that create a topic with split and merged ranges and sealed segments."""
+def add_topic_history(walker: Walker) -> None:
+    """Add steps that create a topic, with random splits, merges and sealed segments."""
     chance, topic = walker.chance, vocabulary.TopicName("t")
     walker.add_step(
         outer_event(
@@ -134,7 +134,7 @@ def add_past(walker: Walker) -> None:
         )
     )
     for _ in range(chance.choice((0, 1, 2, 3))):
-        add_segments(walker)
+        add_sealed_segments(walker)
         active = walker.active_ranges()
         if len(active) > 1 and walker.evenly():
             walker.add_step(
@@ -146,10 +146,10 @@ def add_past(walker: Walker) -> None:
             walker.add_step(
                 outer_event("authority_command", command=commands.SplitRange(chance.choice(active)))
             )
-    add_segments(walker)
+    add_sealed_segments(walker)
 
 
-def add_segments(walker: Walker) -> None:
+def add_sealed_segments(walker: Walker) -> None:
     """Add steps that create consecutive sealed segments in a range, and sometimes delete one."""
     chance = walker.chance
     range_id = chance.choice(walker.active_ranges())
@@ -185,7 +185,7 @@ def add_segments(walker: Walker) -> None:
 
 
 def add_call(walker: Walker, op: str) -> None:
-    """Add one call with arguments drawn from the current state, possibly with a fault."""
+    """Advance the clock, and add one call with random arguments and possibly a fault."""
     broker = walker.chance.choice(walker.brokers)
     args = draw_arguments(walker, broker, op)
     faults = tuple(draw_faults(walker, op))
@@ -288,7 +288,7 @@ def add_outer_event(walker: Walker) -> None:
 if not TYPE_CHECKING:  # the type checker should still report a misspelt name
 
     def __getattr__(name: str) -> object:
-        """Find a name of `drawing` or `arguments`: releases offer them in this module too."""
+        """Look up a public name in `random_values` or `arguments`, for backward compatibility."""
         for module in (random_values, arguments):
             if name in vars(module) and not name.startswith("_"):
                 return vars(module)[name]

@@ -12,7 +12,7 @@ from itertools import permutations
 from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.mismatches import unobserved_clauses
-from malachi_model.checker.conform.variants import NONE, Repairs, Variant, variants
+from malachi_model.checker.conform.variants import NONE, Repairs, Variant, call_variants
 from malachi_model.checker.model.calls import environment, operations
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Forwarder, Run
 from malachi_model.checker.model.calls.environment import Backend, CommandAnswer, ReadEffect
@@ -112,7 +112,7 @@ def predict(asked: CallInput, front: Frontend, world: Backend) -> Behaviour:
     return WAYS(*asked, front, world)
 
 
-def other_ways(
+def behaviours_in_other_orders(
     asked: CallInput, front: Frontend, world: Backend, repairs: Repairs = NONE
 ) -> Iterator[Behaviour]:
     """Yield the behaviours of a produce or a heal that handles its items in another order."""
@@ -127,15 +127,17 @@ def other_ways(
             return
         for run in (grouped.run, *(grouped.others if len(groups) > 1 else ())):
             if tried > 0 or run is not grouped.run:
-                ordered = in_order(asked.operation.name, order, run)
-                for variant in variants(ordered.name, repairs, front, asked.args, world):
+                ordered = operation_in_order(asked.operation.name, order, run)
+                for variant in call_variants(ordered.name, repairs, front, asked.args, world):
                     yield run_on_reference(
                         *asked._replace(operation=with_variant(ordered, variant)), front, world
                     )
 
 
 @cache
-def in_order(op: str, order: tuple[int, ...], run: operations.GroupsRun) -> operations.Operation:
+def operation_in_order(
+    op: str, order: tuple[int, ...], run: operations.GroupsRun
+) -> operations.Operation:
     """Return the operation `op`, changed to handle its ranges or segments in the given order."""
 
     def run_in_order(front: Frontend, args: Arguments, effects: Effects) -> Answered:
@@ -270,7 +272,7 @@ class PossibleState(NamedTuple):
     """The findings tested on the way to this state, each with whether its hole is closed."""
 
 
-def all_ways(
+def allowed_behaviours(
     asked: CallInput,
     branch: PossibleState,
     world: Backend,
@@ -283,14 +285,14 @@ def all_ways(
     The behaviour that follows all of the broker's repairs comes first.
     """
     if not repairs:
-        yield from documented_ways(asked, branch, world, foresee)
+        yield from unrepaired_behaviours(asked, branch, world, foresee)
         return
     found: list[Behaviour] = []
-    for operation in allowed_calls(asked, branch.front, world, repairs, reads):
+    for operation in allowed_operations(asked, branch.front, world, repairs, reads):
         way = foresee(asked._replace(operation=operation), branch.front, world)
         # Of two ways that differ only in what a repair remembers, the first remembers more.
         bare = way._replace(front=replace(way.front, durable=NO_MARKS, closed=NO_MARKS))
-        if all(ways_differ(bare, each) for each in found):
+        if all(behaviours_differ(bare, each) for each in found):
             found.append(bare)
             yield way
 
@@ -298,7 +300,7 @@ def all_ways(
 NO_MARKS: Map[RangeId, Any] = Map()
 
 
-def allowed_calls(
+def allowed_operations(
     asked: CallInput, front: Frontend, world: Backend, repairs: Repairs, reads: Reads = ()
 ) -> Iterator[operations.Operation]:
     """Yield every implementation of a call that a broker with these repairs may have.
@@ -307,9 +309,9 @@ def allowed_calls(
     and with each choice that the specification leaves open.
     """
     op = asked.operation.name
-    several = tuple(variants(op, repairs, front, asked.args, world, reads))
+    several = tuple(call_variants(op, repairs, front, asked.args, world, reads))
     yield from (with_variant(asked.operation, variant) for variant in several)
-    for each in alternatives(op, front):
+    for each in alternative_calls(op, front):
         for variant in several:
             if each.bring is None:
                 yield with_variant(each.operation, variant)
@@ -317,7 +319,7 @@ def allowed_calls(
                 yield with_variant(asked.operation, variant, each.bring)
 
 
-def documented_ways(
+def unrepaired_behaviours(
     asked: CallInput, branch: PossibleState, world: Backend, foresee: Foresee
 ) -> Iterator[Behaviour]:
     """Yield the allowed behaviours of a call for a broker without repairs.
@@ -328,10 +330,10 @@ def documented_ways(
     documented = foresee(asked, branch.front, world)
     found: list[tuple[RemediedCall, Behaviour]] = []
     of_views = any(is_affected_by_remedy(each) for each in documented.exchanges)
-    for each in alternatives(asked.operation.name, branch.front):
+    for each in alternative_calls(asked.operation.name, branch.front):
         if (of_views or not each.is_of_views) and each.can_differ(documented):
             other = foresee(asked._replace(operation=each.operation), branch.front, world)
-            if ways_differ(documented, other):
+            if behaviours_differ(documented, other):
                 found.append((each, other))
     if not found and not branch.holes:
         yield documented
@@ -342,7 +344,7 @@ def documented_ways(
         yield other._replace(holes=branch.holes | {(name, True) for name in each.findings})
 
 
-def alternatives(op: str, front: Frontend) -> tuple[RemediedCall, ...]:
+def alternative_calls(op: str, front: Frontend) -> tuple[RemediedCall, ...]:
     """Return the other allowed implementations of a call, beside the documented one.
 
     They apply a remedy, or make a choice that the specification leaves open.
@@ -376,7 +378,7 @@ def is_affected_by_remedy(exchange: environment.RoundTrip) -> bool:
     return isinstance(effect.command, SplitRange | MergeRanges) and answer.view == "apply"
 
 
-def ways_differ(one: Behaviour, other: Behaviour) -> bool:
+def behaviours_differ(one: Behaviour, other: Behaviour) -> bool:
     """Return whether two behaviours differ in their reply, resulting state or effects."""
     return (
         one.reply != other.reply
@@ -403,7 +405,7 @@ UNLEARNED = replace(OPERATIONS["seed_unrecovered_range"], run=seed_without_end)
 def planned_ranges(
     call: str, args: Arguments, before: Frontend, after: Frontend, planned: frozenset[RangeId]
 ) -> frozenset[RangeId]:
-    """Update the ranges whose next offset is known only from `produce_plan` after one call."""
+    """Return the ranges whose next offset, after a call, is known only from `produce_plan`."""
     if call == "open":
         return frozenset()
     if call == "produce_plan":
@@ -448,7 +450,7 @@ class ReplayingStores(PredictionEffects):
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Return what the store holds, unless the broker got a different reply to this read."""
+        """Return what the store holds, or the injected fault that the broker's same read got."""
         about = [
             each
             for each in self._heard
@@ -457,7 +459,9 @@ class ReplayingStores(PredictionEffects):
         if about and not any(each.is_true for each in about):
             return about[-1].answer
         effect = ReadEffect(broker, segment_id, offset, max_records)
-        answer = environment.perform(self.world, effect, None, self.world.authority, None).answer
+        answer = environment.perform_request(
+            self.world, effect, None, self.world.authority, None
+        ).answer
         assert isinstance(answer, ReadReply)
         return answer if self._knows is None else cut_at_known_end(self._knows, segment_id, answer)
 
@@ -479,13 +483,15 @@ def allowed_read_results(
     heard: list[StoreRead],
     repairs: Repairs,
 ) -> list[Behaviour]:
-    """Return the allowed results of a read call, given what the stores answered to it.
+    """Return the allowed behaviours of a read call, given what the stores answered to it.
 
     The call may return the correct page, or the error of a store.
     """
     found = []
     for front in fronts:
-        for operation in allowed_calls(asked, front, world, repairs, [e.effect for e in heard]):
+        for operation in allowed_operations(
+            asked, front, world, repairs, [e.effect for e in heard]
+        ):
             for knows in (None, front):
                 ahead = ReplayingStores(asked, world, heard, knows)
                 found.append(ahead.way(operation, *operation.run(front, asked.args, ahead)))
@@ -495,8 +501,8 @@ def allowed_read_results(
     return found
 
 
-def is_readable(front: Frontend, op: str, range_id: RangeId, effect: ReadEffect) -> bool:
-    """Return whether a reader of a range may make this read.
+def is_read_allowed(front: Frontend, op: str, range_id: RangeId, effect: ReadEffect) -> bool:
+    """Return whether a call that reads a range may send this read request to a store.
 
     The read must go to a replica of a segment of the range or of one of its ancestors.
     """

@@ -22,7 +22,7 @@ from malachi_model.checker.observe.histories import formats, history_files
 from malachi_model.checker.observe.histories.history_files import HEAD, WHOLE_BYTES, HistoryFile
 from malachi_model.checker.observe.logs.json_documents import one_object_per_line
 from malachi_model.checker.observe.logs.lines import COLOUR, event_named, object_in
-from malachi_model.checker.observe.logs.log_format import Line, holds_event
+from malachi_model.checker.observe.logs.log_format import Line, contains_event
 from malachi_model.checker.observe.pipes import STANDARD_INPUT, Pipe, open_pipe
 from malachi_model.checker.support import inputs
 from malachi_model.checker.support.inputs import FILE_BYTES, encoding_of, read_batches
@@ -94,7 +94,7 @@ class Input:
         return self.pipe.copy if self.pipe else self.path
 
 
-def is_regular(path: Path) -> bool:
+def is_regular_file(path: Path) -> bool:
     """Return whether a path names a regular file, which can be read more than once."""
     # On macOS, opening a descriptor's path again does not go back to the start of its file.
     is_descriptor = path == STANDARD_INPUT or str(path).startswith(("/dev/stdin", "/dev/fd/"))
@@ -102,15 +102,15 @@ def is_regular(path: Path) -> bool:
 
 
 def detect_input(path: Path, stack: ExitStack, kind: Kind | None = None) -> Input:
-    """Return a file or a pipe with its kind, which is detected unless it is given.
+    """Return the `Input` for a file or pipe, detecting its kind; a pipe is opened and read.
 
     `stack` closes the pipe and removes its copy.
     """
-    if kind == "events" or (kind and is_regular(path)):
+    if kind == "events" or (kind and is_regular_file(path)):
         return Input(path, kind)
     pipe = None
     try:
-        pipe = None if is_regular(path) else stack.enter_context(open_pipe(path))
+        pipe = None if is_regular_file(path) else stack.enter_context(open_pipe(path))
         sign = KindHint(kind) if kind else first_hint(pipe.copying_stream() if pipe else path)
         if pipe and not sign.ends_reading:
             pipe.copy_the_rest()
@@ -120,7 +120,7 @@ def detect_input(path: Path, stack: ExitStack, kind: Kind | None = None) -> Inpu
     if sign.kind and not sign.is_quoted:
         return found
     try:
-        return Input(path, kind_of_whole(HistoryFile(found.content, found.name), sign), pipe=pipe)
+        return Input(path, kind_of_content(HistoryFile(found.content, found.name), sign), pipe=pipe)
     except history_files.HistoryError as error:
         return Input(path, None, str(error), pipe)
 
@@ -154,7 +154,7 @@ def first_hint(source: Path | io.RawIOBase) -> KindHint:
                 before += line
             if CLUE.search(line) and (kind := kind_of_line(line)):
                 quoted.append(kind)
-                if size > FILE_BYTES or len(quoted) > QUOTED or not begins_toml(bytes(before)):
+                if size > FILE_BYTES or len(quoted) > QUOTED or not can_begin_toml(bytes(before)):
                     return KindHint(quoted[0])
     return KindHint(quoted[0], is_quoted=True) if quoted else KindHint()
 
@@ -180,7 +180,7 @@ def format_name(found: Mapping[str, object]) -> str:
     return named[1] if named else ""
 
 
-def begins_toml(lines: bytes) -> bool:
+def can_begin_toml(lines: bytes) -> bool:
     """Return whether these lines, which may end inside a value, can be the start of a TOML file."""
     for closing in ("", '"""', "'''", "]"):
         with suppress(inputs.UnreadableError):
@@ -189,7 +189,7 @@ def begins_toml(lines: bytes) -> bool:
     return False
 
 
-def kind_of_whole(source: HistoryFile, sign: KindHint) -> Kind:
+def kind_of_content(source: HistoryFile, sign: KindHint) -> Kind:
     """Detect the kind of a file from its whole content, if no single line determines it.
 
     Raises HistoryError if the kind is unknown.
@@ -206,7 +206,7 @@ def kind_of_whole(source: HistoryFile, sign: KindHint) -> Kind:
     looks = None
     if not word:
         try:
-            if (tool := formats.kind_of(source)) in BY_TOOL:
+            if (tool := formats.detect_format(source)) in BY_TOOL:
                 return BY_TOOL[tool]
         except formats.OtherFormatError as error:
             looks = error.looks
@@ -216,7 +216,7 @@ def kind_of_whole(source: HistoryFile, sign: KindHint) -> Kind:
     if not sign.is_binary and (kind := BY_FORMAT.get(word) or kind_of_damaged(text)):
         return kind
     looks = looks or (
-        "JSON" if text.lstrip().startswith(("{", "[")) else formats.kind_of_text(text)
+        "JSON" if text.lstrip().startswith(("{", "[")) else formats.guess_text_format(text)
     )
     raise history_files.HistoryError(f"{source.name} looks like {looks}; {TAKEN}")
 
@@ -224,4 +224,4 @@ def kind_of_whole(source: HistoryFile, sign: KindHint) -> Kind:
 def kind_of_damaged(text: str) -> Kind | None:
     """Guess the kind of a damaged file that has no header and no complete event, or return None."""
     found = (kind for pattern, kind in HEADERLESS if pattern.search(text))
-    return next(found, "events" if holds_event(text) else None)
+    return next(found, "events" if contains_event(text) else None)

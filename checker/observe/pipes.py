@@ -70,7 +70,7 @@ class Pipe:
         return chunk
 
     def _read_chunk(self, size: int) -> bytes:
-        """Read the next available bytes; none once the pipe has ended."""
+        """Read up to `size` available bytes, or return `b""` once the pipe has ended."""
         # A terminal would wait for more input after its end.
         chunk = b"" if self._is_ended else self._file.read1(size)
         self._is_ended = not chunk

@@ -38,20 +38,20 @@ def has_assumed_form(old: object, new: object) -> bool:  # noqa: PLR0911 - one f
             assert isinstance(old, Frontend), "a frontend stays one"
             return _is_valid_frontend(old, new)
         case (View() as view) | Reading(_, View() as view):
-            return _is_valid_view(view)
+            return _view_has_assumed_form(view)
         case Answered(sent, Appended(last)):
-            return _is_valid_dispatch(sent) and last >= sent.base_offset + sent.count - 1
+            return _batch_has_assumed_form(sent) and last >= sent.base_offset + sent.count - 1
         case Answered(sent, Sealed(end)):
-            return _is_valid_dispatch(sent) and end >= sent.base_offset
+            return _batch_has_assumed_form(sent) and end >= sent.base_offset
         case Sent(sent) | Answered(sent):
-            return _is_valid_dispatch(sent)
+            return _batch_has_assumed_form(sent)
         case Fence(roll) | (Roll() as roll):
-            return _is_valid_roll(roll)
+            return _roll_has_assumed_form(roll)
         case _:
             return True
 
 
-def _map_values(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
+def _values_to_check(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
     """Return the values of a map, to be checked.
 
     A `LazyMap` gives none: it comes from the start state, so the step has not changed it.
@@ -60,26 +60,29 @@ def _map_values(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any valu
 
 
 def _is_valid_frontend(old: Frontend, new: Frontend) -> bool:
+    """Return whether a step left a frontend in the form that the start states assume."""
     kept = ("options", "journal", "durable", "closed")
     by_range = (each.name for each in fields(Frontend) if each.name not in {*kept, "view"})
     parts = (getattr(new, name) for name in by_range)
     return (
         all(getattr(new, name) == getattr(old, name) for name in kept)
         and all(isinstance(each, LazyMap | LazyRanges) or {*each} <= {RANGE} for each in parts)
-        and (new.view is old.view or _is_valid_view(new.view))
-        and all(each >= 0 for each in (*_map_values(new.offsets), *_map_values(new.sequences)))
+        and (new.view is old.view or _view_has_assumed_form(new.view))
+        and all(
+            each >= 0 for each in (*_values_to_check(new.offsets), *_values_to_check(new.sequences))
+        )
         and all(
             head.id.range_id == RANGE
             and head.replica_set == first_replicas(head.id.seq)
             and head.bytes >= 0
-            for head in _map_values(new.heads)
+            for head in _values_to_check(new.heads)
         )
-        and all(map(_is_valid_roll, _map_values(new.rolling)))
-        and all(each.segment_id.range_id == RANGE for each in _map_values(new.fencing))
+        and all(map(_roll_has_assumed_form, _values_to_check(new.rolling)))
+        and all(each.segment_id.range_id == RANGE for each in _values_to_check(new.fencing))
     )
 
 
-def _is_valid_view(view: View) -> bool:
+def _view_has_assumed_form(view: View) -> bool:
     held: object = view.vnodes
     if isinstance(held, LazyMap):
         return view.ring == FIRST_VIEW.ring
@@ -89,7 +92,7 @@ def _is_valid_view(view: View) -> bool:
         and replace(metadata, segments=empty.segments) == empty
         and all(
             segment_id.range_id == each.range_id == RANGE
-            and _has_valid_replicas(each.replica_set, segment_id.seq, is_sealed=is_sealed)
+            and _are_assumed_replicas(each.replica_set, segment_id.seq, is_sealed=is_sealed)
             and (segment_id.seq > 0 or each.start_offset == 0)
             and (each.opened_at, each.sealed_at) == (0, 0 if is_sealed else None)
             and (each.length is not None) == (each.byte_size is not None) == is_sealed
@@ -99,20 +102,20 @@ def _is_valid_view(view: View) -> bool:
     )
 
 
-def _has_valid_replicas(replicas: object, seq: int, *, is_sealed: bool) -> bool:
+def _are_assumed_replicas(replicas: object, seq: int, *, is_sealed: bool) -> bool:
     if isinstance(replicas, LazyTuple):
         return is_sealed and replicas.options == sealed_replica_sets(seq)
     return replicas in sealed_replica_sets(seq) if is_sealed else replicas == first_replicas(seq)
 
 
-def _is_valid_roll(roll: Roll) -> bool:
+def _roll_has_assumed_form(roll: Roll) -> bool:
     return (
         roll.range_id == roll.segment_id.range_id == RANGE
         and roll.primary == first_replicas(roll.segment_id.seq)[0]
     )
 
 
-def _is_valid_dispatch(sent: Dispatch) -> bool:
+def _batch_has_assumed_form(sent: Dispatch) -> bool:
     return (
         sent.range_id == sent.segment_id.range_id == RANGE
         and sent.replica_set == first_replicas(sent.segment_id.seq)

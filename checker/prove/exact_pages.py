@@ -52,16 +52,16 @@ from malachi_model.checker.prove.readers import (
     StreamPosition,
     Trouble,
     any_cursor,
-    any_place,
+    any_position,
+    any_range,
     any_range_with_loss,
     any_reader,
-    any_source,
     at,
     describe_answer,
+    lazy_answer_text,
     reader_of,
     records_at,
     seen_by,
-    shown_answer,
 )
 from malachi_model.checker.prove.stand_ins import AnyRun
 from malachi_model.reference import reading as machine
@@ -128,17 +128,20 @@ def read_obligation(rules: Rules, segments: int) -> Obligation:
         claims = [claim(reading.an_empty_budget_is_refused, budget, reply)]
         if isinstance(reply, Records | Eof):
             records = reply.records if isinstance(reply, Records) else ()
-            claims += [_read_claim(draw, reader, offset, records), *reads_claims(reader)]
-        yield ProofStep("a read", before, before | shown_answer(reply), tuple(claims))
+            claims += [
+                _no_record_skipped_claim(draw, reader, offset, records),
+                *primary_read_claims(reader),
+            ]
+        yield ProofStep("a read", before, before | lazy_answer_text(reply), tuple(claims))
 
     return stage
 
 
-def _read_claim(
+def _no_record_skipped_claim(
     draw: Draw, reader: AnyReader, offset: Offset, records: tuple[Record, ...]
 ) -> Claim:
     behind = Offset((records[-1].offset or 0) + 1) if records else None
-    place = any_place(draw, reader.sources)
+    place = any_position(draw, reader.sources)
     came = tuple(records_at(records, place))
     each = reader.page_read(START, Count(1), Page((), START)).passed(place)
     return claim(reading.a_read_steps_over_no_stored_record, offset, behind, came, each)
@@ -166,11 +169,11 @@ def consume_obligation(
         claims = [
             claim(reading.an_empty_budget_is_refused, budget, answer),
             claim(reading.a_failed_read_fails_the_page, reader.store.is_failed, answer),
-            *reads_claims(reader),
+            *primary_read_claims(reader),
         ]
         if isinstance(answer, Page):
             claims += _page_claims(draw, reader, reader.page_read(cursor, budget, answer))
-        yield ProofStep("a page", before, before | shown_answer(answer), tuple(claims))
+        yield ProofStep("a page", before, before | lazy_answer_text(answer), tuple(claims))
 
     return stage
 
@@ -194,21 +197,21 @@ def unknown_end_obligation(rules: Rules) -> Obligation:
                 answer,
             ),
         )
-        yield ProofStep("a page", before, before | shown_answer(answer), claims)
+        yield ProofStep("a page", before, before | lazy_answer_text(answer), claims)
 
     return stage
 
 
 def _page_claims(draw: Draw, reader: AnyReader, asked: PageRead) -> Iterator[Claim]:
-    yield from whole_claims(asked)
+    yield from whole_page_claims(asked)
     yield claim(reading.a_page_stands_in_order, asked.record_groups())
     if reader.is_level:
         seen = seen_by(reader.front, reader.range_id)
         yield claim(reading.a_page_with_room_has_read_to_the_known_end, asked.whole(), seen)
-    yield from place_claims(asked, any_place(draw, reader.sources))
+    yield from position_claims(asked, any_position(draw, reader.sources))
 
 
-def whole_claims(asked: PageRead) -> Iterator[Claim]:
+def whole_page_claims(asked: PageRead) -> Iterator[Claim]:
     """Yield the invariants to prove about a page of records that concern no single record."""
     whole = asked.whole()
     yield claim(reading.a_skip_is_behind_the_cursor, whole)
@@ -218,7 +221,7 @@ def whole_claims(asked: PageRead) -> Iterator[Claim]:
     yield claim(reading.a_consumer_never_leaves_the_range_itself, whole)
 
 
-def place_claims(asked: PageRead, place: StreamPosition) -> Iterator[Claim]:
+def position_claims(asked: PageRead, place: StreamPosition) -> Iterator[Claim]:
     """Yield the invariants to prove about what a page of records holds at one offset, `place`."""
     passage = asked.passage_at(place)
     for law in (
@@ -231,7 +234,7 @@ def place_claims(asked: PageRead, place: StreamPosition) -> Iterator[Claim]:
     yield claim(counts, passage, place.source, place.offset, asked.is_gone(place))
 
 
-def reads_claims(reader: AnyReader) -> Iterator[Claim]:
+def primary_read_claims(reader: AnyReader) -> Iterator[Claim]:
     """Yield the claim that a reading frontend sent its reads only to the primaries of segments."""
     listing = tuple(sorted(metadata_of(reader.front.view, TOPIC).segments.items()))
     yield claim(reading.a_page_asks_primaries_alone, tuple(reader.store.asked), listing)
@@ -255,9 +258,11 @@ def stream_obligation(rules: Rules, *, is_child: bool) -> Obligation:
             claims = [
                 claim(reading.a_page_of_a_history_is_further_on, cursor, answer),
                 _history_claim(draw, reader, cursor, answer),
-                *reads_claims(reader),
+                *primary_read_claims(reader),
             ]
-        yield ProofStep("a page of a history", before, before | shown_answer(answer), tuple(claims))
+        yield ProofStep(
+            "a page of a history", before, before | lazy_answer_text(answer), tuple(claims)
+        )
 
     return stage
 
@@ -274,8 +279,8 @@ def history_obligation(*, is_child: bool) -> Obligation:
         claims: list[Claim] = []
         if isinstance(answer, Records):
             page = HistoryPage(answer.records, DONE)
-            claims = [_history_claim(draw, reader, START, page), *reads_claims(reader)]
-        yield ProofStep("a history", before, before | shown_answer(answer), tuple(claims))
+            claims = [_history_claim(draw, reader, START, page), *primary_read_claims(reader)]
+        yield ProofStep("a history", before, before | lazy_answer_text(answer), tuple(claims))
 
     return stage
 
@@ -283,7 +288,8 @@ def history_obligation(*, is_child: bool) -> Obligation:
 def _history_claim(
     draw: Draw, reader: AnyReader, cursor: HistoryCursor, page: HistoryPage
 ) -> Claim:
-    place = any_place(draw, reader.sources)
+    """Return the claim that, at an arbitrary position, a history page holds what is listed."""
+    place = any_position(draw, reader.sources)
     came = HistoryPage(tuple(records_at(page.records, place)), page.cursor)
     begun, ended = at(cursor, reader.sources), at(page.cursor, reader.sources)
     stretch: tuple[Passed, ...] = ()
@@ -381,14 +387,14 @@ def iteration_obligation(segments: int, *, is_child: bool) -> Obligation:
         look = draw.pick("it is looked at", tuple(PageAspect))
         sources = _any_sources(draw, segments, stands_in, is_child=is_child)
         reader = reader_of(draw, sources, TROUBLES[look], stands_in)
-        place = any_place(draw, sources, within=stands_in) if look is PageAspect.PLACE else None
+        place = any_position(draw, sources, within=stands_in) if look is PageAspect.PLACE else None
         sofar = _any_partial_page(draw, reader, stands_in, place, look)
         answer, is_over = _run_iteration(reader, sofar)
         before = reader.shown(
             asked=lambda: f"{sofar.budget} records from {at(sofar.cursor)}", page=sofar.in_words
         )
         claims = tuple(_iteration_claims(reader, sofar, place, answer, is_over=is_over))
-        yield ProofStep("a turn of a page", before, before | shown_answer(answer), claims)
+        yield ProofStep("a turn of a page", before, before | lazy_answer_text(answer), claims)
 
     return stage
 
@@ -442,6 +448,8 @@ class _WalkFields:
 
 
 def _stop_after(function: Callable[..., object]) -> Callable[..., None]:
+    """Wrap a function so that it raises IterationDoneError with the page that it has built."""
+
     def leave(*given: object) -> None:
         walk = cast("_WalkFields", function(*given))
         raise IterationDoneError(Page(walk.records, walk.cursor, walk.skips))
@@ -460,16 +468,16 @@ def _iteration_claims(
     if place is None:
         yield claim(reading.an_empty_budget_is_refused, sofar.budget, answer)
         yield claim(reading.a_failed_read_fails_the_page, reader.store.is_failed, answer)
-        yield from reads_claims(reader)
+        yield from primary_read_claims(reader)
     if not isinstance(answer, Page):
         return
     asked = reader.page_read(sofar.cursor, sofar.budget, answer)
     if place is not None:
         yield claim(reading.a_page_stands_in_order, asked.record_groups())
-        yield from place_claims(asked, place)
+        yield from position_claims(asked, place)
         return
     stood, added = cursor_of(sofar.page.cursor), answer.skips[len(sofar.page.skips) :]
-    yield from whole_claims(asked)
+    yield from whole_page_claims(asked)
     yield claim(reading.a_skip_covers_nothing_that_is_stored, asked.whole())
     yield claim(
         reading.a_turn_adds_only_of_its_source, asked.whole(), stood, asked.record_groups(), added
@@ -489,10 +497,10 @@ def _any_sources(
     its ancestor or its child, which has none.
     """
     if not is_child:
-        return (any_source(draw, RANGE, segments, is_ancestor=False),)
+        return (any_range(draw, RANGE, segments, is_ancestor=False),)
     if stands_in:
-        return AnyRange(RANGE, ()), any_source(draw, CHILD, segments, is_ancestor=False)
-    return any_source(draw, RANGE, segments, is_ancestor=True), AnyRange(CHILD, ())
+        return AnyRange(RANGE, ()), any_range(draw, CHILD, segments, is_ancestor=False)
+    return any_range(draw, RANGE, segments, is_ancestor=True), AnyRange(CHILD, ())
 
 
 def _any_partial_page(
@@ -529,12 +537,12 @@ def _any_skip(draw: Draw, reader: AnyReader, stands: Cursor) -> Skip:
     kinds = ("here", "before", "endless") if stands.source else ("here",)
     kind = draw.pick("its last skip is", kinds)
     if kind == "endless":
-        return _skip(reader.sources, 0, Offset(draw.integer("skip.from", 0)), None)
+        return _make_skip(reader.sources, 0, Offset(draw.integer("skip.from", 0)), None)
     count = Count(draw.integer("skip.offsets", 1))
     if kind == "before":
-        return _skip(reader.sources, 0, Offset(draw.integer("skip.from", 0)), count)
+        return _make_skip(reader.sources, 0, Offset(draw.integer("skip.from", 0)), count)
     begins = Offset(stands.offset - count - draw.integer("skip.gap", 0))
-    return _skip(reader.sources, stands.source, begins, count)
+    return _make_skip(reader.sources, stands.source, begins, count)
 
 
 def _content_at(
@@ -559,14 +567,16 @@ def _content_at(
         return records, ()
     begins = Offset(place.offset - draw.integer("skip.before", 0))
     if is_endless:
-        return records, (_skip(passed.sources, place.source, begins, None),)
+        return records, (_make_skip(passed.sources, place.source, begins, None),)
     count = Count(place.offset + 1 - begins + draw.integer("skip.behind", 0))
     if place.source == stands.source:
         draw.assume(lambda: begins + count <= stands.offset)
-    return records, (_skip(passed.sources, place.source, begins, count),)
+    return records, (_make_skip(passed.sources, place.source, begins, count),)
 
 
-def _skip(sources: tuple[AnyRange, ...], source: int, begins: Offset, count: Count | None) -> Skip:
+def _make_skip(
+    sources: tuple[AnyRange, ...], source: int, begins: Offset, count: Count | None
+) -> Skip:
     names = [each.range_id for each in sources]
     kind = SourceOf.SELF if names[source] == names[-1] else SourceOf.ANCESTOR
     return Skip(names[-1], names[source], begins, count, Origin.CURSOR, kind)

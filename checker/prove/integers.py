@@ -140,60 +140,74 @@ class Number:
     def __floordiv__(self, other: object) -> int:
         if type(other) is not int or other < 1:
             raise NotSymbolicError(f"{self} can only be divided by a positive constant")
-        return cast("int", _decider().quotient(self, other))
+        return cast("int", _active_decider().quotient(self, other))
 
     def __eq__(self, other: object) -> bool:
         if not is_integer(other):
             return NotImplemented
-        return _decide(_add(self, other, -1), "==")
+        return _compare_with_zero(_add(self, other, -1), "==")
 
     def __ne__(self, other: object) -> bool:
         if not is_integer(other):
             return NotImplemented
-        return not _decide(_add(self, other, -1), "==")
+        return not _compare_with_zero(_add(self, other, -1), "==")
 
     def __le__(self, other: object) -> bool:
-        return _decide(_add(self, other, -1), "<=") if is_integer(other) else NotImplemented
+        return (
+            _compare_with_zero(_add(self, other, -1), "<=") if is_integer(other) else NotImplemented
+        )
 
     def __lt__(self, other: object) -> bool:
-        return _decide(_add(self, other, -1) + 1, "<=") if is_integer(other) else NotImplemented
+        return (
+            _compare_with_zero(_add(self, other, -1) + 1, "<=")
+            if is_integer(other)
+            else NotImplemented
+        )
 
     def __ge__(self, other: object) -> bool:
-        return not _decide(_add(self, other, -1) + 1, "<=") if is_integer(other) else NotImplemented
+        return (
+            not _compare_with_zero(_add(self, other, -1) + 1, "<=")
+            if is_integer(other)
+            else NotImplemented
+        )
 
     def __gt__(self, other: object) -> bool:
-        return not _decide(_add(self, other, -1), "<=") if is_integer(other) else NotImplemented
+        return (
+            not _compare_with_zero(_add(self, other, -1), "<=")
+            if is_integer(other)
+            else NotImplemented
+        )
 
     def __bool__(self) -> bool:
-        return not _decide(cast("int", self), "==")
+        return not _compare_with_zero(cast("int", self), "==")
 
     def __hash__(self) -> int:
         if DECIDERS and type(DECIDERS[-1]) is SyntacticEquality:
             return hash((self.parts, self.rest))
-        return self._refuse("its hash")
+        return self._raise_not_symbolic("its hash")
 
     def __index__(self) -> int:
-        return self._refuse("its value, to index, slice or count with it")
+        return self._raise_not_symbolic("its value, to index, slice or count with it")
 
     def __int__(self) -> int:
-        return self._refuse("its value, as an int")
+        return self._raise_not_symbolic("its value, as an int")
 
     def __float__(self) -> float:
-        return self._refuse("its value, as a float")
+        return self._raise_not_symbolic("its value, as a float")
 
     def _refuse_bits(self, other: object) -> int:
-        return self._refuse(f"its bits, beside {other}")
+        return self._raise_not_symbolic(f"its bits, beside {other}")
 
     __and__ = __rand__ = __or__ = __ror__ = __xor__ = __rxor__ = _refuse_bits
     __lshift__ = __rlshift__ = __rshift__ = __rrshift__ = _refuse_bits
 
     def _refuse_ratio(self, other: object) -> int:
-        return self._refuse(f"how it divides, beside {other}")
+        return self._raise_not_symbolic(f"how it divides, beside {other}")
 
     __mod__ = __rmod__ = __rfloordiv__ = __truediv__ = __rtruediv__ = _refuse_ratio
     __pow__ = __rpow__ = __divmod__ = __rdivmod__ = _refuse_ratio
 
-    def _refuse(self, what: str) -> NoReturn:
+    def _raise_not_symbolic(self, what: str) -> NoReturn:
         raise NotSymbolicError(f"{self} is a symbolic integer, but the code needs {what}")
 
 
@@ -236,42 +250,43 @@ def _normal_atom(parts: Parts, bound: int, kind: Kind) -> Atom | bool:
     if kind == "==" and bound % divisor:
         return False
     if parts[0][1] > 0:
-        return Atom(_divide_parts(parts, divisor), kind, bound // divisor)
-    positive = _divide_parts(parts, -divisor)
+        return Atom(_divide_coefficients(parts, divisor), kind, bound // divisor)
+    positive = _divide_coefficients(parts, -divisor)
     if kind == "==":
         return Atom(positive, kind, -bound // divisor)
     # The sum is at least the negated bound: it is not at most one less.
     return Atom(positive, "<=", -(bound // divisor) - 1, holds=False)
 
 
-def _divide_parts(parts: Parts, divisor: int) -> Parts:
+def _divide_coefficients(parts: Parts, divisor: int) -> Parts:
     return tuple((name, times // divisor) for name, times in parts)
 
 
-def _decide(number: int, kind: Kind) -> bool:
+def _compare_with_zero(number: int, kind: Kind) -> bool:
     atom = atom_of(number, kind)
     if isinstance(atom, bool):
         return atom
     if atom.holds:
-        return _decider().decide(atom)
-    return not _decider().decide(atom.negated)
+        return _active_decider().decide(atom)
+    return not _active_decider().decide(atom.negated)
 
 
-def _decider() -> Decider:
+def _active_decider() -> Decider:
     if not DECIDERS:
         raise NotSymbolicError("a symbolic integer was compared outside symbolic execution")
     return DECIDERS[-1]
 
 
 def _add(one: Number, other: object, sign: int) -> int:
+    """Return `one + sign * other`; a plain integer if all unknowns cancel out."""
     if type(other) is not Number:
         return cast("int", Number(one.parts, one.rest + sign * cast("int", other)))
-    parts, rest = _merge_parts(one.parts, other.parts, sign), one.rest + sign * other.rest
+    parts, rest = _add_terms(one.parts, other.parts, sign), one.rest + sign * other.rest
     return cast("int", Number(parts, rest)) if parts else rest
 
 
 @lru_cache(maxsize=1 << 16)
-def _merge_parts(one: Parts, other: Parts, sign: int) -> Parts:
+def _add_terms(one: Parts, other: Parts, sign: int) -> Parts:
     counts = dict(one)
     for name, times in other:
         counts[name] = counts.get(name, 0) + sign * times

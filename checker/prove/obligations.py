@@ -27,9 +27,9 @@ from malachi_model.checker.model.calls.rules import REFERENCE, Rules
 from malachi_model.checker.model.mechanisms.variables import (
     RANGE,
     Reading,
-    listing_of,
     segment_of,
     stored_in,
+    topic_listing,
 )
 from malachi_model.checker.prove import exact_pages, replicas
 from malachi_model.checker.prove.paths import Draw
@@ -40,8 +40,8 @@ from malachi_model.checker.prove.proving import (
     Drawers,
     Obligation,
     ProofStep,
+    call_claims,
     claim,
-    claims_by_table,
     clause_of,
     frontend_claims,
     invariants_in,
@@ -55,10 +55,10 @@ from malachi_model.checker.prove.start_states import (
     FORMS,
     Entries,
     StateDrawer,
-    entries_of,
     first_replicas,
+    listed_segments,
     sealed_replica_sets,
-    view_listing,
+    view_with_segments,
 )
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
@@ -127,7 +127,7 @@ def initial_obligation(rules: Rules, segments: int) -> Obligation:
 
     def stage(_draw: Draw) -> Iterable[ProofStep]:
         parts = model.initial
-        listed = listing_of(cast("View", parts["control"]))
+        listed = topic_listing(cast("View", parts["control"]))
         claims = [claim(law, listed) for law in LISTING_LAWS]
         claims += frontend_claims(cast("Frontend", parts["f1"]), listed)
         claims.append(shape_claim((None, parts["control"])))
@@ -146,11 +146,11 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
     def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         before = drawer.control()
-        entries = entries_of(before)
-        grown = _any_growth(draw, entries, drawer.segments)
+        entries = listed_segments(before)
+        grown = _any_grown_view(draw, entries, drawer.segments)
         if grown is None:
             return
-        after = listing_of(grown)
+        after = topic_listing(grown)
         what = draw.pick("what it does not touch", ("frontend", "message", "read", "copies"))
         parts: dict[str, Hashable] = {"control": before}
         if what == "frontend":
@@ -178,6 +178,7 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
 def _copies_claims(
     draw: Draw, drawer: StateDrawer, entries: Entries, after: Listing
 ) -> tuple[str, Hashable, list[Claim]]:
+    """Draw any segment's copies; return their name, the copies, and the claim on their start."""
     seq = draw.pick("the copies are of", range(len(entries)))
     copies = drawer.copies(f"s{seq}", entries[seq].start_offset, FORMS)
     stored = None if copies is None else stored_in(copies)
@@ -185,7 +186,7 @@ def _copies_claims(
     return f"s{seq}", copies, [claim(law, segment_of(seq), stored, after)]
 
 
-def _any_growth(draw: Draw, entries: Entries, segments: int) -> View | None:
+def _any_grown_view(draw: Draw, entries: Entries, segments: int) -> View | None:
     """Return the control plane after one change: its active segment is sealed, or one is opened.
 
     Returns None if a new segment would exceed the limit `segments`.
@@ -199,13 +200,13 @@ def _any_growth(draw: Draw, entries: Entries, segments: int) -> View | None:
             byte_size=ByteSize(draw.integer("closed.bytes")),
             sealed_at=Millis(draw.integer("closed.at")),
         )
-        return view_listing((*entries[:-1], closed))
+        return view_with_segments((*entries[:-1], closed))
     if len(entries) == segments:
         return None
     last = entries[-1] if entries else None
     edge = Offset(0) if last is None else Offset(last.start_offset + (last.length or 0))
     opened = Segment(RANGE, first_replicas(len(entries)), edge, opened_at=Millis(0))
-    return view_listing((*entries, opened))
+    return view_with_segments((*entries, opened))
 
 
 def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
@@ -219,7 +220,7 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
     def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         view = drawer.control()
-        entries = entries_of(view)
+        entries = listed_segments(view)
         count = draw.pick("the journal holds", (1, 2))
         commands = tuple(_any_command(draw, f"command {n}", entries) for n in range(count))
         read = drawer.earlier_view("f1.read", entries)
@@ -228,7 +229,7 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
         calls = Recorder(rules)
         after = calls.install(front, read)
         law = refreshing.a_refresh_replays_what_was_commanded_since_the_read
-        claims = tuple(claims_by_table(calls, law))
+        claims = tuple(call_claims(calls, law))
         yield ProofStep("f1 installs what it read", before, before | {"f1": after}, claims)
 
     return stage
@@ -256,7 +257,7 @@ def overlap_obligation(drawer_of: Drawers) -> Obligation:
     def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         view = drawer.control()
-        entries, listed = entries_of(view), listing_of(view)
+        entries, listed = listed_segments(view), topic_listing(view)
         if not entries:
             return
         places = range(len(entries))
@@ -280,9 +281,9 @@ def overlap_obligation(drawer_of: Drawers) -> Obligation:
 def _any_acknowledged(
     drawer: StateDrawer, name: str, entries: Entries, place: int, parts: dict[str, Hashable]
 ) -> Acknowledged:
-    """Return a symbolic acknowledged batch that is stored in its segment, as the invariants say."""
+    """Return a symbolic acknowledged batch, and add it and its segment's copies to `parts`."""
     draw, start = drawer.draw, entries[place].start_offset
-    listed = listing_of(view_listing(entries))
+    listed = topic_listing(view_with_segments(entries))
     copies = drawer.copies(f"{name} in s{place}", start, FORMS)
     stored: Stored | None = None if copies is None else stored_in(copies)
     batch = drawer.acknowledged(name, segment_of(place), start)
@@ -306,14 +307,14 @@ def timeout_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
 
     def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = replace(drawer_of(draw), segments=1)
-        entries = entries_of(drawer.control())
+        entries = listed_segments(drawer.control())
         front = drawer.front("f1", entries, floors=False)
         now, window = Millis(draw.integer("now")), Millis(draw.integer("window"))
         calls = Recorder(rules)
         after, sent = calls.fences_to_send(front, now, window)
         if (awaited := front.fencing.get(RANGE)) is not None:
             calls.is_awaiting_fence(front, RANGE, awaited.segment_id, now, window)
-        claims = claims_by_table(
+        claims = call_claims(
             calls,
             rolling.an_owed_roll_is_due_again_past_its_window,
             rolling.a_fence_is_sent_at_once_and_again_only_past_the_window,

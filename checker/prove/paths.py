@@ -88,7 +88,7 @@ class ReplayedDraw(Draw):
         self.picks = dict(picks)
 
     def integer(self, name: str, at_least: int | None = None) -> int:
-        """Return the given integer with this name, or 0."""
+        """Return the given integer with this name, or 0. Raises ExcludedError if too small."""
         value = self.values.get(name, 0)
         if at_least is not None and value < at_least:
             raise ExcludedError(f"{name} is {value}, but must be at least {at_least}")
@@ -113,7 +113,7 @@ class RandomDraw(Draw):
         self.base = source.choice((0, 0, 0, source.randrange(LARGE)))
 
     def integer(self, name: str, at_least: int | None = None) -> int:
-        """Return a random integer."""
+        """Return a random integer, no less than `at_least`, and record it under `name`."""
         value = self.base + self.source.randrange(-2, SMALL)
         if self.base and self.source.random() < 1 / 3:
             value -= self.base
@@ -121,7 +121,7 @@ class RandomDraw(Draw):
         return self.values[name]
 
     def pick(self, name: str, options: Sequence[Value]) -> Value:
-        """Return a random option."""
+        """Return a random option, and record its index under `name`."""
         self.picks[name] = self.source.randrange(len(options))
         return options[self.picks[name]]
 
@@ -229,7 +229,7 @@ class Explorer(Draw):
         if at_least is not None:
             atom = Atom(((name, 1),), "<=", at_least - 1, holds=False)
             self._sofar.domain.append(atom)
-            if not self._is_replayed():
+            if not self._is_replaying():
                 self.solver.push((atom,))
                 self._turns.append(_Decision(None, 0, 1, frames=1))
                 self.witness[name] = at_least
@@ -239,7 +239,7 @@ class Explorer(Draw):
 
     def pick(self, name: str, options: Sequence[Value]) -> Value:
         """Return the option that this execution path takes; other paths take the others."""
-        if not self._is_replayed():
+        if not self._is_replaying():
             self._turns.append(_Decision(None, 0, len(options), other=dict(self.witness)))
         taken = self._turns[self._sofar.position].taken
         self._sofar.position += 1
@@ -248,7 +248,7 @@ class Explorer(Draw):
 
     def assume(self, holds: Callable[[], bool]) -> None:
         """Restrict the path to values that satisfy a predicate; end it if there are none."""
-        if not self._is_replayed():
+        if not self._is_replaying():
             found = [
                 (path.condition, path.witness) for path in self.branches(holds) if path.outcome
             ]
@@ -284,7 +284,7 @@ class Explorer(Draw):
         plain = self._facts.verdict(atom)
         if plain is not None:
             return plain
-        if not self._is_replayed():
+        if not self._is_replaying():
             self._turns.append(self._branch_on(atom))
         turn = self._turns[self._sofar.position]
         self._sofar.position += 1
@@ -307,7 +307,7 @@ class Explorer(Draw):
     def _branch_on(self, atom: Atom) -> _Decision:
         """Find the feasible branches of a comparison, take the first, and return the decision."""
         is_met = atom.is_true(self.witness)
-        other = self._boundary_values(atom, is_met=is_met)
+        other = self._values_flipping(atom, is_met=is_met)
         if other is None:
             further = atom.negated if is_met else atom
             other = self.solver.satisfying_values(further, beside=self.witness)
@@ -319,7 +319,7 @@ class Explorer(Draw):
         self.solver.push((atom,))
         return _Decision(atom, 0, 2, frames=1, other=second)
 
-    def _boundary_values(self, atom: Atom, *, is_met: bool) -> Values | None:
+    def _values_flipping(self, atom: Atom, *, is_met: bool) -> Values | None:
         """Try to find values that reverse a comparison's result, without calling the solver.
 
         This works if the constraint has an unknown that nothing else constrains. Otherwise it
@@ -353,11 +353,12 @@ class Explorer(Draw):
         return False
 
     def _drop_decisions(self, length: int) -> None:
+        """Keep the first `length` decisions, and pop the others' assertions off the solver."""
         while len(self._turns) > length:
             for _ in range(self._turns.pop().frames):
                 self.solver.pop()
 
-    def _is_replayed(self) -> bool:
+    def _is_replaying(self) -> bool:
         return self._sofar.position < len(self._turns)
 
     def _finished_path(self, outcome: Result) -> CodePath[Result]:

@@ -131,12 +131,12 @@ def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt
         "unknown": unknown if verdict == "unknown" else None,
         "refuted": None
         if judged.refuted is None
-        else failure_json(stage, judged.refuted, judged.law),
+        else counterexample_json(stage, judged.refuted, judged.law),
     }
 
 
-def failure_json(stage: Obligation, refuted: StepCounterexample, law: str) -> Plain:
-    """Describe the counterexample to a proof step: its label, start state and changes."""
+def counterexample_json(stage: Obligation, refuted: StepCounterexample, law: str) -> Plain:
+    """Replay a counterexample; return its label, states, changes and inputs as a dict."""
     taken = replay_refuted(stage, refuted, law)
     with symbolic_lengths(), using_draw(ReplayedDraw(refuted.values, refuted.picks)):
         before, after = brief_state(taken.before), brief_state(taken.after)
@@ -192,7 +192,7 @@ Done = Callable[[Plain], None]
 """A callback that receives each result as it arrives."""
 
 
-def run_all(
+def prove_in_parallel(
     names: Iterable[str], asked: ProofSetup, defect: str | None, jobs: int, done: Done
 ) -> None:
     """Prove the named obligations in `jobs` processes, and pass each result to `done`."""
@@ -243,7 +243,7 @@ class ProverThread(Thread):
         self._close_process()
 
     def kill(self) -> None:
-        """Kill the prover process. The worker's own thread closes its pipes afterwards."""
+        """Kill the prover process, if any. This thread's `run` closes its pipes afterwards."""
         process = self.process
         if process is not None:
             process.kill()
@@ -300,7 +300,7 @@ def prover_pythonpath() -> str:
 
 
 def crashed_result(name: str, why: str = "the process that worked on it ended") -> Plain:
-    """Return the `unknown` result for an obligation whose process ended before answering."""
+    """Return the `unknown` result for an obligation whose process failed to start or answer."""
     nothing: Plain = {"step": name, "shapes": 0, "paths": 0, "seconds": 0.0, "drawing": 0.0}
     return {**nothing, "unknown": why, "laws": []}
 

@@ -46,11 +46,11 @@ from malachi_model.checker.model.mechanisms.variables import (
     Fence,
     Reading,
     Sent,
-    listing_of,
     segment_of,
     stored_in,
+    topic_listing,
 )
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.prove.closure import SHAPE, SHAPE_CLAUSE, has_assumed_form
 from malachi_model.checker.prove.paths import Draw, Explorer, ReplayedDraw, using_draw
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
@@ -60,7 +60,7 @@ from malachi_model.checker.prove.start_states import (
     StateDrawer,
     StepDisabledError,
     StepState,
-    with_any_batch,
+    step_with_records,
 )
 from malachi_model.checker.search.model import After, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.reference.frontend import Frontend
@@ -127,7 +127,7 @@ def shape_claim(*changes: tuple[object, object]) -> Claim:
     return Claim(SHAPE, SHAPE_CLAUSE, lambda: all(has_assumed_form(*each) for each in changes))
 
 
-def claims_by_table(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
+def call_claims(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
     """Yield a claim for each of the given invariants about the calls that a frontend made.
 
     The table in `invariants/table.py` says how each invariant gets its arguments from the calls'
@@ -145,7 +145,7 @@ def step_claims(
     """Yield a claim for each step invariant that applies to this step."""
     for law in laws:
         if step.rule_name in law.rule_names:
-            yield Claim(law.name, law.clause, _step_check(law, step, before, after))
+            yield Claim(law.name, law.clause, _deferred_step_check(law, step, before, after))
 
 
 def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> Iterator[Claim]:
@@ -160,7 +160,7 @@ def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> It
             yield claim(supporting.a_batch_is_planned_below_the_counter, sent.dispatch, seen)
         case "record" | "record unheard":
             fence = cast("Fence", before[step.reads[1]])
-            listings = (listing_of(cast("View", parts["control"])) for parts in (before, after))
+            listings = (topic_listing(cast("View", parts["control"])) for parts in (before, after))
             known, listed = listings
             yield claim(
                 supporting.a_recorded_seal_has_the_bytes_of_the_answer, known, fence.closing, listed
@@ -170,10 +170,10 @@ def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> It
 
 
 def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
-    """Yield the invariants to prove after a step, about the state variables that it wrote."""
-    listed = listing_of(cast("View", after["control"]))
+    """Yield the claims about what a step wrote, and about the copies and messages after it."""
+    listed = topic_listing(cast("View", after["control"]))
     if "control" in step.writes:
-        known = listing_of(cast("View", before["control"]))
+        known = topic_listing(cast("View", before["control"]))
         yield claim(supporting.a_listing_only_grows, known, listed)
         for law in LISTING_LAWS:
             yield claim(law, listed)
@@ -187,7 +187,7 @@ def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
 
 def claims_of(parts: Parts) -> Iterator[Claim]:
     """Yield all state invariants that apply to a whole or partial state, as claims to prove."""
-    listed = listing_of(cast("View", parts["control"]))
+    listed = topic_listing(cast("View", parts["control"]))
     for law in LISTING_LAWS:
         yield claim(law, listed)
     for name, value in parts.items():
@@ -211,7 +211,9 @@ def violated_in(parts: Parts) -> tuple[str, ...]:
     return tuple(sorted({each.law for each in claims_of(parts) if not each.holds()}))
 
 
-def _step_check(law: StepLaw, step: Step, before: Parts, after: Parts) -> Callable[[], bool]:
+def _deferred_step_check(
+    law: StepLaw, step: Step, before: Parts, after: Parts
+) -> Callable[[], bool]:
     return lambda: law.holds(step, before, after)
 
 
@@ -243,24 +245,28 @@ def _variable_claims(value: object, listed: Listing) -> Iterator[Claim]:
 def frontend_claims(front: Frontend, listed: Listing) -> Iterator[Claim]:
     """Yield the invariants to prove about a frontend, given the control plane's segments."""
     for law in FRONT_LAWS:
-        yield Claim(law.__name__, clause_of(law), _frontend_check(law, front, listed))
+        yield Claim(law.__name__, clause_of(law), _deferred_frontend_check(law, front, listed))
     yield from view_claims(front.view)
 
 
-def _frontend_check(law: Judgement, front: Frontend, listed: Listing) -> Callable[[], bool]:
+def _deferred_frontend_check(
+    law: Judgement, front: Frontend, listed: Listing
+) -> Callable[[], bool]:
     return lambda: law(seen_by(front, RANGE), listed)
 
 
 def view_claims(view: View) -> Iterator[Claim]:
     """Yield the claim that the segments in a view form a valid list of segments."""
     law = supporting.a_view_is_a_listing_of_its_time
-    yield Claim(law.__name__, clause_of(law), lambda: law(listing_of(view)))
+    yield Claim(law.__name__, clause_of(law), lambda: law(topic_listing(view)))
 
 
 def view_subset_claim(view: View, listed: Listing) -> Claim:
     """Return the claim that a view lists only what the control plane lists."""
     law = supporting.a_view_lists_what_the_control_plane_does
-    return Claim(law.__name__, clause_of(law), lambda: supporting.is_of(listing_of(view), listed))
+    return Claim(
+        law.__name__, clause_of(law), lambda: supporting.is_of(topic_listing(view), listed)
+    )
 
 
 def _copies_claims(place: int, copies: Copies, listed: Listing) -> Iterator[Claim]:
@@ -407,7 +413,7 @@ def model_for(rules: Rules, segments: int) -> Model:
     Its frontends keep no journal of the commands that they send. `obligations.CUT` gives the
     reason.
     """
-    model = model_of("prove", proof_settings(segments), rules)
+    model = build_model("prove", proof_settings(segments), rules)
     vacuous = refreshing.the_journal_takes_what_changed_the_view.__name__
     return replace(model, step_laws=tuple(it for it in model.step_laws if it.name != vacuous))
 
@@ -436,7 +442,7 @@ def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
         taken, size = step, ByteSize(0)
         if step.rule_name in {"plan", "open", "open unheard"}:
             batch = state.cast.run("batch")
-            taken, size = with_any_batch(step, (batch,)), encoded_size(batch)
+            taken, size = step_with_records(step, (batch,)), encoded_size(batch)
         before = dict(state.parts)
         for outcome in taken.rule(*(before[part] for part in step.reads)):
             after = _state_after(before, step, outcome)
@@ -481,7 +487,7 @@ def prove_obligation(
                 for claim in (each for taken in path.outcome for each in taken.claims):
                     if is_about(claim.law):
                         judged = worked.laws.setdefault(claim.law, Attempt(claim.law, claim.clause))
-                        _check(explorer, claim, judged, path.picks)
+                        _attempt_claim(explorer, claim, judged, path.picks)
         except UndecidedError as error:
             worked.unknown = str(error)
         finally:
@@ -493,7 +499,10 @@ def prove_obligation(
     return worked
 
 
-def _check(explorer: Explorer, claim: Claim, judged: Attempt, picks: Mapping[str, int]) -> None:
+def _attempt_claim(
+    explorer: Explorer, claim: Claim, judged: Attempt, picks: Mapping[str, int]
+) -> None:
+    """Check a claim on the current path, and record any counterexample and time in `judged`."""
     if judged.refuted is not None:
         return
     judged.paths += 1
@@ -509,7 +518,7 @@ def _check(explorer: Explorer, claim: Claim, judged: Attempt, picks: Mapping[str
 
 
 def replay_refuted(stage: Obligation, refuted: StepCounterexample, law: str) -> ProofStep:
-    """Replay a refuted step on concrete integers, and confirm that the invariant fails."""
+    """Replay a counterexample on concrete integers, and return the step that breaks `law`."""
     draw = ReplayedDraw(refuted.values, refuted.picks)
     with symbolic_lengths(), using_draw(draw):
         for taken in stage(draw):

@@ -140,7 +140,7 @@ class SymbolicStore:
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, at_most: Count
     ) -> ReadReply:
-        """Return the records of a segment from an offset on."""
+        """Record a read, and return up to `at_most` records from `offset`, or inject the fault."""
         self.asked.append((broker, segment_id))
         kind = self.trouble[0] if self.trouble and self.trouble[1] == len(self.asked) else "whole"
         if kind == "fails":
@@ -179,7 +179,7 @@ def consecutive_records(
     return others, replace(one, offset=Offset(first + count - 1))
 
 
-def any_source(draw: Draw, range_id: RangeId, most: int, *, is_ancestor: bool) -> AnyRange:
+def any_range(draw: Draw, range_id: RangeId, most: int, *, is_ancestor: bool) -> AnyRange:
     """Return a symbolic range with up to `most` segments, each sealed or expired.
 
     The last one may be open, unless this is an ancestor of the range being read. In an ancestor's
@@ -271,7 +271,7 @@ class StreamPosition:
         return self.held is not None
 
 
-def any_place(
+def any_position(
     draw: Draw, sources: Sequence[AnyRange], name: str = "x", within: int | None = None
 ) -> StreamPosition:
     """Return an arbitrary offset in any of the ranges `sources`, or in the one at index `within`.
@@ -417,7 +417,7 @@ class AnyReader:
 
     def shown(self, **others: Callable[[], str]) -> dict[str, LazyText]:
         """Return descriptions of the ranges, counters and store fault, for a counterexample."""
-        told = {f"r{each.range_id.seq}": _describe_source(each) for each in self.sources}
+        told = {f"r{each.range_id.seq}": _lazy_range_text(each) for each in self.sources}
         told["counters"] = lambda: ", ".join(
             f"r{each.seq} {counter}" for each, counter in sorted(self.front.offsets.items())
         )
@@ -430,7 +430,7 @@ def any_reader(
     draw: Draw, segments: int, troubles: Sequence[Trouble], *, is_child: bool
 ) -> AnyReader:
     """Return a symbolic frontend that reads one range, with one ancestor range if `is_child`."""
-    sources: tuple[AnyRange, ...] = (any_source(draw, RANGE, segments, is_ancestor=is_child),)
+    sources: tuple[AnyRange, ...] = (any_range(draw, RANGE, segments, is_ancestor=is_child),)
     if is_child:
         sources = (*sources, any_open_range(draw, CHILD))
     return reader_of(draw, sources, troubles)
@@ -445,7 +445,7 @@ def reader_of(
     selects.
     """
     range_id = sources[-1].range_id
-    view = _view_listing(sources, SPLIT if len(sources) > 1 else initial_view())
+    view = _view_with_segments(sources, SPLIT if len(sources) > 1 else initial_view())
     front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
     front = replace(front, options=replace(front.options, position_fun=position_of))
     counters: dict[RangeId, Offset] = {}
@@ -498,14 +498,14 @@ def seen_by(front: Frontend, range_id: RangeId) -> Seen:
     return Seen(front.offsets.get(range_id), None, None, None, None, listing, (), is_recovered)
 
 
-def _view_listing(sources: Sequence[AnyRange], view: View) -> View:
+def _view_with_segments(sources: Sequence[AnyRange], view: View) -> View:
     metadata = metadata_of(view, TOPIC)
     found = {each: segment for source in sources for each, segment in source.listed.items()}
     listed = replace(metadata, segments=metadata.segments.update(found))
     return replace(view, vnodes=view.vnodes.set(DEFAULT_VNODE, listed))
 
 
-def _describe_source(source: AnyRange) -> Callable[[], str]:
+def _lazy_range_text(source: AnyRange) -> Callable[[], str]:
     def words() -> str:
         return "; ".join(map(_describe_segment, source.stored)) or "no segment"
 
@@ -524,7 +524,7 @@ def _describe_segment(held: StoredSegment) -> str:
     return f"{name} {held.segment.state.value}, holds {' and '.join(parts)}{above}"
 
 
-def shown_answer(answer: object) -> dict[str, LazyText]:
+def lazy_answer_text(answer: object) -> dict[str, LazyText]:
     """Wrap a reply under the name `answer`, so that a counterexample can display it."""
     return {"answer": LazyText(lambda: describe_answer(answer))}
 
@@ -534,7 +534,9 @@ def describe_answer(answer: object) -> str:
     if isinstance(answer, Refusal):
         return answer.name
     records = getattr(answer, "records", ())
-    pieces = [_piece_text(each) for each in records if not isinstance(each, AnyRun) or each.count]
+    pieces = [
+        _describe_records(each) for each in records if not isinstance(each, AnyRun) or each.count
+    ]
     skips = [
         f"skips {'so many' if skip.offsets is None else skip.offsets} from {skip.from_offset}"
         for skip in getattr(answer, "skips", ())
@@ -543,7 +545,7 @@ def describe_answer(answer: object) -> str:
     return "; ".join([", ".join(pieces) or "nothing", *skips, f"then {cursor}" * bool(cursor)])
 
 
-def _piece_text(piece: Record) -> str:
+def _describe_records(piece: Record) -> str:
     name = piece.value.decode()
     if not isinstance(piece, AnyRun):
         return f"{name} {piece.offset}"

@@ -19,7 +19,7 @@ from malachi_model.checker.model.calls.rules import REFERENCE, Rules, with_chang
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import Sent
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import settings_by_name, settings_named
 from malachi_model.checker.prove.exact_pages import PAGES
 from malachi_model.checker.prove.integers import NotSymbolicError
@@ -49,7 +49,7 @@ def rules_of(defect: str | None) -> Rules:
 
 
 def is_covered(defect: str) -> bool:
-    """Return whether a defect changes one of the functions that the proof covers.
+    """Return whether the proof covers a defect, judged by its scope and what it changes.
 
     A defect in which a caller omits an action does not count. It breaks no single step, and shows
     only in whole runs.
@@ -139,7 +139,7 @@ class _ViolationSearch:
         states = 0
         for group in (self.left - OF_JOURNALS, self.left & OF_JOURNALS):
             while group:
-                model = checking_only(name, bounds, self.rules, group)
+                model = model_checking_only(name, bounds, self.rules, group)
                 report = search(model, max_states=most, options=Options(engine="plain"))
                 states = max(states, report.states)
                 if report.trace is None:
@@ -153,7 +153,7 @@ class _ViolationSearch:
         states = 0
         with suppress(NotSymbolicError):
             while self.left - OF_JOURNALS:
-                model = checking_only(name, bounds, self.rules, self.left - OF_JOURNALS)
+                model = model_checking_only(name, bounds, self.rules, self.left - OF_JOURNALS)
                 found = search_all_integers(model, Limits(max_states=most))
                 states = max(states, found.report.states)
                 if found.report.trace is None:
@@ -163,12 +163,15 @@ class _ViolationSearch:
             self.worlds.append((f"{name} with unknown integers", states))
 
     def _record_trace(self, trace: Trace) -> str:
+        """Store a trace, stop searching for the invariant that it breaks, and return its name."""
         self.traces[trace.law.name] = trace
         self.left.remove(trace.law.name)
         return trace.law.name
 
 
-def reach(rules: Rules, laws: Collection[str], segments: int, most: int = MOST_STATES) -> Reach:
+def search_violating_runs(
+    rules: Rules, laws: Collection[str], segments: int, most: int = MOST_STATES
+) -> Reach:
     """Search for a run that breaks each of these invariants."""
     reaching = _ViolationSearch(rules, laws)
     worlds = tuple(scopes_to_search(segments))
@@ -189,12 +192,12 @@ def scopes_to_search(segments: int) -> Iterator[tuple[str, World]]:
     yield "prove", proof_settings(segments)
 
 
-def checking_only(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
+def model_checking_only(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
     """Return the model of a scope, reduced to checking only the invariants `laws`.
 
     Its frontends keep a journal of their commands only if one of these invariants needs it.
     """
-    model = model_of(name, bounds, rules)
+    model = build_model(name, bounds, rules)
     parts = dict(model.initial)
     if not OF_JOURNALS.issuperset(laws):
         parts = {name: _without_journal(value) for name, value in parts.items()}
@@ -230,11 +233,11 @@ def _state_invariant(name: str, parts: tuple[str, ...]) -> Law:
 
 def _step_invariant(name: str) -> StepLaw:
     rules = {"plan", "open", "record", "record unheard", "fail over"}
-    holds = partial(_holds_of_step, name)
+    holds = partial(_holds_in_step, name)
     return StepLaw(name, invariant_clause(name), in_words(name), frozenset(rules), holds)
 
 
-def _holds_of_step(law: str, step: Step, before: Parts, after: Parts) -> bool:
+def _holds_in_step(law: str, step: Step, before: Parts, after: Parts) -> bool:
     claims = [*number_claims(step, before, after, _batch_size(step, after))]
     if "control" in step.writes:
         claims += state_claims(step, before, after)

@@ -121,6 +121,7 @@ class Regions:
         return self._intern_region(tuple(sorted((*kept, atom))), inside)
 
     def _intern_region(self, atoms: Clause, witness: Values) -> int:
+        """Return the id of the region with these constraints, adding the region if it is new."""
         found = self._ids.get(atoms)
         if found is None:
             found = self._ids[atoms] = len(self.atoms)
@@ -201,7 +202,7 @@ class PathFinder:
             return Raised(error)
 
     def decide(self, atom: Atom) -> bool:
-        """Return whether a constraint holds on the current path."""
+        """Return whether a constraint holds on this path, branching if both are feasible."""
         region = self._regions[self._place]
         holds = self.regions.narrowed(region, atom)
         if holds == region:

@@ -15,15 +15,15 @@ from malachi_model.checker.model.mechanisms.variables import (
     RANGE,
     TOPIC,
     Copies,
-    listing_of,
     segment_of,
     stored_in,
+    topic_listing,
 )
 from malachi_model.checker.prove.durability.symbols import RunList, record_run, symbolic_records
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.proving import Obligation, ProofStep, claim
 from malachi_model.checker.prove.stand_ins import run_of, symbolic_len
-from malachi_model.checker.prove.start_states import view_listing
+from malachi_model.checker.prove.start_states import view_with_segments
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.producing import RECORD_OVERHEAD
 from malachi_model.reference.store import Latch, Log
@@ -107,7 +107,7 @@ def failover_obligation(rules: Rules) -> Obligation:
             Offset(start + draw.integer("acknowledged.place", 0)),
         )
         draw.assume(lambda: any(last < copies[each].end for each in FOLLOWERS))
-        view = before = view_listing([Segment(RANGE, BROKERS, start, opened_at=Millis(0))])
+        view = before = view_with_segments([Segment(RANGE, BROKERS, start, opened_at=Millis(0))])
         failed = draw.pick("the failed copy is at", BROKERS)
         asked = [b for b in BROKERS if b != failed and draw.pick(f"{b} answers", (True, False))]
         answers = [FenceAnswer(each, *rules.fence(copies[each])[1:]) for each in asked]
@@ -117,7 +117,7 @@ def failover_obligation(rules: Rules) -> Obligation:
         batch = Acknowledged(SEGMENT, last, last, cast("Any", (run_of(1, RECORD_OVERHEAD, 0),)))
         parts = {"control": before, "s0": _as_two_logs(copies), "f1.1": batch}
         claims = (
-            claim(producing.acknowledged_records_lie_below_the_edge, listing_of(view), batch),
+            claim(producing.acknowledged_records_lie_below_the_edge, topic_listing(view), batch),
         )
         yield ProofStep("a failover seals s0", parts, parts | {"control": view}, claims)
 

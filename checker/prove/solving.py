@@ -105,7 +105,7 @@ class Solver:
         self.calls = 0
 
     def push(self, *alternatives: Clause) -> None:
-        """Assert that one of the given sets of constraints holds, until the matching `pop`."""
+        """Assert that at least one of the given sets of constraints holds, until `pop`."""
         names = frozenset(
             name for clause in alternatives for atom in clause for name, _ in atom.parts
         )

@@ -102,7 +102,7 @@ class LazyMap(Generic[Key, Value]):
         raise TypeError("a lazy symbolic value cannot be hashed")
 
 
-def lazy(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[Key, Value]:
+def lazy_map(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[Key, Value]:
     """Return a map with at most one entry, which `make` creates when the map is first read."""
     return cast("Map[Key, Value]", LazyMap(name, key, make))
 
@@ -194,7 +194,7 @@ class LazyRanges(frozenset):  # type: ignore[type-arg] # of range ids
         return frozenset({RANGE})
 
 
-def _listing(front: Frontend) -> Listing:
+def _segments_in_view(front: Frontend) -> Listing:
     return segments_of(metadata_of(front.view, TOPIC), RANGE)
 
 
@@ -204,7 +204,7 @@ _SHOWN: Mapping[str, tuple[Callable[[Frontend], object], Callable[[Frontend], ob
     "head": (lambda front: front.heads, lambda front: front.heads.get(RANGE)),
     "owed": (lambda front: front.rolling, lambda front: front.rolling.get(RANGE)),
     "awaited": (lambda front: front.fencing, lambda front: front.fencing.get(RANGE)),
-    "listing": (lambda front: front.view, _listing),
+    "listing": (lambda front: front.view, _segments_in_view),
     "journal": (lambda front: front.journal, lambda front: front.journal or ()),
     "is_recovered": (lambda front: front.unrecovered, lambda front: RANGE not in front.unrecovered),
     "is_guessed": (lambda front: front.guessed, lambda front: RANGE in front.guessed),
@@ -246,11 +246,11 @@ class LazySeen:
         if type(other) is not LazySeen:
             return all(getattr(self, name) == getattr(other, name) for name in _SHOWN)
         return all(
-            self._shares(other, name) or getattr(self, name) == getattr(other, name)
+            self._has_same_source(other, name) or getattr(self, name) == getattr(other, name)
             for name in _SHOWN
         )
 
-    def _shares(self, other: "LazySeen", name: str) -> bool:
+    def _has_same_source(self, other: "LazySeen", name: str) -> bool:
         """Return whether both objects compute the named field from the identical frontend value."""
         if name in self.changes or name in other.changes:
             return False
@@ -309,7 +309,7 @@ The view is stored too, so that its `id()` is not reused.
 MOST_LISTINGS = 1 << 10
 
 
-def listed(view: View, _topic: object = TOPIC) -> Listing:
+def cached_listing(view: View, _topic: object = TOPIC) -> Listing:
     """Return the segments that a view lists, with caching.
 
     All segment ids are concrete, so sorting them does not fork the execution path.
@@ -334,7 +334,11 @@ def seen_lazily(front: Frontend, _range_id: RangeId = RANGE) -> LazySeen:
     return LazySeen(front)
 
 
-INSTEAD: dict[object, object] = {seen_by: seen_lazily, segments_in: listed, listing_in: listed}
+INSTEAD: dict[object, object] = {
+    seen_by: seen_lazily,
+    segments_in: cached_listing,
+    listing_in: cached_listing,
+}
 """The substitute for each caching function during symbolic execution."""
 
 
@@ -368,7 +372,7 @@ class AnyRun(Record):
 
 
 def run_of(count: int, byte_size: int, overhead: int) -> AnyRun:
-    """Return an `AnyRun` that represents `count` records of `byte_size` bytes in all."""
+    """Return an `AnyRun` of `count` records whose value takes `byte_size - overhead` bytes."""
     return AnyRun(key=None, value=Blob(byte_size - overhead), count=Count(count))
 
 
@@ -428,20 +432,22 @@ def symbolic_lengths() -> Iterator[None]:
                 namespace[word] = value
 
 
-def concrete(value: object, values: Mapping[str, int]) -> object:
+def with_concrete_integers(value: object, values: Mapping[str, int]) -> object:
     """Return a value with each unknown in it replaced by its concrete integer."""
     if is_symbolic(value):
         return value_of(value, values)
     if isinstance(value, Blob):
         return Blob(value_of(value.size, values))
     if isinstance(value, Map):
-        return Map((key, concrete(each, values)) for key, each in value.items())
+        return Map((key, with_concrete_integers(each, values)) for key, each in value.items())
     if isinstance(value, tuple | list):
         return _concretise_tuple(value, values)
     if is_dataclass(value) and not isinstance(value, type | Enum):
         found = {each.name: getattr(value, each.name) for each in fields(value)}
         changed = {
-            name: new for name, held in found.items() if (new := concrete(held, values)) is not held
+            name: new
+            for name, held in found.items()
+            if (new := with_concrete_integers(held, values)) is not held
         }
         return replace(value, **changed) if changed else value
     return value
@@ -450,7 +456,7 @@ def concrete(value: object, values: Mapping[str, int]) -> object:
 def _concretise_tuple(
     value: tuple[object, ...] | list[object], values: Mapping[str, int]
 ) -> object:
-    row = [concrete(each, values) for each in value]
+    row = [with_concrete_integers(each, values) for each in value]
     if all(one is other for one, other in zip(row, value, strict=True)):
         return value
     make: Callable[..., object] = type(value)

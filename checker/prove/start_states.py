@@ -26,16 +26,16 @@ from malachi_model.checker.model.mechanisms.variables import (
     Fence,
     Reading,
     Sent,
-    listing_of,
     segment_of,
     stored_in,
+    topic_listing,
 )
 from malachi_model.checker.model.scopes.building import initial_view
 from malachi_model.checker.prove.paths import Draw, active_draw
 from malachi_model.checker.prove.stand_ins import (
     AnyRun,
     LazyRanges,
-    lazy,
+    lazy_map,
     lazy_roll,
     lazy_tuple,
     run_of,
@@ -147,7 +147,7 @@ class StateDrawer:
                 edge = Offset(start + entry.length)
                 law = ranges.the_segments_of_a_range_tile_its_offsets
                 start = self.offset(f"s{seq + 1}.start", edge, law)
-        return view_listing(entries)
+        return view_with_segments(entries)
 
     def _any_segment(self, seq: int, start: Offset, *, is_open: bool) -> Segment:
         name, opened = f"s{seq}", Segment(RANGE, first_replicas(seq), start, opened_at=Millis(0))
@@ -182,9 +182,9 @@ class StateDrawer:
                 held[-1] = Segment(
                     RANGE, first_replicas(count - 1), last.start_offset, opened_at=last.opened_at
                 )
-            return metadata_of(view_listing(held), TOPIC)
+            return metadata_of(view_with_segments(held), TOPIC)
 
-        return replace(view, vnodes=lazy(f"{name}.view", DEFAULT_VNODE, make))
+        return replace(view, vnodes=lazy_map(f"{name}.view", DEFAULT_VNODE, make))
 
     def _as_seen(self, name: str, seq: int, entry: Segment) -> Segment:
         """Return a segment of the control plane as a frontend's view lists it.
@@ -210,11 +210,11 @@ class StateDrawer:
         return replace(
             front,
             options=replace(front.options, segment_max_bytes=limit),
-            offsets=lazy(f"{name}.offsets", RANGE, memory.counter),
-            sequences=lazy(f"{name}.sequences", RANGE, memory.sequence),
-            heads=lazy(f"{name}.heads", RANGE, memory.head),
-            rolling=lazy(f"{name}.rolling", RANGE, memory.pending_roll),
-            fencing=lazy(f"{name}.fencing", RANGE, memory.awaited_fence),
+            offsets=lazy_map(f"{name}.offsets", RANGE, memory.counter),
+            sequences=lazy_map(f"{name}.sequences", RANGE, memory.sequence),
+            heads=lazy_map(f"{name}.heads", RANGE, memory.head),
+            rolling=lazy_map(f"{name}.rolling", RANGE, memory.pending_roll),
+            fencing=lazy_map(f"{name}.fencing", RANGE, memory.awaited_fence),
             unrecovered=waits,
             guessed=guesses,
         )
@@ -296,7 +296,7 @@ class StateDrawer:
         return Fence(Roll(RANGE, segment_id, first_replicas(segment_id.seq)[0], start), closed)
 
     def closed(self, name: str, latch: Latch) -> Closed:
-        """Return the reply to a fence: the end and size at which the primary was fenced."""
+        """Return a fence's reply: the latch's size and, if the proof assumes so, its end."""
         law = supporting.an_answered_fence_tells_the_latch_of_its_primary
         return Closed(self.offset(f"{name}.answered", latch.end, law), latch.byte_size)
 
@@ -342,7 +342,7 @@ class _FrontendFields:
             draw.assume(lambda: floor <= len(self.entries))
         return Sequence(floor)
 
-    def _start(self, what: str, seq: int) -> Offset:
+    def _start_offset(self, what: str, seq: int) -> Offset:
         """Return the start offset that the frontend holds for a segment."""
         known = self.entries[seq].start_offset
         law = supporting.a_frontend_names_segments_where_they_begin
@@ -358,14 +358,16 @@ class _FrontendFields:
         if found is None:
             return None
         tally = ByteSize(draw.integer(f"{self.name}.head.bytes", 0))
-        return Head(found, self._start("head", found.seq), tally, first_replicas(found.seq))
+        return Head(found, self._start_offset("head", found.seq), tally, first_replicas(found.seq))
 
     def pending_roll(self, draw: Draw) -> Roll | None:
         """Return the roll that the frontend still has to do, for any listed segment; or None."""
         found = self._pick_segment(draw, "owes")
         if found is None:
             return None
-        roll = Roll(RANGE, found, first_replicas(found.seq)[0], self._start("owed", found.seq))
+        roll = Roll(
+            RANGE, found, first_replicas(found.seq)[0], self._start_offset("owed", found.seq)
+        )
         return lazy_roll(roll, f"{self.name}.owed.sent_at", self.sent_at)
 
     def sent_at(self, draw: Draw) -> Millis | None:
@@ -385,7 +387,7 @@ class _FrontendFields:
         return Fencing(found, Millis(draw.integer(f"{self.name}.awaited.sent_at")))
 
 
-def view_listing(entries: ManyOf[Segment]) -> View:
+def view_with_segments(entries: ManyOf[Segment]) -> View:
     """Return a view that lists these segments of the range."""
     view = FIRST_VIEW
     metadata = metadata_of(view, TOPIC)
@@ -394,9 +396,9 @@ def view_listing(entries: ManyOf[Segment]) -> View:
     return replace(view, vnodes=view.vnodes.set(DEFAULT_VNODE, listed))
 
 
-def entries_of(view: View) -> Entries:
+def listed_segments(view: View) -> Entries:
     """Return the segments that a view lists, in order."""
-    return tuple(segment for _, segment in listing_of(view))
+    return tuple(segment for _, segment in topic_listing(view))
 
 
 DrawnParts = dict[str, Hashable]
@@ -433,8 +435,8 @@ class StepState:
         self.step = step
         self.cast = drawer
         self.view = self.cast.control()
-        self.entries: Entries = entries_of(self.view)
-        self.listing: Listing = listing_of(self.view)
+        self.entries: Entries = listed_segments(self.view)
+        self.listing: Listing = topic_listing(self.view)
         self.parts: DrawnParts = {"control": self.view}
         if "faults" in step.reads:
             self.parts["faults"] = 1
@@ -528,7 +530,7 @@ def _before_batch_reply(state: StepState) -> None:
     state.front()
 
 
-def _before_loss(state: StepState) -> None:
+def _before_batch_loss(state: StepState) -> None:
     state.parts["f1.1"] = state.cast.sent("f1.1", state.some_segment(), state.entries)
     state.front()
 
@@ -539,7 +541,7 @@ def _before_append(state: StepState) -> None:
     state.add_other_message(place, state.copies(place))
 
 
-def _before_fence(state: StepState) -> None:
+def _before_fence_arrives(state: StepState) -> None:
     state.fence(state.place())
     state.add_other_message(state.place(), state.copies(state.place()))
 
@@ -549,7 +551,7 @@ def _before_fence_sent(state: StepState) -> None:
     state.parts[f"f1/s{state.place()}"] = None
 
 
-def _before_delay(state: StepState) -> None:
+def _before_fence_trouble(state: StepState) -> None:
     state.front()
     state.fence(state.place())
 
@@ -574,11 +576,11 @@ def _before_failover(state: StepState) -> None:
     state.add_other_message(state.place(), state.copies(state.place()))
 
 
-def _before_read(state: StepState) -> None:
+def _before_view_read(state: StepState) -> None:
     state.parts["f1.read"] = Reading(1)
 
 
-def _before_install(state: StepState) -> None:
+def _before_view_install(state: StepState) -> None:
     state.front()
     state.parts["f1.read"] = Reading(0, state.cast.earlier_view("f1.read", state.entries))
 
@@ -587,7 +589,7 @@ def _before_recovery(state: StepState) -> None:
     state.front()
     state.parts["f1.read"] = Reading(0, is_recovering=True)
     front = cast("Frontend", state.parts["f1"])
-    last = len(entries_of(front.view)) - 1 if state.entries else -1
+    last = len(listed_segments(front.view)) - 1 if state.entries else -1
     if last < 0:
         raise StepDisabledError
     for part in state.step.reads:
@@ -601,21 +603,21 @@ STATES_BEFORE: Mapping[str, Callable[[StepState], None]] = {
     "open": _before_plan,
     "open unheard": _before_plan,
     "hear": _before_batch_reply,
-    "lose": _before_loss,
+    "lose": _before_batch_loss,
     "append": _before_append,
     "append short": _before_append,
     "fence": _before_fence_sent,
-    "close": _before_fence,
+    "close": _before_fence_arrives,
     "record": _before_seal,
     "record unheard": _before_seal,
     "settle": _before_seal,
-    "fail fence": _before_delay,
+    "fail fence": _before_fence_trouble,
     "wait": _before_fence_sent,
-    "delay": _before_delay,
+    "delay": _before_fence_trouble,
     "sweep": _before_sweep,
     "fail over": _before_failover,
-    "read": _before_read,
-    "install": _before_install,
+    "read": _before_view_read,
+    "install": _before_view_install,
     "recover": _before_recovery,
     "recover mute": _before_recovery,
 }
@@ -627,7 +629,7 @@ IDLE: Mapping[str, str] = {
 """The rules that cannot break any invariant about integers, each with the reason."""
 
 
-def with_any_batch(step: Step, records: tuple[object, ...]) -> Step:
+def step_with_records(step: Step, records: tuple[object, ...]) -> Step:
     """Return a copy of a step that plans a batch, with `records` as the batch's content."""
     batch = owner_of(step.rule)
     assert isinstance(batch, BatchSteps), "a step that plans is a method of what plans"

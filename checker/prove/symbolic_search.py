@@ -32,7 +32,7 @@ from malachi_model.checker.search.tables import (
     run_rule,
     step_invariant_holds,
 )
-from malachi_model.checker.search.traces import replay, trace_of_moves
+from malachi_model.checker.search.traces import confirm_violation, trace_of_moves
 from malachi_model.checker.support.errors import InternalError, ModelError
 
 SPELLING = SyntacticEquality()
@@ -95,13 +95,15 @@ class RegionTables(tables.Tables):
         changes: list[RegionOutcome] = []
         breaches: list[RegionViolation] = []
         raised: list[tuple[int, Exception]] = []
-        for way in self.ways.paths_of(lambda: self._written_ids(index, run_rule(step, arguments))):
+        for way in self.ways.paths_of(
+            lambda: self._intern_written_values(index, run_rule(step, arguments))
+        ):
             if isinstance(way.outcome, Raised):
                 raised.append((way.region, way.outcome.error))
                 continue
             for number, written in enumerate(way.outcome):
                 changes.append(RegionOutcome(way.region, written))
-                breaches += self._violations(index, given, way.region, number, written)
+                breaches += self._step_violations(index, given, way.region, number, written)
         if not changes and not raised:
             return None
         return StepResults(index, tuple(changes), tuple(breaches), tuple(raised))
@@ -118,11 +120,11 @@ class RegionTables(tables.Tables):
                 found.append(way.region)
         return found
 
-    def _written_ids(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Row, ...]:
+    def _intern_written_values(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Row, ...]:
         with deciding(SPELLING):
             return tuple(change.ids for change in self._intern_outcomes(index, outcomes))
 
-    def _violations(
+    def _step_violations(
         self, index: int, before: Mapping[str, Hashable], region: int, number: int, written: Row
     ) -> Iterator[RegionViolation]:
         step = self.model.steps[index]
@@ -164,14 +166,14 @@ class Predicate:
             key = getter(row)
             answer = said.get(key)
             if answer is None:
-                answer = said[key] = self._evaluate(key)
+                answer = said[key] = self._matching_regions(key)
             for region in answer:
                 met = self.tables.regions.intersect(regions[place], region)
                 if met != NOWHERE:
                     return place, met
         return None
 
-    def _evaluate(self, key: Key) -> list[int]:
+    def _matching_regions(self, key: Key) -> list[int]:
         values = self.tables.values_of(self.positions, ids_of(key, len(self.positions)))
         return self.tables.regions_where(lambda: self.holds(*values), answer=self.wanted)
 
@@ -230,7 +232,7 @@ class RegionSearch(breadth_first.Search):
         self.known.clear()
 
     def is_broken(self) -> bool:
-        """Check the deepest states, and return whether some integers break an invariant there."""
+        """Record violations and goals in the deepest states; return whether any is violated."""
         start = self.layers[-1]
         layer, inside = self.rows[start:], self.inside[start:]
         broken = [
@@ -249,6 +251,7 @@ class RegionSearch(breadth_first.Search):
         return self.found is not None
 
     def _expand(self, ordinal: int, inherited: Any, origin: int) -> None:  # noqa: ANN401 - entries of this search
+        """Add each successor of the state `ordinal` that is not covered by a known state."""
         row, inside = self.rows[ordinal], self.inside[ordinal]
         entries: Entries = self.successors.entries(row, inherited, origin)
         known, met, writes = self.known, self.regions.intersect, self.tables.step_writes
@@ -294,6 +297,7 @@ class RegionSearch(breadth_first.Search):
         breaches: tuple[RegionViolation, ...],
         raised: tuple[tuple[int, Exception], ...],
     ) -> None:
+        """Raise a step's error if this state can cause it; else record its first violation."""
         for region, error in raised:
             if self.regions.intersect(inside, region) != NOWHERE:
                 raise error
@@ -303,7 +307,7 @@ class RegionSearch(breadth_first.Search):
                 self.found = Witness(ordinal, region, breach.law, breach)
 
     def report_with(self, trace: Trace | None) -> Report:
-        """Build the report of the search.
+        """Record the violation that was found, if any, and build the report of the search.
 
         It omits the number of inputs checked per invariant, since each symbolic state represents
         many.
@@ -329,7 +333,7 @@ MOST_BYTES = 1 << 20
 """A counterexample is replayed with real records only if they take at most this many bytes."""
 
 
-def real_trace(
+def concrete_trace(
     search: RegionSearch, world: AnySizes, found: Witness
 ) -> tuple[Trace, Mapping[str, int]]:
     """Return a violation as a concrete trace, with the integers chosen for its unknowns."""
@@ -344,7 +348,7 @@ def real_trace(
     law = LawReport(broken.name, broken.clause, broken.sentence, "broken")
     with counting:
         trace = trace_of_moves(model, moves_of(search, found), law)
-        replay(model, trace, broken)
+        confirm_violation(model, trace, broken)
     return trace, dict(sorted(values.items()))
 
 
@@ -410,7 +414,9 @@ def search_all_integers(
     with symbolic_batches(), collector_paused():
         search = RegionSearch(world.with_unknowns(), regions, limits)
         search.run()
-    trace, numbers = (None, {}) if search.found is None else real_trace(search, world, search.found)
+    trace, numbers = (
+        (None, {}) if search.found is None else concrete_trace(search, world, search.found)
+    )
     return SymbolicResult(
         search.report_with(trace),
         len(search.known),

@@ -63,7 +63,9 @@ class SliceableRecords(tuple[Record, ...]):
                 if first <= begins and (behind is None or ends <= behind):
                     found.append(record)
                 elif first < ends:
-                    found.append(_part_run(record, min(ends, behind or ends) - max(begins, first)))
+                    found.append(
+                        _partial_batch(record, min(ends, behind or ends) - max(begins, first))
+                    )
             begins = ends
         return SliceableRecords(found)
 
@@ -71,7 +73,7 @@ class SliceableRecords(tuple[Record, ...]):
         return SliceableRecords((*earlier, *self))
 
 
-def _part_run(record: Record, count: int) -> Record:
+def _partial_batch(record: Record, count: int) -> Record:
     part = BatchBytes(count)
     part.name = f"a part of {cast('BatchBytes', record.value).name}"
     return AnyRun(None, part, count=Count(count))
@@ -99,25 +101,28 @@ class Unknowns:
         """
         found: list[Atom | bool] = [atom_of(1 - self.threshold, "<=")]
         for slot in self.slots:
-            count, size = count_of(slot), size_of(slot)
+            count, size = unknown_count(slot), unknown_size(slot)
             found += [atom_of(1 - count, "<="), atom_of(count * LEAST_BYTES - size, "<=")]
         if not self.is_rolled:
-            total = sum(map(size_of, self.slots))
+            total = sum(map(unknown_size, self.slots))
             found.append(atom_of(total + 1 - self.threshold, "<="))
         return tuple(each for each in found if isinstance(each, Atom))
 
     def records(self) -> Mapping[str, tuple[Record, ...]]:
         """The records of each batch as one value (an `AnyRun`) of unknown size, by batch name."""
-        return {slot: counted_records(slot, count_of(slot), size_of(slot)) for slot in self.slots}
+        return {
+            slot: counted_records(slot, unknown_count(slot), unknown_size(slot))
+            for slot in self.slots
+        }
 
 
-def count_of(slot: str) -> int:
-    """Return the unknown for the number of records in a batch."""
+def unknown_count(slot: str) -> int:
+    """Return the symbolic integer for the number of records in the batch named `slot`."""
     return unknown(f"{slot}.records")
 
 
-def size_of(slot: str) -> int:
-    """Return the unknown for the encoded size of a batch in bytes."""
+def unknown_size(slot: str) -> int:
+    """Return the symbolic integer for the size in bytes of the batch named `slot`."""
     return unknown(f"{slot}.bytes")
 
 
@@ -178,7 +183,7 @@ class AnySizes:
     def with_unknowns(self) -> Model:
         """Return the model with symbolic batch sizes and a symbolic segment size limit."""
         model = with_batches(self.plain, self.unknowns.records(), self.unknowns.threshold)
-        return replace(model, bounds=bounds_of(self))
+        return replace(model, bounds=symbolic_bounds(self))
 
     def with_values(self, values: Mapping[str, int], *, is_counted: bool = False) -> Model:
         """Return the model with the concrete batch and segment sizes in `values`.
@@ -192,13 +197,13 @@ class AnySizes:
             for slot in self.unknowns.slots
         }
         model = with_batches(self.plain, batches, ByteSize(values[THRESHOLD]))
-        return replace(model, bounds=bounds_of(self))
+        return replace(model, bounds=symbolic_bounds(self))
 
 
 def symbolic_model(model: Model) -> AnySizes:
     """Find a model's batches, and return the model with the unknowns for their sizes."""
     owners: list[Any] = [owner_of(step.rule) for step in model.steps]
-    slots = [owner.slot for owner in owners if _is_batch(owner)]
+    slots = [owner.slot for owner in owners if _produces_batch(owner)]
     is_rolled = model.bounds["size roll"] != "none"
     return AnySizes(model, Unknowns(tuple(dict.fromkeys(slots)), is_rolled))
 
@@ -213,7 +218,7 @@ def with_batches(model: Model, batches: Batches, threshold: ByteSize) -> Model:
     )
 
 
-def bounds_of(world: AnySizes) -> Mapping[str, str]:
+def symbolic_bounds(world: AnySizes) -> Mapping[str, str]:
     """Return a description of each bound that remains in the symbolic model."""
     each = ", ".join(world.unknowns.slots)
     said = "at any number of bytes from 1 on"
@@ -234,10 +239,10 @@ def _with_threshold(value: Hashable, threshold: ByteSize) -> Hashable:
 
 
 def _step_with_batches(step: Step, batches: Batches) -> Step:
-    return replace(step, rule=_in_whole_batches(_rebind(step.rule, batches)))
+    return replace(step, rule=_forbid_batch_splits(_rebind(step.rule, batches)))
 
 
-def _in_whole_batches(rule: Function) -> Function:
+def _forbid_batch_splits(rule: Function) -> Function:
     """Wrap a rule to raise an error if it would truncate a copy in the middle of a batch."""
     owner: Any = owner_of(rule)
     rules: Any = getattr(owner, "rules", None)
@@ -269,12 +274,12 @@ def _rebind(function: Function, batches: Batches) -> Function:
     Any other function is returned unchanged.
     """
     owner: Any = owner_of(function)
-    if not _is_batch(owner):
+    if not _produces_batch(owner):
         return function
     return with_owner(function, replace(owner, records=batches[owner.slot]))
 
 
-def _is_batch(owner: object) -> bool:
+def _produces_batch(owner: object) -> bool:
     """Return whether an object defines the steps that produce one batch."""
     return is_dataclass(owner) and hasattr(owner, "records") and hasattr(owner, "slot")
 
@@ -291,7 +296,7 @@ def symbolic_batches() -> Iterator[None]:
         shown = projection.copy_of
         vars(projection)["copy_of"] = _sliceable_copy(shown)
         vars(store)["append_past_latch"] = _sliceable_append(longer)
-        IdentityCached.__call__ = _uncached  # type: ignore[method-assign,assignment] # for now
+        IdentityCached.__call__ = _call_uncached  # type: ignore[method-assign,assignment] # for now
         try:
             yield
         finally:
@@ -318,13 +323,13 @@ def _sliceable_copy(shown: Callable[[Log], Copy]) -> Callable[[Log], Copy]:
     return copy_of
 
 
-def _uncached(remembering: IdentityCached[..., object], *values: object) -> object:
+def _call_uncached(remembering: IdentityCached[..., object], *values: object) -> object:
     """Call a cached function without its cache: a result on one path may be wrong on another."""
     return remembering.__wrapped__(*values)
 
 
 def symbolic_scope(scope: Scope) -> Scope:
-    """Adapt a scope to a symbolic search: drop its expected size, and display logs by batch."""
+    """Return a scope without its expected size and findings, which displays logs by batch."""
 
     def show(parts: Parts) -> Parts:
         return scope.show({name: collapse_batches(value) for name, value in parts.items()})

@@ -58,7 +58,7 @@ def is_checkout(root: Path = ROOT) -> bool:
     return (root / "tests" / "conftest.py").is_file()
 
 
-def needs_checkout(what: str, root: Path = ROOT) -> None:
+def require_checkout(what: str, root: Path = ROOT) -> None:
     """Raise NoCheckoutError, naming `what`, unless `root` is a source checkout."""
     if not is_checkout(root):
         raise NoCheckoutError(f"{what} needs a checkout: there are no tests in {root}")
@@ -76,7 +76,7 @@ def implementers(clause: str) -> tuple[SourcePlace, ...]:
     return own or tuple(places)
 
 
-def laws_written() -> tuple[str, ...]:
+def spec_invariant_names() -> tuple[str, ...]:
     """Return the names of all invariants in `spec.laws`."""
     return tuple(_invariant_places())
 
@@ -102,23 +102,25 @@ def _read_modules(folder: str) -> list[tuple[Path, str]]:
 @cache
 def _invariant_places() -> Mapping[str, SourcePlace]:
     """Map the name of each invariant in `spec.laws` to its source location."""
-    places = {place for found in by_invariants().values() for place in found if place.line > 1}
+    places = {
+        place for found in invariants_by_clause().values() for place in found if place.line > 1
+    }
     return {each.function: each for each in sorted(places, key=lambda one: (one.file, one.line))}
 
 
 @cache
-def by_code(root: Path = ROOT) -> Cited:
+def code_by_clause(root: Path = ROOT) -> Cited:
     """Map each clause to the functions that implement it, the reference's first."""
     pages = (page for folder in ("reference", *SCOPED) for page in python_files(root, folder))
     return filter_citations(is_implementer, gather_citations(root, pages))
 
 
-def by_invariants(root: Path = ROOT) -> Cited:
+def invariants_by_clause(root: Path = ROOT) -> Cited:
     """Map each clause to the invariants that check it."""
     return gather_citations(root, python_files(root, "spec/laws"))
 
 
-def by_tests(root: Path = ROOT) -> Cited:
+def citing_tests_by_clause(root: Path = ROOT) -> Cited:
     """Map each clause to the tests that cite it."""
     pages = python_files(root, "tests")
     return filter_citations(
@@ -164,14 +166,14 @@ def gather_citations(root: Path, pages: Iterable[Path]) -> Cited:
 
 @cache
 def citations(page: Path, file: str) -> tuple[tuple[SourcePlace, tuple[str, ...]], ...]:
-    """Return each function, class and module of a file that cites clauses, with the ids."""
+    """Return the file's module, classes and functions that cite clauses, each with the ids."""
     return tuple(
         (place, ids) for place, ids in _definitions_with_ids(page.read_text("utf-8"), file) if ids
     )
 
 
 def _definitions_with_ids(source: str, file: str) -> Iterator[tuple[SourcePlace, tuple[str, ...]]]:
-    """Yield the module, its classes and its functions, each with the clauses it cites."""
+    """Yield a module and its definitions with the clause ids of each; nothing if it has none."""
     if not ID.search(source):
         return
     lines, tree = source.splitlines(), ast.parse(source)
@@ -194,7 +196,7 @@ def _clause_ids(text: str) -> tuple[str, ...]:
 
 
 def first_paragraph(doc: str) -> str:
-    """Return the first paragraph of a docstring, without the clause ids that it cites."""
+    """Return a docstring's first paragraph on one line, without its first clause tag."""
     said = " ".join(doc.split("\n\n", maxsplit=1)[0].split())
     return CITED.sub("", said, count=1).strip()
 

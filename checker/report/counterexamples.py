@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 def story(trace: Trace, command: str | None = None) -> str:
-    """Format a trace as text that ends with the invariant, its clause and a rerun command."""
+    """Format a trace as text that ends with the broken invariant and any rerun `command`."""
     return "\n".join(_trace_lines(trace, command))
 
 
@@ -101,7 +101,7 @@ def save_trace(folder: Path, kept: SavedTrace) -> None:
     from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.scope_cases import case_of  # noqa: PLC0415 - slow to import
 
-    stem = stem_of(kept.name.split(" ", 1)[0])
+    stem = safe_file_stem(kept.name.split(" ", 1)[0])
     case = case_of(kept.trace, kept.world, kept.scope.show, kept.name, kept.about)
     write_file(folder / f"{stem}.toml", written(case), parents=True)
     exported = export_trace(kept.model, kept.trace, kept.name, kept.about)
@@ -109,7 +109,7 @@ def save_trace(folder: Path, kept: SavedTrace) -> None:
 
 
 def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defect: bool) -> None:
-    """Write two files for a counterexample: its states, and the frontend calls that it makes.
+    """Write a counterexample's states to a file, and its frontend calls too if possible.
 
     Warn if replaying the calls leads to other states than the trace has. The calls are made without
     any seeded defect, so they show the replies of a correct broker.
@@ -127,6 +127,6 @@ def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defec
         )
 
 
-def stem_of(name: str) -> str:
+def safe_file_stem(name: str) -> str:
     """Convert a name to a file name, without extension, that is valid on any file system."""
     return UNSAFE.sub("-", name).strip("-.") or "case"

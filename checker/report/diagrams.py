@@ -134,7 +134,7 @@ def plane_label(parts: Parts) -> str:
     return next(view_label(value) for value in parts.values() if isinstance(value, View))
 
 
-def logs_of(parts: Parts) -> list[Log]:
+def first_segment_logs(parts: Parts) -> list[Log]:
     """Return the stored copies of the first segment.
 
     If the model distinguishes the primary from the followers, return only the primary's.
@@ -146,7 +146,7 @@ def logs_of(parts: Parts) -> list[Log]:
 
 def segment_label(parts: Parts) -> str:
     """Label a state by how the first segment is listed, and by whether its log is fenced."""
-    state, logs = plane_label(parts), logs_of(parts)
+    state, logs = plane_label(parts), first_segment_logs(parts)
     if not logs:
         return f"{state}\nno log"
     if state == UNLISTED:
@@ -154,7 +154,7 @@ def segment_label(parts: Parts) -> str:
     return f"{state}\nlog {'fenced' if any(log.fenced for log in logs) else 'open'}"
 
 
-def front_of(parts: Parts) -> Frontend:
+def refreshing_frontend(parts: Parts) -> Frontend:
     """Return the frontend that refreshes its view, or the first frontend if none does."""
     readers = [name.removesuffix(".read") for name in sorted(parts) if name.endswith(".read")]
     names = [*readers, *sorted(parts)]
@@ -167,7 +167,7 @@ def roll_label(parts: Parts) -> str:
     The label says whether the roll is pending, whether its fence is awaited, and how the control
     plane lists the segment.
     """
-    front = front_of(parts)
+    front = refreshing_frontend(parts)
     roll, fencing = front.rolling.get(FIRST.range_id), front.fencing.get(FIRST.range_id)
     owes = "owed" if roll is not None and roll.segment_id == FIRST else "not owed"
     awaits = "awaited" if fencing is not None and fencing.segment_id == FIRST else "not awaited"
@@ -176,7 +176,7 @@ def roll_label(parts: Parts) -> str:
 
 def refresh_label(parts: Parts) -> str:
     """Label a state by how a frontend's view and the control plane list the first segment."""
-    front = front_of(parts)
+    front = refreshing_frontend(parts)
     head = front.heads.get(FIRST.range_id)
     cached = "cached as head" if head is not None and head.id == FIRST else "not cached"
     return f"view: {view_label(front.view)}\n{cached}\ncontrol plane: {plane_label(parts)}"
@@ -217,7 +217,7 @@ class GraphDrawing:
 def drawings() -> Iterator[GraphDrawing]:
     """Yield every generated graph."""
     yield draw_imports()
-    yield draw_lineage()
+    yield draw_split_and_merge()
     yield draw_states()
     for name, title, projection, scopes in LIVES:
         found = life_cycle((scope_model(each) for each in scopes), projection)
@@ -304,7 +304,7 @@ def package_name(root: Path, words: tuple[str, ...]) -> str:
     return ".".join(first if root.joinpath(*first).is_dir() else first[:1])
 
 
-def draw_lineage() -> GraphDrawing:
+def draw_split_and_merge() -> GraphDrawing:
     """Return the drawing of a topic's ranges as the control plane splits and merges them."""
     topic = TopicName("t")
     metadata, arrows = Metadata(), {}

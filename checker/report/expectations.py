@@ -14,11 +14,11 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import counterexamples
 from malachi_model.checker.report.counterexamples import SavedTrace
-from malachi_model.checker.report.explanations import facts_of, grounds_of
+from malachi_model.checker.report.explanations import finding_facts, step_justifications
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.exits import Exit, unknown_name
-from malachi_model.checker.support.output import complain, say, watched
+from malachi_model.checker.support.output import complain, say, track_progress
 from malachi_model.checker.support.processes import REQUEST, cores
 
 
@@ -69,7 +69,7 @@ class ExpectedSearch:
 
 
 def record_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
-    """Return what to search for a defect, a finding or an assumption."""
+    """Return the search to run for a defect, finding or assumption, with its expected result."""
     match each:
         case Defect():
             words, kind, law = f"The change: {each.change}", "defect", each.caught_by
@@ -77,7 +77,10 @@ def record_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
                 kind, each.name, each.title, words, law, each.steps, each.scope, each.build
             )
         case Finding():
-            words, more = f"What happens: {each.meaning}", (*facts_of(each), *grounds_of(each))
+            words, more = (
+                f"What happens: {each.meaning}",
+                (*finding_facts(each), *step_justifications(each)),
+            )
             lines = tuple(f"  {what}: {said}" for what, said in more)
             record = (each.law, each.steps, each.scope, each.build, lines)
             return ExpectedSearch("finding", each.name, each.title, words, *record)
@@ -102,7 +105,7 @@ class RecordResult:
 
     @property
     def caught_by(self) -> str | None:
-        """The invariant that broke."""
+        """The name of the invariant that broke, or None."""
         return None if self.trace is None else self.trace.law.name
 
     @property
@@ -184,12 +187,14 @@ def search_recorded(records: Sequence[ExpectedSearch]) -> RecordResults:
     jobs = [record.job for record in records]
     is_quick = len(jobs) == 1 and jobs[0].is_small  # quicker than a look at the cache
     with REQUEST, Searches(is_cached=not is_quick) as searches:
-        ends = dict(watched(searches.all(jobs, cores()), [each.kind for each in records]))
-    return _combine(dict(enumerate(records)), ends)
+        ends = dict(track_progress(searches.all(jobs, cores()), [each.kind for each in records]))
+    return _pair_with_reports(dict(enumerate(records)), ends)
 
 
-def _combine(records: Mapping[int, ExpectedSearch], ends: Mapping[int, Report]) -> RecordResults:
-    """Combine defects, findings or assumptions with their search reports."""
+def _pair_with_reports(
+    records: Mapping[int, ExpectedSearch], ends: Mapping[int, Report]
+) -> RecordResults:
+    """Pair each expected search with its report, and warn of those that have no report."""
     caught = (
         RecordResult(each, ends[at].trace, ends[at].states)
         for at, each in records.items()
@@ -245,7 +250,7 @@ def write_text(caught: Sequence[RecordResult], *, is_told: bool) -> None:
             say(f"  {each.problem}")
 
 
-def save_all(caught: Sequence[RecordResult], folder: Path | None) -> None:
+def save_counterexamples(caught: Sequence[RecordResult], folder: Path | None) -> None:
     """Write the counterexamples that were found to a folder, if one is given."""
     from malachi_model.checker.model.cases.case_types import Setup  # noqa: PLC0415 - slow to import
 
@@ -281,7 +286,7 @@ class DefectsAndFindings:
 
 
 def expected_records() -> list[ExpectedSearch]:
-    """Return the records of all findings and defects; the slower findings come first."""
+    """Return the expected searches of all findings, which are slower, and then all defects."""
     return [*map(record_of, FINDINGS), *map(record_of, DEFECTS)]
 
 
@@ -290,7 +295,7 @@ def split_results(
 ) -> DefectsAndFindings:
     """Split the search reports, keyed by record index, into those of defects and findings."""
     defects, findings = (
-        _combine({at: each for at, each in enumerate(records) if each.kind == kind}, ends)
+        _pair_with_reports({at: each for at, each in enumerate(records) if each.kind == kind}, ends)
         for kind in ("defect", "finding")
     )
     return DefectsAndFindings(defects, findings)

@@ -87,7 +87,7 @@ def explain_defect(defect: Defect) -> Explanation:
         title=defect.title,
         words=defect.change,
         law=_invariant_of(defect, defect.caught_by),
-        changed=tuple(replaced_functions(defect)),
+        changed=tuple(replacement_places(defect)),
         shown_by=defect,
     )
 
@@ -100,13 +100,13 @@ def explain_finding(finding: Finding) -> Explanation:
         title=finding.title,
         words=finding.meaning,
         law=_invariant_of(finding, finding.law),
-        facts=tuple(facts_of(finding)),
-        grounds=tuple(grounds_of(finding)),
+        facts=tuple(finding_facts(finding)),
+        grounds=tuple(step_justifications(finding)),
         shown_by=finding,
     )
 
 
-def facts_of(finding: Finding) -> Iterator[tuple[str, str]]:
+def finding_facts(finding: Finding) -> Iterator[tuple[str, str]]:
     """Yield the facts about a finding, as pairs of a label and a text."""
     yield "mode", finding.mode
     if (status := STATUSES.get(finding.name)) is not None:
@@ -127,7 +127,7 @@ def facts_of(finding: Finding) -> Iterator[tuple[str, str]]:
         yield from remedy_facts(finding.remedy)
 
 
-def grounds_of(finding: Finding) -> Iterator[tuple[str, str]]:
+def step_justifications(finding: Finding) -> Iterator[tuple[str, str]]:
     """Yield, for each step of a finding, the clauses and assumptions that permit the step."""
     for number, ground in enumerate(finding.grounds(), 1):
         said = [f"{each}: {sentence_of(each)}" for each in ground.clauses]
@@ -158,7 +158,7 @@ def searched_invariants() -> Mapping[str, KnownInvariant]:
     This includes plausible but false invariants, which are checked only for a finding.
     """
     judges = {name: law for each in _invariants_by_scope().values() for name, law in each.items()}
-    found = {name: _describe(law) for name, law in judges.items()}
+    found = {name: _known_invariant(law) for name, law in judges.items()}
     return found | {
         each.law: _invariant_of(each, each.law) for each in FINDINGS if each.law not in found
     }
@@ -172,11 +172,11 @@ def _invariants_by_scope() -> Mapping[str, Mapping[str, Law | StepLaw | Progress
 
 def _invariant_of(breaker: Defect | Finding, name: str) -> KnownInvariant:
     """Return the named invariant from the model of a defect or a finding."""
-    return next(_describe(law) for law in all_checks(breaker.build()) if law.name == name)
+    return next(_known_invariant(law) for law in all_checks(breaker.build()) if law.name == name)
 
 
-def _describe(law: Law | StepLaw | ProgressGoal) -> KnownInvariant:
-    """Return the description of an invariant or a progress goal."""
+def _known_invariant(law: Law | StepLaw | ProgressGoal) -> KnownInvariant:
+    """Return the name, clause, sentence and location of an invariant or a progress goal."""
     at = None if citations.place_of_invariant(law.name) else place_of(predicate_of(law))
     return KnownInvariant(law.name, law.clause, law.sentence, at)
 
@@ -186,7 +186,7 @@ def predicate_of(law: Law | StepLaw | ProgressGoal) -> Callable[..., object]:
     return law.reached if isinstance(law, ProgressGoal) else law.holds
 
 
-def replaced_functions(defect: Defect) -> Iterator[SourcePlace]:
+def replacement_places(defect: Defect) -> Iterator[SourcePlace]:
     """Yield the source location of each function that a defect puts in place of a correct one."""
     for function in dict.fromkeys(defect.changes.values()):
         place = place_of(function) if callable(function) else None

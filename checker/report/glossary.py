@@ -30,7 +30,7 @@ def table_rows(file: str, first: str) -> Iterator[dict[str, str]]:
                 }
 
 
-def bullets(heading: str) -> list[str]:
+def overview_bullets(heading: str) -> list[str]:
     """Return the list items in one section of the protocol's overview."""
     section = (ROOT / OVERVIEW).read_text("utf-8-sig").split(f"\n## {heading}\n")[1]
     return re.findall(r"(?m)^- (.+)", section.partition("\n## ")[0])
@@ -38,10 +38,10 @@ def bullets(heading: str) -> list[str]:
 
 @cache
 def words() -> Definitions:
-    """Return the words of Concepts, and the other terms of the protocol's overview."""
+    """Return the definition of each word in the Concepts guide and the protocol's overview."""
     found = {
         word: (("it means", strip_markdown(item)), ("defined in", OVERVIEW))
-        for item in bullets("The terms")
+        for item in overview_bullets("The terms")
         for word in re.findall(r"\*([^*]+)\*", item)
     }
     return found | {
@@ -56,7 +56,7 @@ def words() -> Definitions:
 
 @cache
 def modes() -> Definitions:
-    """Return the modes: the ways in which a frontend updates its view after a command."""
+    """Return the definition of each mode: how a frontend updates its view after a command."""
     about = "A mode says how a frontend updates its view of the control plane after a command."
     return {
         item.split("`")[1]: (
@@ -64,13 +64,13 @@ def modes() -> Definitions:
             ("it means", strip_markdown(item)),
             ("defined in", OVERVIEW),
         )
-        for item in bullets("Three modes")
+        for item in overview_bullets("Three modes")
     }
 
 
 @cache
 def generations() -> Definitions:
-    """Return the generations of the protocol between clients and Malachi."""
+    """Return the definition of each version of the protocol between clients and Malachi."""
     about = "A version of the protocol between clients and Malachi. `conform live` detects it."
     return {
         row["generation"].partition(",")[0]: (("about", about), *row.items(), ("defined in", LIVE))

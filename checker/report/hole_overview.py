@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from textwrap import fill
 
-from malachi_model.checker.model.calls.repairs import with_needs
+from malachi_model.checker.model.calls.repairs import with_dependencies
 from malachi_model.checker.model.findings import today
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS, Assumption
 from malachi_model.checker.model.findings.holes import ASSUMED, CAVEAT, FOREMOST, Hole
@@ -22,9 +22,9 @@ def summary() -> str:
     """Return a paragraph that counts the holes, and those that can happen in today's Malachi."""
     real = [today.status_of(each).evidence for each in HOLES if today.status_of(each).is_reachable]
     return (
-        f"Without repairs, the protocol has {len(HOLES)} known holes. {len(real)} are reachable with the"
-        f" callers of Malachi {VERSION} ({COMMITS}), and come first. {real.count('run')} of those"
-        " were run on Malachi's own modules, under imitated servers and stores. The first"
+        f"Without repairs, the protocol has {len(HOLES)} known holes. {len(real)} are reachable"
+        f" with the callers of Malachi {VERSION} ({COMMITS}), and come first. {real.count('run')}"
+        " of those were run on Malachi's own modules, under imitated servers and stores. The first"
         f" {FOREMOST} matter most. {CAVEAT}"
     )
 
@@ -60,7 +60,7 @@ def finding_lines(hole: Hole) -> dict[str, str]:
 def overview(*, is_whole: bool) -> Iterator[str]:
     """Yield the overview of holes: first the main holes, then the others, then the assumptions.
 
-    The other holes are described in full only if `is_integer` is set.
+    The other holes are described in full only if `is_whole` is set.
     """
     yield fill(summary(), WIDTH)
     first_closed = next((each for each in HOLES if not today.status_of(each).is_reachable), None)
@@ -78,7 +78,7 @@ def overview(*, is_whole: bool) -> Iterator[str]:
         )
     yield from ("", "These are not holes. Each needs an assumption to fail (`assumptions NAME`):")
     for finding, each in assumed_findings().items():
-        yield indented(f"{finding:<5}", f"{each.name}: {each.sentence}")
+        yield hanging_paragraph(f"{finding:<5}", f"{each.name}: {each.sentence}")
     yield ""
     yield "Failing tests for a checkout of Malachi: findings --exunit test/holes"
     yield "The repairs hold together: check --repaired. What each costs: spec repairs"
@@ -86,10 +86,12 @@ def overview(*, is_whole: bool) -> Iterator[str]:
 
 
 def full_description(cause: Hole) -> Iterator[str]:
-    """Yield the full description of a hole, with a line for each of its findings."""
-    yield from (indented(f"{heading:<16}", text) for heading, text in facts_of_hole(cause).items())
+    """Yield the paragraphs that describe a hole in full, and one for each of its findings."""
+    yield from (
+        hanging_paragraph(f"{heading:<16}", text) for heading, text in facts_of_hole(cause).items()
+    )
     for place, (name, text) in enumerate(finding_lines(cause).items()):
-        yield indented(f"{'' if place else 'Variants':<16}{name:<5}", text)
+        yield hanging_paragraph(f"{'' if place else 'Variants':<16}{name:<5}", text)
 
 
 def short_description(cause: Hole) -> Iterator[str]:
@@ -97,13 +99,15 @@ def short_description(cause: Hole) -> Iterator[str]:
     statuses = [STATUSES[each] for each in finding_lines(cause)]
     names = ", ".join(it.finding + ("" if it.is_reachable else f" {it.verdict}") for it in statuses)
     likelihood = f"{cause.likelihood}; " if today.status_of(cause).is_reachable else ""
-    yield indented("", f"{cause.seen_as} ({likelihood}{names})")
-    yield indented("", today_sentence(cause))
+    yield hanging_paragraph("", f"{cause.seen_as} ({likelihood}{names})")
+    yield hanging_paragraph("", today_sentence(cause))
     needed_today = [name for each in statuses if each.is_reachable for name in each.repairs]
-    yield indented("", f"Repair: {', '.join(with_needs(needed_today or cause.repairs))}")
+    yield hanging_paragraph(
+        "", f"Repair: {', '.join(with_dependencies(needed_today or cause.repairs))}"
+    )
 
 
-def indented(heading: str, text: str) -> str:
+def hanging_paragraph(heading: str, text: str) -> str:
     """Return a wrapped paragraph with its heading in a column on the left."""
     first = f"   {heading}"
     return fill(

@@ -50,7 +50,9 @@ class SequenceDiagram:
     """The events of each step."""
 
 
-def scene_of(model: Model, trace: Trace, roles: Mapping[str, str] | None = None) -> SequenceDiagram:
+def diagram_of_trace(
+    model: Model, trace: Trace, roles: Mapping[str, str] | None = None
+) -> SequenceDiagram:
     """Convert a trace to the participants and events of a sequence diagram.
 
     `roles` gives the role, such as `frontend` or `store`, of each state component whose values do
@@ -142,7 +144,7 @@ class Participants:
         before: Parts,
         after: Parts,
     ) -> Iterator[DiagramEvent]:
-        """Yield the diagram events of a step, except the client's request and the reply to it."""
+        """Yield a step's events other than the client's, and record where its message is."""
         actor, target = self.actor(step, message, moved), self.target(step, moved)
         is_lost = self.is_lost(step, text, moved, before, after)
         if actor is None:
@@ -234,7 +236,7 @@ class Participants:
             yield DiagramEvent("says", CLIENT, self.owners[message], f"produce {message}")
 
     def reply_event(self, message: str, after: Parts) -> Iterator[DiagramEvent]:
-        """Yield the reply to the client if its batch is now acknowledged or has failed."""
+        """If a batch is acknowledged or failed, stop tracking it and yield the client's reply."""
         word = {"Acknowledged": "acknowledged", "Failed": "failed"}.get(
             type(after[message]).__name__
         )
@@ -250,7 +252,7 @@ class Participants:
         return is_spent and LOSS.search(f"{step.rule_name}: {text}") is not None
 
     def destination(self, message: str, before: Parts) -> str | None:
-        """Return the store that a message is addressed to, or None."""
+        """Return the name of the store that a message is addressed to, or None."""
         for each in flatten(before[message]):
             if isinstance(each, SegmentId):
                 named = (name for name, role in self.roles.items() if role == "store")
@@ -276,7 +278,7 @@ def role_of(name: str, values: list[object]) -> str:
 
 
 def flatten(value: object) -> Iterator[object]:
-    """Yield a value and then, recursively, the values that it contains."""
+    """Yield a value and its nested members, without entering frontends, views or segment ids."""
     yield value
     if isinstance(value, Frontend | View | SegmentId):
         return
@@ -295,7 +297,7 @@ END = re.compile(r"\bend\b", re.IGNORECASE)
 
 
 def sequence_diagram(scene: SequenceDiagram, notes: Sequence[str]) -> str:
-    """Return a Mermaid sequence diagram of a scene, with the notes across its bottom."""
+    """Return a sequence diagram as Mermaid text, with the notes across its bottom."""
     return "\n".join(_mermaid_lines(scene, notes)) + "\n"
 
 
@@ -351,7 +353,7 @@ line, rect, path { stroke: currentColor; fill: none; }
 
 
 def sequence_svg(scene: SequenceDiagram, title: str, notes: Sequence[str]) -> str:
-    """Return an SVG sequence diagram of a scene, with a text description of each step."""
+    """Return a sequence diagram as SVG, with a text description of each step."""
     places = {name: MARGIN + COLUMN * at for at, name in enumerate(scene.participants)}
     body: list[str] = []
     y = TOP + 24
@@ -401,7 +403,7 @@ def event_svg(event: DiagramEvent, places: dict[str, int], y: int) -> tuple[list
     letters = LETTERS * max(1, abs(end - start) // COLUMN)
     lines = wrap(event.text, letters) or [""]
     middle = (start + end) // 2
-    drawn = list(text_lines(lines, middle, y))
+    drawn = list(svg_text_lines(lines, middle, y))
     y += LINE * len(lines)
     if is_here:
         drawn.append(f'<path d="M{start - 6} {y - 4} h12"/>')
@@ -417,7 +419,7 @@ def event_svg(event: DiagramEvent, places: dict[str, int], y: int) -> tuple[list
     return drawn, y + 22
 
 
-def text_lines(lines: Sequence[str], x: int, y: int) -> Iterator[str]:
+def svg_text_lines(lines: Sequence[str], x: int, y: int) -> Iterator[str]:
     """Yield an SVG text element for each line, one below the other."""
     for at, line in enumerate(lines):
         yield f'<text x="{x}" y="{y + at * LINE}" text-anchor="middle">{escape(line)}</text>'

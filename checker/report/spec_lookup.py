@@ -59,7 +59,7 @@ def find(name: str) -> LookupResult:
     """Look up a name in the specification. An unknown name raises `UnknownNameError`."""
     wanted = name.removesuffix(".md").strip(":`")
     if wanted.lower() in PAGES:
-        return _find_chapter(wanted.lower())
+        return _page_result(wanted.lower())
     for clause in clauses():
         if clause.id == wanted.upper():
             return LookupResult(clause.id, "clause", "", (clause,))
@@ -99,7 +99,7 @@ def find_all(wanted: Sequence[str]) -> tuple[LookupResult, ...]:
 
 
 def search_words(plain: Sequence[str]) -> LookupResult:
-    """Return the clauses that contain the given words; those with the most words come first."""
+    """Return the clauses that contain most of the given words, the most relevant first."""
     found = {word: dict(relevance_scores(word, with_reasons=True)) for word in plain}
     for word, where in found.items():
         if not where:
@@ -189,15 +189,15 @@ def properties() -> dict[str, str]:
 
 
 def spellings(name: str) -> Iterator[str]:
-    """Yield the Python spellings of a name: `awaiting_fence?/5` may be `is_awaiting_fence`."""
+    """Yield a name without Elixir's `?` and `/5` suffixes, and then with the prefix `is_`."""
     plain = _ARITY.sub("", name.lower()).removesuffix("()").removesuffix("?")
     yield plain
     if not plain.startswith("is_"):
         yield f"is_{plain}"
 
 
-def _find_chapter(name: str) -> LookupResult:
-    """Return a chapter of the specification with its clauses."""
+def _page_result(name: str) -> LookupResult:
+    """Return the lookup result for a page of the specification: its text and its clauses."""
     return LookupResult(name, "page", page(name), tuple(c for c in clauses() if c.chapter == name))
 
 

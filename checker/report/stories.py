@@ -18,7 +18,11 @@ from malachi_model.checker.report.explanations import (
     heading_of,
 )
 from malachi_model.checker.report.modes import mode_in_words
-from malachi_model.checker.report.sequence_diagrams import scene_of, sequence_diagram, sequence_svg
+from malachi_model.checker.report.sequence_diagrams import (
+    diagram_of_trace,
+    sequence_diagram,
+    sequence_svg,
+)
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
@@ -120,7 +124,7 @@ def _clause_fact(found: Explanation) -> Iterator[tuple[str, str]]:
         yield "the clause", f"{clause.id} {clause.title}: {clause.sentence}"
 
 
-def sections(found: Explanation) -> Iterator[tuple[str, Sequence[tuple[str, str]]]]:
+def sections_after_run(found: Explanation) -> Iterator[tuple[str, Sequence[tuple[str, str]]]]:
     """Yield the tables that follow the run, each as a title and its (label, text) pairs."""
     yield "Background", list(facts_after_run(found))
     if found.grounds:
@@ -132,7 +136,7 @@ def plain_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     yield from plain_facts(heading(found), list(facts_before_run(found)))
     yield ""
     yield from _plain_run(found, told)
-    for title, said in sections(found):
+    for title, said in sections_after_run(found):
         yield from ("", *plain_facts(f"{title}:", said))
     if told.steps:
         yield from ("", DIAGRAM, told.diagram.rstrip("\n"))
@@ -197,7 +201,7 @@ def _markdown_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     yield from markdown_facts(heading(found), facts_before_run(found))
     yield ""
     yield from _markdown_run(found, told)
-    for title, said in sections(found):
+    for title, said in sections_after_run(found):
         yield from ("", *markdown_facts(title, said, level=2))
 
 
@@ -242,7 +246,7 @@ def escape_cell(text: str) -> str:
 def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> DisplayedRun:
     """Prepare a counterexample for display: its steps and its sequence diagram."""
     scope, law = scope_of(record), trace.law
-    scene = scene_of(record.build(), trace, scope.roles)
+    scene = diagram_of_trace(record.build(), trace, scope.roles)
     notes = [f"breaks {law.name} [{law.clause}]"]
     notes += [] if trace.loop is None else [f"from step {trace.loop + 1} on it goes round for ever"]
     example = f"An example that breaks it: {heading_of(record.name, record.title)}"
@@ -329,7 +333,7 @@ def rich_explanation(found: Explanation, told: DisplayedRun) -> Iterator["Render
     yield from rich_facts(heading(found), facts_before_run(found))
     yield ""
     yield from _rich_run(found, told)
-    for title, said in sections(found):
+    for title, said in sections_after_run(found):
         yield from ("", *rich_facts(title, said))
     if told.steps:
         yield from ("", Text(DIAGRAM), Text(told.diagram.rstrip("\n")))
@@ -428,8 +432,8 @@ class Story:
 
     @property
     def record(self) -> ExpectedSearch:
-        """The defect or finding that was searched for the counterexample, as a `ExpectedSearch`."""
-        return record_behind(self.found)
+        """The search, of a defect or a finding, that gave the counterexample."""
+        return search_behind(self.found)
 
 
 def all_explanations() -> tuple[Explanation, ...]:
@@ -438,14 +442,14 @@ def all_explanations() -> tuple[Explanation, ...]:
 
 
 def stories(chosen: Sequence[Explanation], workers: int = 2) -> Iterator[Story]:
-    """Search in parallel for the counterexample of each explanation, and yield each when ready."""
+    """Search in parallel for each explanation's counterexample, and yield each as a `Story`."""
     for index, made in map_in_workers(_search_story, chosen, workers):
         yield Story(chosen[index], *made)
 
 
 def _search_story(found: Explanation) -> tuple[DisplayedRun, str, StateTables, Trace]:
     """Search for an explanation's counterexample, and return the fields of its `Story`."""
-    trace = search(record_behind(found).build()).trace
+    trace = search(search_behind(found).build()).trace
     assert trace is not None, f"{found.name} is pinned to a trace"
     story = story_of(found, trace)
     return story.told, story.svg, story.tables, trace
@@ -453,18 +457,18 @@ def _search_story(found: Explanation) -> tuple[DisplayedRun, str, StateTables, T
 
 def story_of(found: Explanation, trace: Trace) -> Story:
     """Return the `Story` for an explanation whose counterexample is already known."""
-    record = record_behind(found)
+    record = search_behind(found)
     notes = [f"Breaks {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"]
     notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on it goes round."]
     scope = scope_of(record)
     svg = sequence_svg(
-        scene_of(record.build(), trace, scope.roles), f"{record.name} {record.title}", notes
+        diagram_of_trace(record.build(), trace, scope.roles), f"{record.name} {record.title}", notes
     )
     tables = state_tables(displayed_trace(scope, trace))
     return Story(found, displayed_run(found, record, trace), svg, tables, trace)
 
 
-def record_behind(found: Explanation) -> ExpectedSearch:
-    """Return the defect or finding whose search gives an explanation's counterexample."""
+def search_behind(found: Explanation) -> ExpectedSearch:
+    """Return the search of the defect or finding that gives an explanation's counterexample."""
     assert found.shown_by is not None, f"{found.name} shows itself"
     return record_of(found.shown_by)

@@ -15,13 +15,20 @@ from functools import partial
 from types import BuiltinFunctionType, CodeType, FunctionType, MethodType, ModuleType
 from typing import Literal, NamedTuple, cast
 
-from malachi_model.checker.search.contract import call, clone, flaws_of, labels, types, why_mutable
+from malachi_model.checker.search.contract import (
+    call_model_function,
+    clone,
+    flaws_of,
+    nested_types,
+    quoted_labels,
+    why_mutable,
+)
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.tables import (
     applies_to_step,
+    require_bool,
     run_rule,
     step_invariant_holds,
-    truth,
     wrong_guard_text,
 )
 from malachi_model.checker.support.errors import ModelError
@@ -134,16 +141,20 @@ class CallAuditor:
             self._check_unmodified(who, names, arguments, twins)
             if said is not None:
                 self._asked[asked] = AuditedCall(who, ask, arguments, said)
-                self._compare(who, said, self._try_call(who, ask, twins), "answers differently")
+                self._check_same_result(
+                    who, said, self._try_call(who, ask, twins), "answers differently"
+                )
         known = self._asked[asked]
         return None if known is None else known.answer
 
     def repeat_calls(self, seed: int, most: int) -> None:
-        """Repeat the recorded calls in shuffled order, to detect reads of undeclared state."""
+        """Repeat up to `most` recorded calls in shuffled order; record results that differ."""
         asked = list(filter(None, self._asked.values()))
         random.Random(seed).shuffle(asked)  # noqa: S311 - any other order will do
         for who, ask, arguments, answer in asked[:most]:
-            self._compare(who, answer, self._try_call(who, ask, arguments), "undeclared read")
+            self._check_same_result(
+                who, answer, self._try_call(who, ask, arguments), "undeclared read"
+            )
 
     def _try_call(self, who: str, ask: Ask, arguments: Sequence[object]) -> Answer | None:
         try:
@@ -165,8 +176,10 @@ class CallAuditor:
                 text = f"{who} changes the value of {name} that it is given"
                 self._complaints.add("undeclared write", who, text)
 
-    def _compare(self, who: str, first: Answer, second: Answer | None, kind: Kind) -> None:
-        if second is None or (first == second and types(first) == types(second)):
+    def _check_same_result(
+        self, who: str, first: Answer, second: Answer | None, kind: Kind
+    ) -> None:
+        if second is None or (first == second and nested_types(first) == nested_types(second)):
             return
         when = "equal values" if kind == "answers differently" else "the same values, later"
         text = f"{who} answers {_format_result(first)}, and for {when} {_format_result(second)}"
@@ -174,7 +187,7 @@ class CallAuditor:
 
 
 def _format_result(answer: Answer) -> str:
-    return str(answer) if isinstance(answer, bool) else labels(answer)
+    return str(answer) if isinstance(answer, bool) else quoted_labels(answer)
 
 
 class HeldObject(NamedTuple):
@@ -191,13 +204,13 @@ def mutable_objects(rule: object) -> tuple[HeldObject, ...]:
     """
     found: dict[int, HeldObject] = {}
     for each in _reachable_functions(rule):
-        for name, value in _references(each):
-            if not _is_callable(value) and why_mutable(value) is not None:
+        for name, value in _referenced_objects(each):
+            if not _is_function_or_module(value) and why_mutable(value) is not None:
                 found.setdefault(id(value), HeldObject(name, value))
     return tuple(found.values())
 
 
-def outside_writes(rule: object) -> tuple[str, ...]:
+def assigned_outer_names(rule: object) -> tuple[str, ...]:
     """Return the global and nonlocal variables that a rule, or one of its helpers, assigns.
 
     Only helper functions in the rule's own package are inspected.
@@ -227,15 +240,15 @@ def _reachable_functions(rule: object) -> list[object]:
     """Return a rule and all functions of the same package that it can call."""
     package, found, waiting = _package_of(rule), [rule], [rule]
     while waiting:
-        for _, value in _references(waiting.pop()):
-            is_near = _is_callable(value) and _package_of(value) == package
+        for _, value in _referenced_objects(waiting.pop()):
+            is_near = _is_function_or_module(value) and _package_of(value) == package
             if is_near and not any(value is each for each in found):
                 found.append(value)
                 waiting.append(value)
     return found
 
 
-def _references(each: object) -> Iterator[tuple[str, object]]:
+def _referenced_objects(each: object) -> Iterator[tuple[str, object]]:
     if isinstance(each, partial):
         yield getattr(each.func, "__name__", "function"), each.func
         yield from ((f"argument {place}", value) for place, value in enumerate(each.args))
@@ -271,7 +284,7 @@ def _code_objects(code: CodeType) -> Iterator[CodeType]:
             yield from _code_objects(constant)
 
 
-def _is_callable(value: object) -> bool:
+def _is_function_or_module(value: object) -> bool:
     return isinstance(value, FunctionType | MethodType | partial | BuiltinFunctionType | ModuleType)
 
 
@@ -301,14 +314,16 @@ def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple
     if complaints.all():
         return complaints.all()
     try:
-        call(f"looking into {model.name}", _audit_states, model, complaints, max_states, seed)
+        call_model_function(
+            f"looking into {model.name}", _audit_states, model, complaints, max_states, seed
+        )
     except ModelError as error:
         complaints.add("fails", model.name, str(error))
     return complaints.all()
 
 
 def _audit_states(model: Model, complaints: AuditErrors, max_states: int, seed: int) -> None:
-    watched = _snapshots(model, complaints)
+    watched = _check_and_snapshot(model, complaints)
     walk = _AuditWalk(model, complaints)
     walk.run(max_states)
     walk.questions.repeat_calls(seed, MAX_ASKED_AGAIN)
@@ -318,10 +333,12 @@ def _audit_states(model: Model, complaints: AuditErrors, max_states: int, seed: 
             complaints.add("undeclared read", who, text)
 
 
-def _snapshots(model: Model, complaints: AuditErrors) -> list[tuple[str, HeldObject, bytes]]:
+def _check_and_snapshot(
+    model: Model, complaints: AuditErrors
+) -> list[tuple[str, HeldObject, bytes]]:
     found = []
     for who, function in _model_functions(model):
-        for name in outside_writes(function):
+        for name in assigned_outer_names(function):
             text = f"{who} assigns to {name}, which lies outside of it"
             complaints.add("undeclared write", who, text)
         found += [(who, held, snapshot(held.value)) for held in mutable_objects(function)]
@@ -359,7 +376,8 @@ class _AuditWalk:
         self._numbers: dict[tuple[str, Hashable], int] = {}
         self._values: dict[str, list[Hashable]] = {name: [] for name in self._names}
         self._judges = [
-            (who, _evaluator(who, function), reads) for who, function, reads in _predicates(model)
+            (who, _checked_predicate(who, function), reads)
+            for who, function, reads in _predicates(model)
         ]
         self._step_laws = [
             (step, [law for law in model.step_laws if applies_to_step(law, step)])
@@ -394,7 +412,7 @@ class _AuditWalk:
                 yield tuple((numbers | dict(zip(step.writes, written, strict=True))).values())
 
     def _check_step(self, step: Step, laws: list[StepLaw], read: Numbers) -> list[Numbers]:
-        """Compute a step's outcomes, check them, and evaluate the step invariants on them."""
+        """Check a step's outcomes and invariants; return the value ids that each outcome writes."""
         who, values = f"step {step.name}", self._values_of(step.reads, read)
         answer = self.questions.evaluate(who, read, partial(_outcomes_of, step), step.reads, values)
         if answer and step.guard is not None:
@@ -417,10 +435,12 @@ class _AuditWalk:
     def _check_guard(
         self, step: Step, guard: Guard, numbers: dict[str, int], answer: Answer
     ) -> None:
-        """Record a complaint if a guard disables a step although its rule has outcomes."""
+        """Record an error if a guard disables a step although its rule has outcomes."""
         who, read = f"the guard of step {step.name}", tuple(numbers[part] for part in guard.reads)
         values = self._values_of(guard.reads, read)
-        said = self.questions.evaluate(who, read, _evaluator(who, guard.holds), guard.reads, values)
+        said = self.questions.evaluate(
+            who, read, _checked_predicate(who, guard.holds), guard.reads, values
+        )
         if said is False:
             text = wrong_guard_text(step.name, cast("Sequence[Outcome]", answer))
             self._complaints.add("shuts out", who, text)
@@ -433,14 +453,14 @@ class _AuditWalk:
     def _value_ids(self, who: str, names: Sequence[str], values: State) -> Numbers | None:
         """Return the ids of the values of the named state variables; None if one is unhashable."""
         numbers = [
-            self._checked_id(who, name, value) for name, value in zip(names, values, strict=True)
+            self._try_value_id(who, name, value) for name, value in zip(names, values, strict=True)
         ]
         return tuple(cast("list[int]", numbers)) if None not in numbers else None
 
-    def _checked_id(self, who: str, part: str, value: Hashable) -> int | None:
+    def _try_value_id(self, who: str, part: str, value: Hashable) -> int | None:
         asked = f"{who}: the value of {part}"
         try:
-            return cast("int | None", call(asked, self._value_id, who, part, value))
+            return cast("int | None", call_model_function(asked, self._value_id, who, part, value))
         except ModelError as error:
             self._complaints.add("fails", who, str(error))
             return None
@@ -459,7 +479,7 @@ class _AuditWalk:
         number = self._numbers.setdefault((part, value), len(values))
         if number == len(values):
             values.append(value)
-        elif types(values[number]) != types(value):
+        elif nested_types(values[number]) != nested_types(value):
             text = f"{who}: {part} takes {value!r}, equal to a value of another kind it has taken"
             self._complaints.add("two kinds of equal", who, text)
         return number
@@ -477,9 +497,9 @@ def _outcomes_of(step: Step, *values: Hashable) -> Sequence[Outcome]:
     return run_rule(step, values)
 
 
-def _evaluator(who: str, function: Callable[..., bool]) -> Ask:
+def _checked_predicate(who: str, function: Callable[..., bool]) -> Ask:
     def ask(*values: Hashable) -> bool:
-        return truth(who, call(who, function, *values))
+        return require_bool(who, call_model_function(who, function, *values))
 
     return ask
 

@@ -81,7 +81,7 @@ class Search:
         return True
 
     def is_broken(self) -> bool:
-        """Check the invariants on the deepest states, and return whether any has failed."""
+        """Check the invariants on the deepest states, and return whether any has failed so far."""
         return self.judges.check_states(self.rows, self.layers[-1]) or self.breach is not None
 
     @property

@@ -55,7 +55,7 @@ def is_private(found: os.stat_result) -> bool:
 
 
 def write_file(name: str, text: str) -> None:
-    """Write a cache file atomically. Raises OSError if that fails.
+    """Write a cache file atomically, and clean up abandoned ones. Raises OSError on failure.
 
     The user's umask decides whether others may read the file.
     """

@@ -225,7 +225,7 @@ def rows_file(folder: Path, generation: int, partition: int) -> Path:
 
 
 def append_durably(path: Path, start: int, data: memoryview, check: int) -> int:
-    """Write bytes at offset `start` of a file, fsync it, and return the file's new checksum."""
+    """Replace a file's bytes from offset `start` on, fsync it, and return its new checksum."""
     with path.open("r+b" if path.exists() else "w+b") as file:
         file.seek(start)
         file.truncate()
@@ -287,17 +287,19 @@ def read_checkpoint(folder: Path, model: Model, *, is_reduced: bool) -> Checkpoi
 def read_rows(folder: Path, state: Checkpoint, partition: int) -> bytes:
     """Read the packed states of one half of the visited set from a checkpoint."""
     size = state.counts[partition] * state.layout.words * 8
-    return _load(rows_file(folder, state.generation, partition), size, state.row_sums[partition])
+    return _read_verified(
+        rows_file(folder, state.generation, partition), size, state.row_sums[partition]
+    )
 
 
 def read_calls(folder: Path, state: Checkpoint) -> "array[int]":
     """Read a checkpoint's rule calls: for each, the step's index and the value ids read."""
     calls = array("q")
-    calls.frombytes(_load(folder / CALLS, state.calls * 8, state.call_sum))
+    calls.frombytes(_read_verified(folder / CALLS, state.calls * 8, state.call_sum))
     return calls
 
 
-def _load(path: Path, size: int, check: int) -> bytes:
+def _read_verified(path: Path, size: int, check: int) -> bytes:
     try:
         with path.open("rb") as file:
             data = file.read(size)

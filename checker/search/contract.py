@@ -48,12 +48,12 @@ def flaws_of(model: Model) -> Iterator[ModelFlaw]:
     """Yield each error in a model's declarations, such as an unknown or duplicate name."""
     if not model.initial:
         yield ModelFlaw(model.name, f"{model.name}: the initial state has no parts")
-    yield from _duplicate_names(model)
+    yield from _duplicate_name_errors(model)
     for who, reads in _declared_reads(model):
-        yield from _unknown_variables(model, who, reads)
+        yield from _unknown_variable_errors(model, who, reads)
     for step in model.steps:
         yield from _step_variable_errors(model, step)
-    yield from _unknown_rules(model)
+    yield from _unknown_rule_errors(model)
     for limit in model.limits:
         if limit.bound not in model.bounds:
             who = f"the limit of {limit.bound}"
@@ -64,7 +64,9 @@ def flaws_of(model: Model) -> Iterator[ModelFlaw]:
             yield ModelFlaw(who, f"{who}: its kind is {goal.kind!r}, not {' or '.join(KINDS)}")
 
 
-def call(who: str, function: Callable[..., object], *arguments: object, on: str = "") -> object:
+def call_model_function(
+    who: str, function: Callable[..., object], *arguments: object, on: str = ""
+) -> object:
     """Call a function of a model; if it raises, raise a ModelError that names `who`.
 
     KeyboardInterrupt and MemoryError pass through, since the model is not to blame for them.
@@ -74,10 +76,10 @@ def call(who: str, function: Callable[..., object], *arguments: object, on: str 
     except (KeyboardInterrupt, MemoryError):
         raise
     except BaseException as error:
-        raise blame(who, error, on) from error
+        raise model_error_from(who, error, on) from error
 
 
-def blame(who: str, error: BaseException, on: str = "") -> ModelError:
+def model_error_from(who: str, error: BaseException, on: str = "") -> ModelError:
     """Return a ModelError that says which model function raised an error, and on which step."""
     from traceback import walk_tb  # noqa: PLC0415 - slow to import, and rare
 
@@ -87,7 +89,7 @@ def blame(who: str, error: BaseException, on: str = "") -> ModelError:
     return made
 
 
-def _duplicate_names(model: Model) -> Iterator[ModelFlaw]:
+def _duplicate_name_errors(model: Model) -> Iterator[ModelFlaw]:
     laws = [law.name for law in model.laws]
     laws += [law.name for law in model.step_laws]
     laws += [goal.name for goal in model.progress]
@@ -113,7 +115,7 @@ def _declared_reads(model: Model) -> Iterator[tuple[str, Sequence[str]]]:
 
 def _step_variable_errors(model: Model, step: Step) -> Iterator[ModelFlaw]:
     who = f"step {step.name}"
-    yield from _unknown_variables(model, who, step.writes)
+    yield from _unknown_variable_errors(model, who, step.writes)
     for part in step.guard.reads if step.guard else ():
         if part not in step.reads:
             yield ModelFlaw(who, f"the guard of {who} reads {part!r}, which the step does not")
@@ -121,13 +123,13 @@ def _step_variable_errors(model: Model, step: Step) -> Iterator[ModelFlaw]:
         yield ModelFlaw(who, f"{who} writes the part {part!r} twice")
 
 
-def _unknown_variables(model: Model, who: str, parts: Iterable[str]) -> Iterator[ModelFlaw]:
+def _unknown_variable_errors(model: Model, who: str, parts: Iterable[str]) -> Iterator[ModelFlaw]:
     for part in parts:
         if part not in model.initial:
             yield ModelFlaw(who, f"{who}: the model has no part {part!r}")
 
 
-def _unknown_rules(model: Model) -> Iterator[ModelFlaw]:
+def _unknown_rule_errors(model: Model) -> Iterator[ModelFlaw]:
     rules = {step.rule_name for step in model.steps}
     known = f"the rules are {', '.join(sorted(rules)) or 'none'}"
     for law in model.step_laws:
@@ -194,10 +196,10 @@ def _why_kind_is_mutable(kind: type) -> str | None:
     return None
 
 
-def types(value: object) -> object:
+def nested_types(value: object) -> object:
     """Return the types of a value and of its nested members, to distinguish True from 1."""
     name = "frozenset" if isinstance(value, frozenset) else type(value).__qualname__
-    inside = [types(each) for each in _members_of(value)]
+    inside = [nested_types(each) for each in _members_of(value)]
     if isinstance(value, frozenset | Mapping):
         inside.sort(key=repr)
     return (name, *inside) if inside else name
@@ -303,13 +305,13 @@ class Rechecks:
     def sample_call(
         self, step: Step, arguments: Sequence[Hashable], outcomes: Sequence[Outcome]
     ) -> None:
-        """Record a rule call if it is the step's first, second, fourth, eighth, and so on."""
+        """Count a rule call, and keep it if it is the step's first, second, fourth, and so on."""
         count = self._counts[step.name] = self._counts.get(step.name, 0) + 1
         if is_power_of_two(count):
             self._asked.append(SampledCall(step, tuple(arguments), tuple(outcomes)))
 
     def should_test_guard(self, step: Step) -> bool:
-        """Return whether to run a step's rule although its guard is false, to verify the guard.
+        """Count a false guard, and return whether to run the rule anyway to verify the guard.
 
         This is true the first, second, fourth, eighth time, and so on.
         """
@@ -324,12 +326,14 @@ class Rechecks:
         """
         if count > FIRST_VALUES and not is_power_of_two(count):
             return
-        why = call(f"{origin}: the value of {part}", why_mutable, value, self._constant)
+        why = call_model_function(
+            f"{origin}: the value of {part}", why_mutable, value, self._constant
+        )
         if why is not None:
             raise ModelError(f"{origin}: the value of {part} is not constant: {why}")
 
     def repeat_calls(self) -> None:
-        """Repeat the recorded calls in reverse order on copies of their values.
+        """Repeat the recorded calls in reverse order on copies of their values, and forget them.
 
         Raises ModelError if a result differs.
         """
@@ -337,7 +341,9 @@ class Rechecks:
         copies: dict[tuple[str, int], object] = {}
         for step, arguments, outcomes in asked:
             again = _rerun_on_copies(step, arguments, copies)
-            if call(f"comparing the answers of step {step.name}", ne, again, outcomes):
+            if call_model_function(
+                f"comparing the answers of step {step.name}", ne, again, outcomes
+            ):
                 raise ModelError(nondeterminism_text(step.name, outcomes, again))
 
 
@@ -354,12 +360,15 @@ def _rerun_on_copies(
     def answer() -> tuple[Outcome, ...]:
         return tuple(step.rule(*map(copy_of, step.reads, arguments)))
 
-    return cast("tuple[Outcome, ...]", call(f"step {step.name} answers once and then", answer))
+    return cast(
+        "tuple[Outcome, ...]",
+        call_model_function(f"step {step.name} answers once and then", answer),
+    )
 
 
 def nondeterminism_text(name: str, outcomes: Sequence[Outcome], again: Sequence[Outcome]) -> str:
     """Return the error message for a step that gave different outcomes for the same inputs."""
-    first, second = labels(outcomes), labels(again)
+    first, second = quoted_labels(outcomes), quoted_labels(again)
     said = f"{first}, then {second}" if first != second else f"{first}, then the same with others"
     return (
         f"step {name} answers differently for the same values: {said};"
@@ -367,7 +376,7 @@ def nondeterminism_text(name: str, outcomes: Sequence[Outcome], again: Sequence[
     )
 
 
-def labels(outcomes: Sequence[Outcome]) -> str:
+def quoted_labels(outcomes: Sequence[Outcome]) -> str:
     """Return the quoted labels of the outcomes, joined by `and`."""
     said = (repr(getattr(outcome, "label", outcome)) for outcome in outcomes)
     return " and ".join(said) or "nothing"

@@ -65,7 +65,7 @@ class Property:
         ]
 
     def count(self, layer: Sequence[Row]) -> int:
-        """Return for how many of the states in `layer` the predicate is true."""
+        """Evaluate the predicate on new inputs; return how many states of `layer` satisfy it."""
         self.met |= {key_of(ids) for ids, said in self.answer(layer) if said}
         return sum(map(self.met.__contains__, map(self.getter, layer))) if self.met else 0
 
@@ -74,8 +74,8 @@ class Property:
         return ids_of(self.getter(row), len(self.parts))
 
 
-def _split_up(law: Law) -> list[Law]:
-    """Split an invariant about each of several variables into one invariant per variable.
+def _split_per_variable(law: Law) -> list[Law]:
+    """If an invariant applies to each of its variables separately, return one per variable.
 
     For example, an invariant about each frontend becomes one for every frontend. Any other
     invariant is returned as a list of one.
@@ -99,7 +99,11 @@ class Evaluation:
 
         The limits are numbered after the goals.
         """
-        asked = [(place, each) for place, law in enumerate(model.laws) for each in _split_up(law)]
+        asked = [
+            (place, each)
+            for place, law in enumerate(model.laws)
+            for each in _split_per_variable(law)
+        ]
         self.laws = [
             Property(tables.positions_of(law.reads), partial(tables.holds, law)) for _, law in asked
         ]
@@ -166,7 +170,7 @@ class Evaluation:
             self.counts[goal] += tallied(goal) if self.is_counted[goal] else 0
 
     def goal_count(self, goal: int) -> tuple[int | None, bool]:
-        """Return how many states reach a goal, and whether that count is exact."""
+        """Return how many states reach a goal (None if not counted), and whether that is exact."""
         return self.counts[goal] if self.counts_states else None, self.is_counted[goal]
 
     def cases(self, law: int) -> int | None:
@@ -184,7 +188,7 @@ class Evaluation:
         )
 
     def check_states(self, rows: Sequence[Row], start: int) -> bool:
-        """Check the states from index `start` on, and return whether any breaks an invariant."""
+        """Record what the states from `start` on break or reach; return whether any is broken."""
         layer = rows[start:]
         for place, law in zip(self.law_places, self.laws, strict=True):
             bad = {ids for ids, holds in law.answer(layer) if not holds}
@@ -234,9 +238,9 @@ def report_of(
     stopped_by: str | None,
     trace: Trace | None,
 ) -> Report:
-    """Build the report of a finished or stopped search."""
+    """Run the final checks of a search, such as its progress goals, and build its report."""
     model = tables.model
-    findings = _check_progress(tables, whole=stopped_by is None and trace is None)
+    findings = _run_final_checks(tables, whole=stopped_by is None and trace is None)
     if findings is None:
         stopped_by, findings = stopped_by or "memory", ()
     whole = stopped_by is None and trace is None
@@ -249,7 +253,7 @@ def report_of(
         seconds=seconds,
         laws=(
             *_law_reports(tables, judges, whole=whole),
-            *(tuple(each.law for each in findings) if whole else _unfinished_reports(model)),
+            *(tuple(each.law for each in findings) if whole else _unfinished_goal_reports(model)),
         ),
         goals=tuple(
             GoalReport(goal.name, place in judges.reached, *judges.goal_count(place))
@@ -268,14 +272,14 @@ def report_of(
     return with_verdict(report)
 
 
-def _unfinished_reports(model: Model) -> tuple[LawReport, ...]:
+def _unfinished_goal_reports(model: Model) -> tuple[LawReport, ...]:
     return tuple(
         LawReport(name, goal.clause, goal.sentence, "unfinished")
         for name, goal in progress_goals(model)
     )
 
 
-def _check_progress(tables: Tables, *, whole: bool) -> tuple[GoalResult, ...] | None:
+def _run_final_checks(tables: Tables, *, whole: bool) -> tuple[GoalResult, ...] | None:
     """Run the checks that follow a search, and return their results; None if memory runs out.
 
     They repeat a sample of the rule calls, and check the progress goals.

@@ -229,7 +229,7 @@ def _new_compiled_search(begun: Search, options: Options) -> "Compiled":
 
 
 def _resume(run: "Compiled", options: Options, most: int, state: Checkpoint | None) -> None:
-    """Restore a search from its checkpoint, if any, and make it write new checkpoints."""
+    """If checkpoints are on, restore the search from `state`, if any, and write new ones."""
     model = run.tables.model
     folder = _subfolder(model, options)
     if folder is None:

@@ -141,7 +141,7 @@ class Fingerprints:
         It does not depend on earlier calls.
         """
         with self._temporary_visits():
-            texts, needed = [self.rest, self._text(value)], [*self._waiting]
+            texts, needed = [self.rest, self._describe(value)], [*self._waiting]
         for namespace, name in needed:
             key = id(namespace), name
             if key not in self._beside:
@@ -184,12 +184,12 @@ class Fingerprints:
             if type(before) is list:
                 if gc.get_referents(holder) != before:
                     return place
-            elif holder != before and _items(holder) != _items(before):
+            elif holder != before and _flat_items(holder) != _flat_items(before):
                 return place
         return None
 
     def _hash_reachable(self, root: object) -> str:
-        lines = [self._text(root)]
+        lines = [self._describe(root)]
         while self._waiting:
             namespace, name = self._waiting.pop()
             value, module = namespace[name], namespace["__name__"]
@@ -200,12 +200,13 @@ class Fingerprints:
                 and f"{module}.".startswith(self._watched)
                 and _is_plain_function(value)
             ):
-                self.bodies[value] = digest(place + self._text(value.__code__))[:16]
-            lines.append(f"{place} {self._join_all(value) if is_definition else self._text(value)}")
+                self.bodies[value] = digest(place + self._describe(value.__code__))[:16]
+            describe = self._describe_members if is_definition else self._describe
+            lines.append(f"{place} {describe(value)}")
         return digest("\n".join(sorted(lines)))
 
     def _queue_global(self, namespace: Namespace, name: str) -> None:
-        """Queue a global variable to be added to the fingerprint."""
+        """Queue a global variable for hashing, unless it is already known or is to be ignored."""
         key = id(namespace), name
         if key in self._globals or name in namespace.get("_CACHE_IGNORES", ()):
             return
@@ -220,7 +221,7 @@ class Fingerprints:
             before = value.copy() if is_table else gc.get_referents(value)
             self._held[id(value)] = place or self._place, value, before
 
-    def _text(self, value: Any) -> str:  # noqa: ANN401 - any value
+    def _describe(self, value: Any) -> str:  # noqa: ANN401 - any value
         if type(value) in ATOMS:
             return repr(value)
         known = self._known.get(id(value))
@@ -233,15 +234,16 @@ class Fingerprints:
             self._depth += 1
             self._known[id(value)] = f"cycle {self._depth}", value
             try:
-                text = self._join_all(value)
+                text = self._describe_members(value)
             finally:
                 self._depth -= 1
         self._known[id(value)] = text, value
         return text
 
-    def _join_all(self, value: object) -> str:
+    def _describe_members(self, value: object) -> str:
         members = [
-            repr(each) if type(each) in ATOMS else self._text(each) for each in self._members(value)
+            repr(each) if type(each) in ATOMS else self._describe(each)
+            for each in self._members(value)
         ]
         text = f"{type(value).__name__}({','.join(members)})"
         return text if len(text) < SHORT else digest(text)
@@ -258,7 +260,7 @@ class Fingerprints:
             self._snapshot(value)
             return kind, *(getattr(value, each) for each in kind.__slots__)
         if kind is frozenset:
-            return sorted(map(self._text, value))
+            return sorted(map(self._describe, value))
         if kind is CellType:
             self._snapshot(value)
             return gc.get_referents(value)
@@ -269,9 +271,15 @@ class Fingerprints:
                 return self._function_members(value)
             case type() if value.__module__.startswith(PROJECT):
                 self._snapshot(namespace := vars(value))
-                return value.__qualname__, kind, *value.__bases__, "", *_items(_members(namespace))
+                return (
+                    value.__qualname__,
+                    kind,
+                    *value.__bases__,
+                    "",
+                    *_flat_items(_class_attributes(namespace)),
+                )
             case type():
-                return (self._describe_library(value.__module__, value.__qualname__),)
+                return (self._pure_library_name(value.__module__, value.__qualname__),)
             case MemberDescriptorType() | GetSetDescriptorType():
                 return (repr(value),)
             case Field():
@@ -282,9 +290,9 @@ class Fingerprints:
                     self._queue_global(vars(value), name)
                 return (value.__name__,)
             case ModuleType():
-                return (self._describe_library(value.__name__),)
+                return (self._pure_library_name(value.__name__),)
             case BuiltinFunctionType() if isinstance(value.__self__, ModuleType):
-                return (self._describe_library(value.__self__.__name__, value.__name__),)
+                return (self._pure_library_name(value.__self__.__name__, value.__name__),)
             case BuiltinFunctionType():
                 return value.__qualname__, value.__self__
             case _ if isinstance(value, GenericAlias | UnionType) or kind.__module__ in TYPING:
@@ -307,12 +315,12 @@ class Fingerprints:
     def _object_members(self, value: Any) -> Iterable[object]:  # noqa: ANN401 - any value
         kind = type(value)
         if kind is set:
-            return sorted(map(self._text, value))
+            return sorted(map(self._describe, value))
         match value:
             case MappingProxyType():
                 return gc.get_referents(value)
             case Enum():
-                return kind, *_items(vars(value))
+                return kind, *_flat_items(vars(value))
             case re.Pattern():
                 return value.pattern, value.flags
             case Iterator() | bytearray():
@@ -320,9 +328,11 @@ class Fingerprints:
             case Mapping() if kind.__hash__ is not None:
                 with suppress(TypeError):
                     hash(value)  # a map may remember its hash, which is no change
-                return kind, *sorted(map(self._text, value.items()))
+                return kind, *sorted(map(self._describe, value.items()))
             case _:
-                self._text(kind)  # refuses an object of an unknown library before pickle asks it
+                self._describe(
+                    kind
+                )  # refuses an object of an unknown library before pickle asks it
                 made = value.__reduce_ex__(4)
                 parts = (tuple(each) if isinstance(each, Iterator) else each for each in made)
                 return kind, getattr(value, "__dict__", None), *parts
@@ -345,7 +355,7 @@ class Fingerprints:
                 for name in sorted(function.__globals__.keys() & re.findall(r"\w+", quoted)):
                     self._queue_global(function.__globals__, name)
         elif not home.startswith("namedtuple_"):
-            self._describe_library(home, code.co_qualname)
+            self._pure_library_name(home, code.co_qualname)
         self._snapshot(vars(function))
         yield _describe_parameters(code) if function in self.bodies else code
         yield f"{home} {function.__name__} {[*annotations]} {function.__doc__}"
@@ -354,7 +364,7 @@ class Fingerprints:
         cells = zip(code.co_freevars, function.__closure__ or (), strict=True)
         yield from (cell for name, cell in cells if name != "__classdict__")
         if vars(function):
-            yield from _items(vars(function))
+            yield from _flat_items(vars(function))
 
     def _follow_names(self, code: CodeType, namespace: Namespace) -> None:
         """Add to the fingerprint the globals that code may use, and its run-time imports."""
@@ -377,13 +387,13 @@ class Fingerprints:
 
     def _follow_import(self, module: str, name: str) -> None:
         if not module.startswith(PROJECT):
-            self._describe_library(module, name)
+            self._pure_library_name(module, name)
         elif module in sys.modules and name in vars(sys.modules[module]):
             self._queue_global(vars(sys.modules[module]), name)
         else:
             raise self._unknown_error(f"an import of {module} inside a function")
 
-    def _describe_library(self, module: str, name: str = "") -> str:
+    def _pure_library_name(self, module: str, name: str = "") -> str:
         whole = f"{module}.{name}".removesuffix(".")
         is_builtin = module == "builtins" and name and name not in IMPURE_BUILTINS
         if not (is_builtin or whole in PURE or module.partition(".")[0].lstrip("_") in PURE):
@@ -403,7 +413,7 @@ def _defining_globals(value: object) -> Namespace | None:
     return None
 
 
-def _members(namespace: Mapping[str, object]) -> Mapping[str, object]:
+def _class_attributes(namespace: Mapping[str, object]) -> Mapping[str, object]:
     """Return a class's attributes, with only a name for each method that `dataclass` generated.
 
     Such a method follows from the fields and options of the class, which are attributes too.
@@ -426,7 +436,7 @@ def _is_slots_dataclass(kind: type) -> bool:
     return is_plain and kind.__bases__ == (object,) and kind.__module__.startswith(PROJECT)
 
 
-def _items(namespace: Mapping[str, object]) -> list[object]:
+def _flat_items(namespace: Mapping[str, object]) -> list[object]:
     """Return a namespace's names and values as a flat list, without Python's own attributes."""
     return [each for pair in namespace.items() if pair[0] not in BOOKKEEPING for each in pair]
 

@@ -266,7 +266,7 @@ MOST_PARTS_SHOWN = 6
 
 
 def as_networkx(graph: Graph) -> "nx.MultiDiGraph[int]":
-    """Convert a graph to NetworkX. A node's attributes are `depth` and its state variables.
+    """Convert a graph to NetworkX. Each node has `depth`, `states` and its state variables.
 
     The values of the variables are converted to strings.
     """
@@ -289,15 +289,16 @@ def as_graphml(graph: Graph) -> str:
 
 def as_dot(graph: Graph) -> str:
     """Return the graph in the language of Graphviz; the initial state has two borders."""
-    lines = [f"digraph {_dot_text(graph.name)} {{", "  node [shape=box];"]
+    lines = [f"digraph {_quote_for_dot(graph.name)} {{", "  node [shape=box];"]
     for number, node in enumerate(graph.nodes):
         texts = [f"{name}: {text}" for name, text in _formatted_variables(node).items()]
         label = texts if len(texts) <= MOST_PARTS_SHOWN else [str(number)]
         border = " peripheries=2" if node.depth == 0 else ""
-        tooltip = "" if label is texts else f" tooltip={_dot_text(*texts)}"
-        lines.append(f"  {number} [label={_dot_text(*label)}{border}{tooltip}];")
+        tooltip = "" if label is texts else f" tooltip={_quote_for_dot(*texts)}"
+        lines.append(f"  {number} [label={_quote_for_dot(*label)}{border}{tooltip}];")
     lines += [
-        f"  {edge.source} -> {edge.target} [label={_dot_text(edge.label)}];" for edge in graph.edges
+        f"  {edge.source} -> {edge.target} [label={_quote_for_dot(edge.label)}];"
+        for edge in graph.edges
     ]
     return "\n".join([*lines, "}"]) + "\n"
 
@@ -327,6 +328,6 @@ def _formatted_variables(node: GraphNode) -> dict[str, str]:
     return {name: shown(value) for name, value in node.parts.items()}
 
 
-def _dot_text(*lines: str) -> str:
+def _quote_for_dot(*lines: str) -> str:
     escaped = [line.replace("\\", "\\\\").replace('"', '\\"').replace("\n", " ") for line in lines]
     return '"' + "\\n".join(escaped) + '"'

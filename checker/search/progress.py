@@ -84,7 +84,7 @@ class EdgeArrays:
         return bytearray(reach.tobytes())
 
     def find_paths(self, avoiding: bytearray, owed: bytearray, layers: Sequence[int]) -> PathTree:
-        """Return the shortest paths that avoid a goal, from states that are required to reach it.
+        """Return the shortest goal-avoiding paths from the states that must reach the goal.
 
         `avoiding` flags the states that do not satisfy the goal, and `owed` those from which it
         must be reached. A path's distance starts at the depth of its first state, plus one.
@@ -159,7 +159,7 @@ class EdgeArrays:
         return fair
 
 
-def first_fair(component: Numbers, fair: Marks, ways: PathTree | None) -> int | None:
+def nearest_fair_state(component: Numbers, fair: Marks, ways: PathTree | None) -> int | None:
     """Return the nearest state of a strongly connected component where a fair run can stay.
 
     On a tie the lowest state wins. Returns None if there is no such component.
@@ -218,13 +218,13 @@ class FairRuns:
         edges = EdgeArrays(graph.starts, graph.targets)
         ways = None if owed is None else edges.find_paths(avoiding, owed, graph.layers)
         component = edges.components(avoiding if ways is None else ways.region())
-        entry = first_fair(component, edges.fair(component, graph.steps, self._fair), ways)
+        entry = nearest_fair_state(component, edges.fair(component, graph.steps, self._fair), ways)
         if entry is None:
             return None
         inside = set(np.flatnonzero(component == component[entry]).tolist())
         return Lasso(self._path_to_cycle(entry, ways), self._fair_cycle(entry, inside))
 
-    def _leaving_edges(self, state: int) -> Iterator[tuple[int, Edge]]:
+    def _state_changing_edges(self, state: int) -> Iterator[tuple[int, Edge]]:
         graph = self._graph
         for number in graph.edges_from(state):
             target = graph.targets[number]
@@ -232,7 +232,7 @@ class FairRuns:
                 yield number, Edge(state, graph.steps[number], graph.outcomes[number], target)
 
     def _enabled_fair_steps(self, state: int) -> set[int]:
-        return {edge.step for _, edge in self._leaving_edges(state)} & self._fair
+        return {edge.step for _, edge in self._state_changing_edges(state)} & self._fair
 
     def _path_to_cycle(self, entry: int, ways: PathTree | None) -> list[int]:
         """Return the edges of a path from the initial state to `entry`, where a cycle begins.
@@ -272,7 +272,7 @@ class FairRuns:
         queue = deque([start])
         while goal != start and queue:
             state = queue.popleft()
-            for number, edge in self._leaving_edges(state):
+            for number, edge in self._state_changing_edges(state):
                 if edge.target not in inside:
                     continue
                 is_chance = step is not None and (
@@ -314,18 +314,18 @@ def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) ->
         trace = _dead_end_trace(graph, goal, law)
         met = None
     else:
-        owed = _obligation_flags(graph, goal)
+        owed = _goal_required_flags(graph, goal)
         met = len(graph.starts) - 1 if owed is None else sum(owed)
         look = _unreachable_trace if goal.kind == "possible" else _lasso_trace
         trace = look(graph, goal, owed, law)
         if trace is not None and goal.but_for:
-            return _check_without_traps(graph, name, goal)
+            return _check_with_excuses(graph, name, goal)
     if trace is None:
         law = LawReport(name, goal.clause, goal.sentence, "holds", met=met)
     return GoalResult(law, trace)
 
 
-def _check_without_traps(graph: StateGraph, name: str, goal: ProgressGoal) -> GoalResult:
+def _check_with_excuses(graph: StateGraph, name: str, goal: ProgressGoal) -> GoalResult:
     """Check a failed liveness goal again, excusing the states that are known to miss it.
 
     These are the states that match `goal.but_for`; they count as reaching the goal.
@@ -382,7 +382,7 @@ def _goal_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray:
     return graph.flags(f"the progress goal {goal.name}", goal.reached, goal.reads)
 
 
-def _obligation_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray | None:
+def _goal_required_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray | None:
     if goal.owed is None:
         return None
     return graph.flags(f"the progress goal {goal.name}", goal.owed, goal.reads)

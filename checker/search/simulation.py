@@ -22,7 +22,7 @@ from malachi_model.checker.search.tables import (
     Update,
     apply_change,
 )
-from malachi_model.checker.search.traces import confirm_dead_end, replay, trace_of_moves
+from malachi_model.checker.search.traces import confirm_dead_end, confirm_violation, trace_of_moves
 
 Broken = Law | StepLaw | Accepting
 
@@ -84,7 +84,7 @@ class WalkMonitor:
         )
 
     def state_violation(self, row: Row, step: int | None) -> Law | None:
-        """Return the first invariant that a state breaks, given that its predecessor broke none.
+        """Return the first invariant that a state breaks; if none, record the goals it reaches.
 
         `step` led here, or is None at the start. Only invariants that read its writes are checked.
         """
@@ -273,14 +273,14 @@ def simulate(
     for number in range(walks):
         if found is not None or walkers.is_out_of_time():
             break
-        found = walkers.walk(_walk_generator(seed, number))
+        found = walkers.walk(_walk_rng(seed, number))
         if progress is not None:
             progress(walkers.walks, walkers.steps)
     walkers.monitor.tables.watch.repeat_calls()
     return walkers.report(seed, found)
 
 
-def _walk_generator(seed: int, number: int) -> random.Random:
+def _walk_rng(seed: int, number: int) -> random.Random:
     """Return the random generator of one walk, a different one for each seed and walk number."""
     return random.Random(f"{seed}/{number}")  # noqa: S311 - a draw that nobody need not guess
 
@@ -385,5 +385,5 @@ class _RandomWalker:
             confirm_dead_end(self._model, trace, found.broken)
         else:
             trace = trace_of_moves(self._model, run, law)
-            replay(self._model, trace, found.broken)
+            confirm_violation(self._model, trace, found.broken)
         return trace

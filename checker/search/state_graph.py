@@ -76,7 +76,7 @@ def build_graph(
 ) -> StateGraph:
     """Build the state graph of a model, or its first layers.
 
-    Ends early, with `is_integer` false, after the layer that exceeds `max_states`, or before the
+    Ends early, with `is_whole` false, after the layer that exceeds `max_states`, or before the
     states at `max_depth` are expanded. Raises ModelError if the model is broken.
     """
     tables = Tables(model)

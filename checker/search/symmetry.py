@@ -12,12 +12,12 @@ from functools import partial
 from typing import NamedTuple
 
 from malachi_model.checker.search.breadth_first import Search
-from malachi_model.checker.search.contract import call
+from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.evaluation import Evaluation, Property
 from malachi_model.checker.search.model import Guard, Model, Outcome, Symmetry
 from malachi_model.checker.search.report import Limits, Trace
 from malachi_model.checker.search.tables import Entries, Row, Tables, Update, apply_change
-from malachi_model.checker.search.traces import PathLayers, first_trace
+from malachi_model.checker.search.traces import PathLayers, first_counterexample
 from malachi_model.checker.support.errors import ModelError
 
 MOST_EXCHANGES = 5040
@@ -206,7 +206,7 @@ class ClosedTables(Tables):
     def _renamed_id(self, by: GroupGenerator, part: int, own: int) -> int:
         symmetry, name = by.symmetry, self.names[part]
         who = f"the symmetry {symmetry.name}"
-        value = call(who, symmetry.renamed, name, self.values[part][own])
+        value = call_model_function(who, symmetry.renamed, name, self.values[part][own])
         return super().intern(by.exchange.parts[part], value, who)
 
     def _compose_renamings(self, part: int, own: int) -> None:
@@ -323,7 +323,9 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
     for step, other in enumerate(exchange.steps):
         if any(
             {exchange.parts[part] for part in mine} != set(its)
-            for mine, its in zip(_variables(tables, step), _variables(tables, other), strict=True)
+            for mine, its in zip(
+                _step_variables(tables, step), _step_variables(tables, other), strict=True
+            )
         ):
             raise ModelError(
                 f"the symmetry {symmetry.name}: {model.steps[other].name} does not read and"
@@ -343,8 +345,8 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
     )
 
 
-def _variables(tables: Tables, step: int) -> tuple[tuple[int, ...], ...]:
-    """Return what a step reads, what it writes, and what its guard reads."""
+def _step_variables(tables: Tables, step: int) -> tuple[tuple[int, ...], ...]:
+    """Return the indices of the variables that a step reads, writes, and its guard reads."""
     guard: Guard | None = tables.model.steps[step].guard
     guarded = tables.positions_of(guard.reads) if guard else ()
     return tables.step_reads[step], tables.step_writes[step], guarded
@@ -380,12 +382,14 @@ def _symmetric_predicates(
     pairs = [
         (about, place)
         for place, question in enumerate(questions)
-        for about in _images_of(tables, question, combined)
+        for about in _predicate_images(tables, question, combined)
     ]
     return [about for about, _ in pairs], [place for _, place in pairs]
 
 
-def _images_of(tables: ClosedTables, question: Property, combined: Combined) -> Iterator[Property]:
+def _predicate_images(
+    tables: ClosedTables, question: Property, combined: Combined
+) -> Iterator[Property]:
     """Yield predicates that together evaluate `question` on all states symmetric to a state.
 
     Permutations that read the same state variables share one predicate. Its result is `combined`
@@ -471,12 +475,14 @@ class SymmetricSearch(Search):
         for layer in range(depth - 1, -1, -1):
             rows = self.rows[starts[layer] : starts[layer + 1]]
             leading = frozenset(
-                row for row in rows if self._leads_to(row, marked[-1]) or self._reads(row, readings)
+                row
+                for row in rows
+                if self._leads_to(row, marked[-1]) or self._has_step_inputs(row, readings)
             )
             marked.append(leading)
             readings = frozenset()
         layers = [partial(frozenset[Row], rows) for rows in reversed(marked)]
-        return first_trace(self.tables, PathLayers(layers, self.tables.breaches))
+        return first_counterexample(self.tables, PathLayers(layers, self.tables.breaches))
 
     def _layer_starts(self) -> Iterator[int]:
         """Yield the index of the first state at each depth, even if the last is incomplete."""
@@ -495,7 +501,7 @@ class SymmetricSearch(Search):
                     return True
         return False
 
-    def _reads(self, row: Row, readings: frozenset[Reading]) -> bool:
+    def _has_step_inputs(self, row: Row, readings: frozenset[Reading]) -> bool:
         reads = self.tables.step_reads
         steps = {step for step, _ in readings}
         return any((step, tuple(row[part] for part in reads[step])) in readings for step in steps)

@@ -11,7 +11,13 @@ from dataclasses import dataclass, field
 from operator import getitem, itemgetter
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
-from malachi_model.checker.search.contract import Rechecks, blame, call, check_contract, labels
+from malachi_model.checker.search.contract import (
+    Rechecks,
+    call_model_function,
+    check_contract,
+    model_error_from,
+    quoted_labels,
+)
 from malachi_model.checker.search.model import (
     After,
     Goal,
@@ -203,7 +209,7 @@ class Tables:
 
         The tables keep the values alive, so no `id()` is reused.
         """
-        judging = [_invariants_of(step, model.step_laws) for step in model.steps]
+        judging = [_indexed_step_invariants(step, model.step_laws) for step in model.steps]
         self._step_laws = [[pair for pair in each if not pair[1].together] for each in judging]
         self._together = [InvariantGroup.of(each) for each in judging]
         self.together = frozenset(law.name for law in model.step_laws if law.together)
@@ -313,7 +319,7 @@ class Tables:
         self.fired[index] = True
         changes = self._intern_outcomes(index, outcomes)
         if self._step_laws[index]:
-            self._check_outcomes(index, read_ids, arguments, changes, outcomes)
+            self._check_step_invariants(index, read_ids, arguments, changes, outcomes)
         for group in self._together[index]:
             self._check_group(group, index, read_ids, arguments)
         if self.learned is not None:
@@ -321,7 +327,7 @@ class Tables:
         return changes
 
     def entry(self, index: int, read_ids: Row) -> Entry | None:
-        """Return a step's index and its outcomes for these value ids; None if it is disabled."""
+        """Run a step on these value ids; return its index and outcomes, or None if it has none."""
         changes = self.run_step(index, read_ids)
         return (index, changes) if changes else None
 
@@ -366,11 +372,13 @@ class Tables:
         return tuple(changes)
 
     def holds(self, law: Law, read_ids: Row) -> bool:
-        """Evaluate a state invariant on new values, and return whether it holds."""
+        """Return whether a state invariant holds for these value ids, and update its statistics."""
         said = self.ask(f"the invariant {law.name}", law.holds, law.reads, read_ids)
         if law.speaks is not None and (not said or self.met[law.name] < MOST_MET):
             premise = f"the precondition of {law.name}"
-            self._meet(law, self.ask(premise, law.speaks, law.reads, read_ids), said=said)
+            self._count_precondition(
+                law, self.ask(premise, law.speaks, law.reads, read_ids), said=said
+            )
         for name, occurs in law.but_for:
             if (law.name, name) not in self.occurred and self.ask(
                 name, occurs, law.reads, read_ids
@@ -379,7 +387,7 @@ class Tables:
         return said
 
     def reached(self, goal: Goal, read_ids: Row) -> bool:
-        """Evaluate a goal on new values, and return whether it is reached."""
+        """Evaluate a goal on these value ids, and return whether it is reached."""
         return self.ask(f"the goal {goal.name}", goal.reached, goal.reads, read_ids)
 
     def hits(self, limit: Limit, read_ids: Row) -> bool:
@@ -413,10 +421,10 @@ class Tables:
         except (KeyboardInterrupt, MemoryError):
             raise
         except BaseException as error:
-            raise blame(who, error) from error
-        return said is True or truth(who, said)
+            raise model_error_from(who, error) from error
+        return said is True or require_bool(who, said)
 
-    def _check_outcomes(
+    def _check_step_invariants(
         self,
         index: int,
         read_ids: Row,
@@ -439,14 +447,20 @@ class Tables:
                     except (KeyboardInterrupt, MemoryError):
                         raise
                     except BaseException as error:
-                        raise blame(f"the precondition of {law.name}", error, step.name) from error
+                        raise model_error_from(
+                            f"the precondition of {law.name}", error, step.name
+                        ) from error
                     if speaks is not False or not said:
-                        self._meet(law, truth(f"the precondition of {law.name}", speaks), said=said)
+                        self._count_precondition(
+                            law, require_bool(f"the precondition of {law.name}", speaks), said=said
+                        )
                 if not said:
                     self.breaches.append(StepViolation(index, read_ids, number, place))
                 for name, occurs in law.but_for:
                     pair = law.name, name
-                    if pair not in self.occurred and call(name, occurs, step, before, after):
+                    if pair not in self.occurred and call_model_function(
+                        name, occurs, step, before, after
+                    ):
                         self.occurred.add(pair)
 
     def _check_group(
@@ -458,7 +472,7 @@ class Tables:
         except (KeyboardInterrupt, MemoryError):
             raise
         except BaseException as error:
-            raise blame("the invariants", error, step.name) from error
+            raise model_error_from("the invariants", error, step.name) from error
         group.outcomes += len(verdicts)
         for number, (broken, speaking, known) in enumerate(verdicts):
             if speaking not in group.saturated:
@@ -477,10 +491,10 @@ class Tables:
 
     def step_invariants(self, index: int) -> Sequence[tuple[int, StepLaw]]:
         """Return the step invariants that apply to a step, each with its index."""
-        return _invariants_of(self.model.steps[index], self.model.step_laws)
+        return _indexed_step_invariants(self.model.steps[index], self.model.step_laws)
 
     def count(self, index: int, verdicts: Verdicts, times: int) -> None:
-        """Record in the statistics that a step had `times` outcomes with these verdicts.
+        """Record `times` outcomes of a step with these verdicts, including any violations.
 
         A model's specialised search calls this, since it checks the invariants itself.
         """
@@ -505,7 +519,7 @@ class Tables:
                 counts[place] += group.outcomes
         return counts
 
-    def _meet(self, law: Law | StepLaw, speaks: bool, *, said: bool) -> None:
+    def _count_precondition(self, law: Law | StepLaw, speaks: bool, *, said: bool) -> None:
         if speaks:
             self.met[law.name] += self.met[law.name] < MOST_MET
         elif not said:
@@ -543,7 +557,7 @@ def run_rule(step: Step, arguments: Sequence[Hashable]) -> Sequence[Outcome]:
     except (KeyboardInterrupt, MemoryError):
         raise
     except BaseException as error:
-        raise blame(f"step {step.name}", error) from error
+        raise model_error_from(f"step {step.name}", error) from error
     if not isinstance(outcomes, (list, tuple)):
         raise ModelError(
             f"step {step.name} returns a {type(outcomes).__name__}, not a list or a tuple"
@@ -571,8 +585,8 @@ def step_invariant_holds(law: StepLaw, step: Step, before: Parts, after: Parts) 
     except (KeyboardInterrupt, MemoryError):
         raise
     except BaseException as error:
-        raise blame(f"the step invariant {law.name}", error, step.name) from error
-    return said is True or truth(f"the step invariant {law.name}", said)
+        raise model_error_from(f"the step invariant {law.name}", error, step.name) from error
+    return said is True or require_bool(f"the step invariant {law.name}", said)
 
 
 def applies_to_step(law: StepLaw, step: Step) -> bool:
@@ -580,7 +594,7 @@ def applies_to_step(law: StepLaw, step: Step) -> bool:
     return not law.rule_names or step.rule_name in law.rule_names
 
 
-def truth(who: str, answer: object) -> bool:
+def require_bool(who: str, answer: object) -> bool:
     """Return a predicate's result. Raises ModelError if it is not a bool."""
     if not isinstance(answer, bool):
         raise ModelError(f"{who} returns {answer!r}, not True or False")
@@ -589,7 +603,9 @@ def truth(who: str, answer: object) -> bool:
 
 def wrong_guard_text(name: str, outcomes: Sequence[Outcome]) -> str:
     """Return the error message for a guard that disables a step whose rule has outcomes."""
-    return f"the guard of step {name} is false, but its rule has outcomes: {labels(outcomes)}"
+    return (
+        f"the guard of step {name} is false, but its rule has outcomes: {quoted_labels(outcomes)}"
+    )
 
 
 def _guard_cache(step: Step) -> GuardCache | None:
@@ -598,5 +614,7 @@ def _guard_cache(step: Step) -> GuardCache | None:
     return GuardCache(key_getter([step.reads.index(part) for part in step.guard.reads]), {})
 
 
-def _invariants_of(step: Step, laws: Sequence[StepLaw]) -> tuple[tuple[int, StepLaw], ...]:
+def _indexed_step_invariants(
+    step: Step, laws: Sequence[StepLaw]
+) -> tuple[tuple[int, StepLaw], ...]:
     return tuple((index, law) for index, law in enumerate(laws) if applies_to_step(law, step))

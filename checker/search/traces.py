@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from malachi_model.checker.search.contract import call
+from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import (
     Accepting,
     Law,
@@ -39,14 +39,14 @@ def trace_through(
     states = [tables.parts_of(row) for row in rows]
     if last is not None:
         path.append(last)
-        states.append(_apply_move(tables, rows[-1], last))
+        states.append(_state_after_move(tables, rows[-1], last))
     moves = tuple(
         Move(tables.model.steps[step].name, _outcome_label(tables, before, step, outcome), after)
         for (step, outcome), before, after in zip(path, states, states[1:], strict=False)
     )
     law = LawReport(broken.name, broken.clause, broken.sentence, "broken")
     trace = Trace(states[0], moves, law)
-    replay(tables.model, trace, broken)
+    confirm_violation(tables.model, trace, broken)
     return trace
 
 
@@ -68,7 +68,7 @@ def trace_of_moves(
     return Trace(dict(model.initial), tuple(told), law, loop, remark)
 
 
-def replay(model: Model, trace: Trace, broken: Law | StepLaw) -> None:
+def confirm_violation(model: Model, trace: Trace, broken: Law | StepLaw) -> None:
     """Replay a trace with the rules; raise InternalError unless it breaks the invariant."""
     states = confirm_moves(model, trace)
     last = trace.moves[-1].step if trace.moves else None
@@ -104,7 +104,7 @@ def _holds_at_the_end(law: Law | StepLaw, trace: Trace, step: Step | None, befor
     after = trace.moves[-1].parts if trace.moves else trace.initial
     if isinstance(law, Law):
         values = (after[name] for name in law.reads)
-        return bool(call(f"the invariant {law.name}", law.holds, *values))
+        return bool(call_model_function(f"the invariant {law.name}", law.holds, *values))
     if step is None:
         return True
     read = {name: before[name] for name in step.reads}
@@ -137,7 +137,7 @@ def _outcome_label(tables: Tables, before: Parts, step: int, outcome: int) -> st
     return run_rule(tables.model.steps[step], reads)[outcome].label
 
 
-def _apply_move(tables: Tables, row: Row, move: tuple[int, int]) -> Parts:
+def _state_after_move(tables: Tables, row: Row, move: tuple[int, int]) -> Parts:
     step, outcome = move
     before = tables.parts_of(row)
     chosen = tables.model.steps[step]
@@ -174,7 +174,7 @@ class BadPath:
     """The step and outcome after the path's last state, if they break a step invariant."""
 
 
-def first_trace(tables: Tables, marks: PathLayers) -> Trace:
+def first_counterexample(tables: Tables, marks: PathLayers) -> Trace:
     """Return the shortest counterexample. Ties are broken by the order of the steps."""
     for way in _bad_paths(tables, marks, (tables.initial,)):
         return trace_through(tables, way.rows, way.law, way.last)
@@ -225,20 +225,22 @@ def confirm_dead_end(model: Model, trace: Trace, accepting: Accepting) -> None:
         raise InternalError(
             f"{model.name}: the trace does not end in a dead end: a step is still possible"
         )
-    if call("the accepting states", accepting.accepts, *(end[name] for name in accepting.reads)):
+    if call_model_function(
+        "the accepting states", accepting.accepts, *(end[name] for name in accepting.reads)
+    ):
         raise InternalError(
             f"{model.name}: the trace does not end in a dead end: a run may end in that state"
         )
 
 
 def confirm_unreachable(model: Model, trace: Trace, goal: ProgressGoal) -> None:
-    """Verify a counterexample which claims that a liveness goal can no longer be reached.
+    """Check, on a limited number of states, that a trace leaves a progress goal unreachable.
 
     Raises InternalError if the goal is not required in the trace's last state, or can be reached
     from there.
     """
     end = confirm_moves(model, trace)[-1]
-    if not _is_owed(goal, end):
+    if not _is_goal_required(goal, end):
         raise InternalError(
             f"{model.name}: the goal {goal.name} is not required at the end of the trace"
         )
@@ -271,7 +273,7 @@ def confirm_lasso(model: Model, trace: Trace, goal: ProgressGoal) -> None:
     first = loop
     while first and not _is_reached(goal, states[first - 1]):
         first -= 1
-    if not any(_is_owed(goal, state) for state in states[first:]):
+    if not any(_is_goal_required(goal, state) for state in states[first:]):
         raise InternalError(f"{model.name}: the goal {goal.name} is not required on the trace")
     taken = {
         move.step
@@ -303,12 +305,14 @@ def _states_after(step: Step, state: Parts) -> Iterator[Parts]:
 
 def _is_reached(goal: ProgressGoal, state: Parts) -> bool:
     values = (state[name] for name in goal.reads)
-    return bool(call(f"the progress goal {goal.name}", goal.reached, *values))
+    return bool(call_model_function(f"the progress goal {goal.name}", goal.reached, *values))
 
 
-def _is_owed(goal: ProgressGoal, state: Parts) -> bool:
+def _is_goal_required(goal: ProgressGoal, state: Parts) -> bool:
     values = (state[name] for name in goal.reads)
-    return goal.owed is None or bool(call(f"what is owed of {goal.name}", goal.owed, *values))
+    return goal.owed is None or bool(
+        call_model_function(f"what is owed of {goal.name}", goal.owed, *values)
+    )
 
 
 Ways = Mapping[int, list[int]]
@@ -327,13 +331,13 @@ def all_shortest_traces(model: Model, trace: Trace, most: int) -> tuple[Trace, .
     if law is None or not depth:
         return (trace,)
     graph = build_graph(model, max_depth=depth)
-    ways = _edges_towards(graph, depth, _last_edges(graph, depth, law))
+    ways = _edges_to_violation(graph, depth, _violating_edges(graph, depth, law))
     found: dict[tuple[tuple[str, str], ...], Trace] = {}
     for way in _paths_along(graph, ways, depth):
         told = trace_of_moves(model, [(graph.steps[e], graph.outcomes[e]) for e in way], trace.law)
         phrases = tuple((move.step, move.label) for move in told.moves)
         if phrases not in found:
-            replay(model, told, law)
+            confirm_violation(model, told, law)
             found[phrases] = told
         if len(found) == most:
             break
@@ -345,7 +349,7 @@ def _states_at_depth(graph: StateGraph, depth: int) -> range:
     return range(graph.layers[depth], ends[depth])
 
 
-def _last_edges(graph: StateGraph, depth: int, law: Law | StepLaw) -> dict[int, list[int]]:
+def _violating_edges(graph: StateGraph, depth: int, law: Law | StepLaw) -> dict[int, list[int]]:
     """Return the edges that break the invariant in the last step, by their source state."""
     if isinstance(law, Law):
         holds = graph.flags(f"the invariant {law.name}", law.holds, law.reads)
@@ -378,7 +382,7 @@ def _edges_into(graph: StateGraph, depth: int, ends: set[int]) -> dict[int, list
     }
 
 
-def _edges_towards(graph: StateGraph, depth: int, last: dict[int, list[int]]) -> Ways:
+def _edges_to_violation(graph: StateGraph, depth: int, last: dict[int, list[int]]) -> Ways:
     ways, ends = dict(last), set(last)
     for layer in range(depth - 2, -1, -1):
         before = _edges_into(graph, layer, ends)

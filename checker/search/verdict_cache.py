@@ -165,7 +165,7 @@ def _stored_versions(key: str) -> list[tuple[frozenset[str], bytes]]:
 
 
 def read_verdict(key: str, bodies: frozenset[str]) -> Any:  # noqa: ANN401 - whatever was written
-    """Return a cached result that is still valid, or None.
+    """Return a cached result that is still valid, and mark its file as used; else None.
 
     It is valid if each function that ran to compute it is unchanged, that is, has its hash in
     `bodies`.
@@ -189,7 +189,7 @@ def write_verdict(key: str, ran: frozenset[str], result: object) -> None:
 
 
 def remove_oldest() -> None:
-    """Remove the least recently used cache files if there are too many."""
+    """If there are over `MOST_FILES` cached verdicts, keep only the most recently used."""
     with suppress(OSError):
         paths = list((cache_folder() / FOLDER).iterdir())
         if len(paths) > MOST_FILES:

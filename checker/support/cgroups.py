@@ -8,14 +8,14 @@ ROOT = Path("/")
 
 
 def memory_limits(root: Path = ROOT) -> Iterator[int]:
-    """Yield the memory limit, in bytes, of each control group of this process."""
+    """Yield each memory limit, in bytes, of this process's control groups and their ancestors."""
     for group in _group_folders("memory", root):
         for name in ("memory.max", "memory.limit_in_bytes"):
             yield from _read_integers(group / name)
 
 
 def cpu_quotas(root: Path = ROOT) -> Iterator[float]:
-    """Yield the CPU quota, in cores, of each control group of this process."""
+    """Yield each CPU quota, in cores, of this process's control groups and their ancestors."""
     for group in _group_folders("cpu", root):
         for names in (("cpu.max",), ("cpu.cfs_quota_us", "cpu.cfs_period_us")):
             match [number for name in names for number in _read_integers(group / name)]:

@@ -23,7 +23,7 @@ def working_copy() -> Path:
     return next(filter(holds_sources, (Path.cwd(), *Path.cwd().parents)), INSTALLED)
 
 
-def unused_edit() -> Path | None:
+def ignored_edited_file() -> Path | None:
     """Return a model file that the user has edited but that this process does not use.
 
     That is a file of the current checkout which differs from the installed copy. Returns None if

@@ -10,15 +10,15 @@ IN_MESSAGE = {ord(each): f"%{ord(each):02X}" for each in "%\r\n"}
 IN_PROPERTY = IN_MESSAGE | {ord(":"): "%3A", ord(","): "%2C"}
 
 
-def failed(message: str, kind: str, text: str = "") -> Result:
-    """Return the result of a test that failed; an error if its kind begins with `error/`."""
+def junit_failure(message: str, kind: str, text: str = "") -> Result:
+    """Return a JUnit failure, or a JUnit error if `kind` begins with `error/`."""
     result = (Error if kind.startswith("error/") else Failure)(message, kind)
     result.text = text
     return result
 
 
 def case_of(name: str, group: str, *results: Result, seconds: float | None = 0) -> TestCase:
-    """Return a test, which has passed unless it has results."""
+    """Return a JUnit test case, which counts as passed if no `results` are given."""
     case = TestCase(name, classname=group, time=seconds and round(seconds, 3))
     case.result = list(results)
     return case
@@ -27,7 +27,7 @@ def case_of(name: str, group: str, *results: Result, seconds: float | None = 0) 
 def junit_xml(
     suites: Mapping[str, list[TestCase]], *properties: tuple[str, str], is_strict: bool = False
 ) -> str:
-    """Return a JUnit file. A strict one is indented, and lacks the totals that Jenkins refuses."""
+    """Return JUnit XML. With `is_strict` it is indented and has no totals, to suit Jenkins."""
     xml, written = JUnitXml(), BytesIO()
     for name, cases in suites.items():
         suite = TestSuite(name)
@@ -42,7 +42,7 @@ def junit_xml(
     return str(xml.tostring().decode())  # type: ignore[no-untyped-call] # see above
 
 
-def annotation(level: str, message: str, **properties: object) -> str:
+def github_annotation(level: str, message: str, **properties: object) -> str:
     """Return the line with which GitHub Actions shows an `error` or a `warning`."""
     said = (f"{name}={str(each).translate(IN_PROPERTY)}" for name, each in properties.items())
     return f"::{level} {','.join(said)}::{message.translate(IN_MESSAGE)}"

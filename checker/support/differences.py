@@ -55,7 +55,7 @@ def diff_lines(before: Mapping[str, object], after: Mapping[str, object]) -> tup
     )
 
 
-def scalar(value: object) -> str:
+def format_scalar(value: object) -> str:
     """Format a value that has no members, such as a number or a function."""
     if callable(value):
         # A function's own text names where it lies in memory, which no two processes share.
@@ -63,7 +63,7 @@ def scalar(value: object) -> str:
     return value if isinstance(value, str) else "none" if value is None else repr(value)
 
 
-def shown(value: object, leaf: Callable[[object], str] = scalar) -> str:
+def shown(value: object, leaf: Callable[[object], str] = format_scalar) -> str:
     """Format a value as a short string that is the same in every process.
 
     `leaf` formats the values that have no members.

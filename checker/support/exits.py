@@ -59,7 +59,7 @@ class CommandError(Exception):
 
 
 def unknown_name(kind: str, name: str, known: Iterable[str], listing: str) -> CommandError:
-    """Return the error for an unknown name, with the closest known names as suggestions."""
+    """Return a CommandError for an unknown name, which suggests the closest known names."""
     return CommandError(unknown(kind, name, known, listing))
 
 
@@ -87,11 +87,11 @@ def error_line(error: BaseException) -> tuple[str, Exit]:
         case MemoryError():
             return "out of memory: give it more, or a smaller scope", Exit.UNFINISHED
         case _:
-            said = mistake_in_model(error)
+            said = model_error_line(error)
             return (said, Exit.USAGE) if said else (internal_error_line(error), Exit.INTERNAL)
 
 
-def mistake_in_model(error: BaseException) -> str | None:
+def model_error_line(error: BaseException) -> str | None:
     """Return a message that locates an error in the model's source, or None if it is elsewhere.
 
     This covers a model that fails to import, and a rule or an invariant that raises.

@@ -272,7 +272,7 @@ TO_ZERO = bytes.maketrans(b"123456789E", b"000000000e")
 
 
 def may_have_float(line: bytes, decoder: json.JSONDecoder) -> bool:
-    """Return whether a JSON line may contain a number with a decimal point or an exponent.
+    """Return whether a JSON line may contain a float that `decoder` refuses or converts.
 
     Only numbers that `decoder` treats specially count: `STRICT` refuses every float, and `WHOLE`
     turns 1.0 into 1. The test is approximate: text inside a string can match too.
@@ -345,8 +345,8 @@ def unique_dict(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return found
 
 
-def refuse_fraction(literal: str) -> NoReturn:
-    """Raise UnreadableError for a JSON number that has a decimal point or an exponent."""
+def refuse_non_integer(literal: str) -> NoReturn:
+    """Raise UnreadableError for a JSON number that is not written as an integer."""
     raise UnreadableError(f"{literal[:SHOWN]} is not an integer")
 
 
@@ -356,7 +356,7 @@ def refuse_constant(literal: str) -> NoReturn:
 
 
 def parse_float(literal: str) -> float:
-    """Parse a JSON float, and return it as an integer if it has no fraction, like `1.0`."""
+    """Parse a JSON float; return an integer for a whole one up to `EXACT`, such as `1.0`."""
     number = float(literal)
     if isinf(number):
         raise UnreadableError(f"{literal[:SHOWN]} is too large a number")
@@ -368,7 +368,7 @@ WHOLE = json.JSONDecoder(
 )
 """A JSON decoder that reads 1.0 as the integer 1."""
 STRICT = json.JSONDecoder(
-    object_pairs_hook=unique_dict, parse_float=refuse_fraction, parse_constant=refuse_fraction
+    object_pairs_hook=unique_dict, parse_float=refuse_non_integer, parse_constant=refuse_non_integer
 )
 """A JSON decoder that refuses every number with a decimal point or an exponent."""
 

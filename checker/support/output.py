@@ -61,7 +61,7 @@ def shorten_word(word: re.Match[str]) -> str:
 
 
 def complain(line: str, details: Iterable[str] = ()) -> None:
-    """Write a message and its detail lines to standard error, ignoring write errors."""
+    """Write a message and its details to standard error, shortening very long words."""
     if sys.stderr is None:
         return
     with suppress(OSError):
@@ -168,7 +168,7 @@ def make_folder(path: Path) -> Path:
         raise CommandError(f"{path} cannot be written into: {error.strerror}") from None
 
 
-def claim(path: Path, word: str) -> Path:
+def claim_folder(path: Path, word: str) -> Path:
     """Mark a folder as the output folder of the command named `word`, and return it.
 
     Raises CommandError unless the folder is empty or was written by an earlier run of that command.
@@ -204,7 +204,7 @@ class TaskCounts:
         return f"searched so far: {', '.join(parts)}"
 
 
-def watched(
+def track_progress(
     answers: Iterable[tuple[int, Answer]], kinds: Sequence[str]
 ) -> Iterator[tuple[int, Answer]]:
     """Yield each pair of a task's index and its result, and show the progress meanwhile.
@@ -225,12 +225,12 @@ def watched(
 def run_in_parallel(
     work: Callable[[Task], Answer | None], tasks: Sequence[Task], name_of: Callable[[Task], str]
 ) -> tuple[dict[int, Answer], tuple[str, ...]]:
-    """Run `work` on the tasks in parallel, and return the results by task index.
+    """Run `work` on the tasks in parallel, showing progress; return results by task index.
 
     Also returns the names of the tasks that an interrupt left undone.
     """
     with REQUEST:
-        answers = watched(map_in_workers(work, tasks, cores()), ["model"] * len(tasks))
+        answers = track_progress(map_in_workers(work, tasks, cores()), ["model"] * len(tasks))
         found = {index: answer for index, answer in answers if answer is not None}
     left = tuple(name_of(task) for index, task in enumerate(tasks) if index not in found)
     if left:

@@ -82,7 +82,7 @@ def map_in_workers(
         batches = [range(share, len(tasks), workers) for share in range(min(workers, len(tasks)))]
     if min(workers, len(batches)) <= 1 or threading.active_count() > 1 or not hasattr(os, "fork"):
         return ((index, work(tasks[index])) for batch in batches for index in batch)
-    return _collect((_Worker(work, tasks, batch) for batch in batches), workers)
+    return _collect_results((_Worker(work, tasks, batch) for batch in batches), workers)
 
 
 class _Worker(Generic[Task, Answer]):
@@ -107,7 +107,7 @@ class _Worker(Generic[Task, Answer]):
         """The number of results that the worker has not sent yet."""
 
     def answers(self) -> Iterator[tuple[int, Answer]]:
-        """Yield the worker's next (index, result), or nothing if it has exited.
+        """Read one result and yield it as (index, result), or raise the task's exception.
 
         Raises WorkerDiedError if it exited before it sent all its results.
         """
@@ -151,7 +151,10 @@ def _run_worker(
     os._exit(0)
 
 
-def _collect(waiting: Iterator[_Worker[Task, Answer]], most: int) -> Iterator[tuple[int, Answer]]:
+def _collect_results(
+    waiting: Iterator[_Worker[Task, Answer]], most: int
+) -> Iterator[tuple[int, Answer]]:
+    """Run at most `most` workers at once, and yield their results until done or interrupted."""
     with DefaultSelector() as ready:
         try:
             while not REQUEST.is_made:

@@ -32,7 +32,7 @@ def suggestions(name: str, words: Sequence[str]) -> list[str]:
 
 
 def same_but_for_zeros(name: str, known: Iterable[str]) -> list[str]:
-    """Return the known names that differ from `name` only in leading zeros and letter case."""
+    """Return the known names that equal `name` if leading zeros and letter case are ignored."""
 
     def normalise(word: str) -> str:
         return re.sub(r"(?<!\d)0+(?=\d)", "", word.lower())
@@ -128,10 +128,12 @@ def printable(line: str) -> str:
     """Return the line with control characters escaped, so that it is safe on a terminal."""
     if line.isprintable():
         return line
-    return "".join(one if is_text(one) else one.encode("unicode_escape").decode() for one in line)
+    return "".join(
+        one if is_safe_to_print(one) else one.encode("unicode_escape").decode() for one in line
+    )
 
 
-def is_text(letter: str) -> bool:
+def is_safe_to_print(letter: str) -> bool:
     """Return whether a character can be printed without escaping.
 
     This accepts more than `str.isprintable`, because some spaces, emoji and scripts need it.

@@ -128,7 +128,7 @@ def test_a_proof_is_cached_until_anything_that_its_rules_read_changes(copy):
     program = (
         "from malachi_model.checker.prove.proof_run import *; asked = ProofSetup(1)\n"
         "print(Proofs(asked, REFERENCE).kept('initially') is not None)\n"
-        "run_all(['initially'], asked, None, 1, lambda result: print(result.get(UNCACHED)))"
+        "prove_in_parallel(['initially'], asked, None, 1, lambda one: print(one.get(UNCACHED)))"
     )
 
     def proved(**variables):

@@ -8,7 +8,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
-from malachi_model.checker.model.scopes.symbolic_scopes import why_refused
+from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from tests.support.schemas import validator
 
 
@@ -26,7 +26,7 @@ def test_a_scope_is_marked_with_the_options_that_it_goes_with(
     assert marks["fencecore-2-1-1"] == " s"
     found = {scope["name"]: scope for scope in report["scopes"]}
     assert found["fencecore-2-1-1"]["symmetries"] == ["f0 and f1 change places"]
-    assert [each.name for each in SCOPES if why_refused(each) is None] == [
+    assert [each.name for each in SCOPES if why_not_symbolic(each) is None] == [
         name for name, scope in found.items() if scope["symbolic"]
     ]
 

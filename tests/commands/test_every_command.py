@@ -10,7 +10,7 @@ import click
 import pytest
 
 from malachi_model.checker.commands.main import cli, run
-from malachi_model.checker.report.diagrams import draw_lineage
+from malachi_model.checker.report.diagrams import draw_split_and_merge
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explain.by_name import explanation_of
 from malachi_model.checker.tools.mutants import mutation_run
@@ -104,7 +104,7 @@ def names_in(group):
 def shorten_draw(monkeypatch):
     """Draw one graph and one counterexample."""
     site = import_module(f"{COMMANDS}.tools.site")
-    monkeypatch.setattr(site, "drawings", lambda: [draw_lineage()])
+    monkeypatch.setattr(site, "drawings", lambda: [draw_split_and_merge()])
     monkeypatch.setattr(site, "all_explanations", lambda: [explanation_of("D02")])
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.configuration import read
+from malachi_model.checker.conform.configuration import read_configuration
 from malachi_model.checker.support.exits import Exit
 from tests.support.recordings import path_of
 
@@ -68,7 +68,7 @@ def test_a_configuration_says_the_same_however_it_was_saved(spelling: str, tmp_p
     path = tmp_path / "malachi-conform.toml"
     path.write_bytes(SPELLINGS[spelling](text))
 
-    found = read(path)
+    found = read_configuration(path)
 
     assert found["walks"] == tomllib.loads(text)["walks"]
     assert list(found["argv"]) == ["python3", "broker.py"]

@@ -12,14 +12,14 @@ import pytest
 import malachi_model.checker.conform.adapters
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.messages import Limits, Message
-from malachi_model.checker.conform.pipes_and_sockets import start
+from malachi_model.checker.conform.pipes_and_sockets import start_over_pipes
 from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.conform.skeletons import SKELETONS
 from malachi_model.checker.conform.suite_run import (
     Bench,
     ScenarioResult,
     needs_missing_hash,
-    run_one,
+    run_scenario,
 )
 from malachi_model.checker.conform.walks import walks
 from malachi_model.checker.model.calls.calls import Profile
@@ -37,7 +37,7 @@ PROFILES: tuple[Profile, ...] = ("core", "plan", "roll", "reshape")
 def test_the_sample_broker_conforms_with_its_own_hash_in_four_profiles() -> None:
     """An implementation that shares no code with the reference, and neither hash nor ranking."""
     limits = Limits(start_ms=120_000, turn_ms=60_000)
-    bench = Bench(lambda: start([sys.executable, str(SAMPLE)], limits), limits)
+    bench = Bench(lambda: start_over_pipes([sys.executable, str(SAMPLE)], limits), limits)
     scenarios = [
         one
         for one in (*shipped_scenarios(), *walks(PROFILES, 2, 0))
@@ -62,8 +62,8 @@ def played(sample: str, name: str, folder: Path) -> ScenarioResult:
     adapter = folder / "adapter.py"
     adapter.write_text(sample, "utf-8")
     limits = Limits(start_ms=120_000, turn_ms=60_000)
-    bench = Bench(lambda: start([sys.executable, str(adapter)], limits), limits)
-    result = run_one(
+    bench = Bench(lambda: start_over_pipes([sys.executable, str(adapter)], limits), limits)
+    result = run_scenario(
         bench, next(each for each in shipped_scenarios() if each.id == name), "L3", shrink=False
     )
     bench.close()

@@ -12,7 +12,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.defensive import realistic_scenario
 from malachi_model.checker.conform.faulty import faulty_broker_named
-from malachi_model.checker.conform.hashes import PLACEMENT, POSITION, hash_defects
+from malachi_model.checker.conform.hashes import PLACEMENT, POSITION, detect_wrong_hashes
 from malachi_model.checker.conform.known_failures import (
     KnownError,
     KnownFailure,
@@ -26,9 +26,13 @@ from malachi_model.checker.conform.mismatches import harm_sentence, harm_sentenc
 from malachi_model.checker.conform.reported_state import BLANK
 from malachi_model.checker.conform.reports import terminal
 from malachi_model.checker.conform.reports.summary import Rerun, Summary
-from malachi_model.checker.conform.scenarios import read_scenarios, shipped_named, shipped_scenarios
+from malachi_model.checker.conform.scenarios import (
+    read_scenarios,
+    shipped_scenario,
+    shipped_scenarios,
+)
 from malachi_model.checker.conform.serving import reference_adapter
-from malachi_model.checker.conform.suite_run import Bench, run_one
+from malachi_model.checker.conform.suite_run import Bench, run_scenario
 from malachi_model.checker.conform.walks import walk
 from malachi_model.checker.observe.simulation.known_failures import known_mismatches
 from malachi_model.checker.support.exits import Exit
@@ -46,7 +50,7 @@ def wrong(name):
 
 def report_of(results, **more):
     weighed = tuple(compare_with_known(each, {}, TODAY) for each in results)
-    return "\n".join(terminal.lines(Summary("it", "L3", Rerun(), weighed, **more)))
+    return "\n".join(terminal.report_lines(Summary("it", "L3", Rerun(), weighed, **more)))
 
 
 @pytest.mark.slow_except("D18")
@@ -60,7 +64,9 @@ def test_the_first_cause_names_the_clause_of_the_defect(name):
 
 
 def test_a_seal_without_a_fence_is_reported_in_words(golden):
-    said = report_of([run_one(wrong("D02"), shipped_named("roll-a-fence-is-sent-once"), "L3")])
+    said = report_of(
+        [run_scenario(wrong("D02"), shipped_scenario("roll-a-fence-is-sent-once"), "L3")]
+    )
 
     assert "    ROL-3: " in said
     assert "fences_to_send" in said
@@ -72,7 +78,9 @@ def test_a_seal_without_a_fence_is_reported_in_words(golden):
 
 
 def test_a_reply_that_was_due_is_not_printed_as_a_python_value():
-    said = report_of([run_one(wrong("D02"), shipped_named("roll-a-range-owes-one-roll"), "L3")])
+    said = report_of(
+        [run_scenario(wrong("D02"), shipped_scenario("roll-a-range-owes-one-roll"), "L3")]
+    )
 
     assert "segment_id t.0.1, primary b2" in said
     assert not re.search(r"[A-Z]\w*\(", said)
@@ -98,9 +106,9 @@ def test_a_broker_with_another_hash_is_told_so_with_the_cure(own, mistake):
     adapter.blank = replace(BLANK, options=replace(BLANK.options, **own))
     bench = bench_of(adapter)
     core = [each for each in shipped_scenarios() if each.id.startswith("core-")]
-    results = [run_one(bench, each, "L3", shrink=False) for each in core]
+    results = [run_scenario(bench, each, "L3", shrink=False) for each in core]
 
-    hashes = tuple(hash_defects(bench, results, "L3"))
+    hashes = tuple(detect_wrong_hashes(bench, results, "L3"))
 
     assert hashes == (mistake,)
     said = report_of(results, hashes=hashes)
@@ -110,10 +118,10 @@ def test_a_broker_with_another_hash_is_told_so_with_the_cure(own, mistake):
 
 def test_a_wrong_replica_set_is_not_blamed_on_the_hash():
     bench = wrong("D81")
-    results = [run_one(bench, shipped_named("policy-members-change"), "L3")]
+    results = [run_scenario(bench, shipped_scenario("policy-members-change"), "L3")]
 
     assert "replica_set" in results[0].finding.signature
-    assert list(hash_defects(bench, results, "L3")) == []
+    assert list(detect_wrong_hashes(bench, results, "L3")) == []
 
 
 @pytest.mark.slow
@@ -123,7 +131,7 @@ def test_shrinking_keeps_the_failure_that_it_began_with(name):
     rolls = [each for each in shipped_scenarios() if each.id.startswith("roll-a")]
     first = {each.id: bench.play(each, each.steps, "L3").finding for each in rolls}
 
-    small = {each.id: run_one(bench, each, "L3").finding for each in rolls if first[each.id]}
+    small = {each.id: run_scenario(bench, each, "L3").finding for each in rolls if first[each.id]}
 
     assert small
     assert {at: each.key for at, each in small.items()} == {at: first[at].key for at in small}
@@ -139,15 +147,15 @@ def test_impossible_inputs_are_left_out_only_for_an_adapter_that_opts_out(golden
                 said["capabilities"]["defensive"] = False
             return said
 
-    asked = shipped_named("core-a-read-without-replicas-fails")
+    asked = shipped_scenario("core-a-read-without-replicas-fails")
     default = replace(asked, may_be_tamed=True)
 
-    result = run_one(bench_of(Careless()), default, "L3")
+    result = run_scenario(bench_of(Careless()), default, "L3")
 
     assert result.outcome == "pass"
     golden("conform run", report_of([result]), "--profile")
-    assert run_one(bench_of(Careless()), asked, "L3").outcome == "fail/crash"
-    assert run_one(wrong("P6"), default, "L3").outcome == "fail/crash"
+    assert run_scenario(bench_of(Careless()), asked, "L3").outcome == "fail/crash"
+    assert run_scenario(wrong("P6"), default, "L3").outcome == "fail/crash"
     older = KnownFailure(asked.id, "fail/crash read", "why", "none", TODAY, "RDG-36", "a rule")
     assert compare_with_known(result, index_entries([older]), TODAY).is_expected
 
@@ -215,7 +223,7 @@ def test_a_list_that_is_written_again_keeps_the_scenarios_that_were_not_played(t
     path = tmp_path / "known.toml"
     path.write_text(known_failures_toml(results, {}, (), TODAY))
     (before,) = read_known(path)
-    fixed = run_one(bench_of(reference_adapter()), shipped_named(before.id), "L3")
+    fixed = run_scenario(bench_of(reference_adapter()), shipped_scenario(before.id), "L3")
 
     assert not compare_with_known(fixed, index_entries([before]), TODAY).is_expected
     path.write_text(

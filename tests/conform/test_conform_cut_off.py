@@ -18,7 +18,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.pipes_and_sockets import StartError, start
+from malachi_model.checker.conform.pipes_and_sockets import StartError, start_over_pipes
 from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.support.exits import Exit
@@ -191,7 +191,7 @@ def test_an_adapter_that_ends_in_one_call_spoils_no_other_scenario(
 def test_an_adapter_that_ends_in_one_call_fails_the_scenarios_that_make_it_and_no_others() -> None:
     limits = Limits(start_ms=120_000, turn_ms=60_000)
     program = [sys.executable, str(HOSTILE.parent / "failing_adapter.py"), "read"]
-    bench = Bench(lambda: start(program, limits), limits)
+    bench = Bench(lambda: start_over_pipes(program, limits), limits)
     scenarios = [each for each in shipped_scenarios() if each.id.startswith("core-a-")]
 
     results = list(run_all(bench, scenarios, "L1"))
@@ -207,7 +207,7 @@ def test_an_adapter_that_ends_in_one_call_fails_the_scenarios_that_make_it_and_n
 def test_a_run_ends_where_its_adapter_is_started_again_and_again(golden) -> None:
     limits = Limits(start_ms=120_000, turn_ms=60_000, restarts=2)
     program = [sys.executable, str(HOSTILE.parent / "failing_adapter.py"), "read"]
-    bench = Bench(lambda: start(program, limits), limits)
+    bench = Bench(lambda: start_over_pipes(program, limits), limits)
     scenarios = [each for each in shipped_scenarios() if "read" in each.ops][:5]
 
     with golden.raises("conform run", StartError):

@@ -17,12 +17,12 @@ from malachi_model.checker.conform.exhaustive import (
     Exhaustive,
     collect_calls,
     exhaustive_suite,
-    views_of,
+    required_views,
 )
 from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.conform.logged_views import log_of
 from malachi_model.checker.conform.messages import Limits, Message
-from malachi_model.checker.conform.pipes_and_sockets import start
+from malachi_model.checker.conform.pipes_and_sockets import start_over_pipes
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
 from malachi_model.checker.conform.steps import Fork, Load, StateCheck
 from malachi_model.checker.conform.suite_run import Bench
@@ -200,7 +200,7 @@ def test_what_cannot_be_played_is_listed_call_by_call(golden) -> None:
 
 @pytest.mark.slow
 def test_the_sample_takes_states_and_forks_them() -> None:
-    bench = Bench(lambda: start([sys.executable, str(SAMPLE)], LIMITS), LIMITS)
+    bench = Bench(lambda: start_over_pipes([sys.executable, str(SAMPLE)], LIMITS), LIMITS)
 
     cases = exhaustive_suite("race", bench.welcome(), PROFILES)
     found = failing(bench, cases)
@@ -314,7 +314,7 @@ def test_a_view_that_no_command_leads_to_has_no_log() -> None:
 
     assert log_of(impossible) is None
     one = replace(collect_calls("overlap").transitions[0], before=Frontend(Options(()), impossible))
-    assert None in map(log_of, views_of([one]))
+    assert None in map(log_of, required_views([one]))
 
 
 @pytest.mark.slow_except(every=3)

@@ -14,7 +14,7 @@ import pytest
 
 from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.pipes_and_sockets import StartError, start
+from malachi_model.checker.conform.pipes_and_sockets import StartError, start_over_pipes
 from malachi_model.checker.conform.session import AdapterSession, greet
 from malachi_model.checker.model.calls.environment import new_backend
 from malachi_model.checker.support.exits import Exit
@@ -77,7 +77,7 @@ def test_a_hostile_adapter_gives_its_own_outcome_in_time(behaviour: str, golden)
     outcome = CASES[behaviour]
     started = time.monotonic()
     limits = IMPATIENT if outcome == "error/timeout" else LIMITS
-    channel = start([sys.executable, str(HOSTILE), behaviour], limits)
+    channel = start_over_pipes([sys.executable, str(HOSTILE), behaviour], limits)
     try:
         session = AdapterSession(channel, greet(channel, limits), new_backend("memory"))
 
@@ -134,7 +134,7 @@ def test_a_run_survives_every_hostile_adapter_with_its_exit_code_in_little_memor
 
 
 def test_what_an_adapter_wrote_on_standard_error_is_kept_up_to_a_size() -> None:
-    channel = start([sys.executable, str(HOSTILE), "chatter"], LIMITS)
+    channel = start_over_pipes([sys.executable, str(HOSTILE), "chatter"], LIMITS)
     try:
         AdapterSession(channel, greet(channel, LIMITS), new_backend("memory")).run((opened(),))
         kept = channel.complaints()
@@ -156,7 +156,7 @@ def test_what_an_adapter_wrote_on_standard_error_is_kept_up_to_a_size() -> None:
 )
 def test_a_greeting_that_fails_says_how(behaviour: str, outcome: str, golden) -> None:
     limits = Limits(start_ms=1_000 if behaviour == "deaf" else 120_000)
-    channel = start([sys.executable, str(HOSTILE), behaviour], limits)
+    channel = start_over_pipes([sys.executable, str(HOSTILE), behaviour], limits)
     try:
         with pytest.raises(ChannelError) as raised:
             greet(channel, limits)
@@ -169,7 +169,7 @@ def test_a_greeting_that_fails_says_how(behaviour: str, outcome: str, golden) ->
 
 def test_a_child_that_stays_is_ended_with_all_of_its_group() -> None:
     mark = f"grandchild-of-{os.getpid()}"
-    channel = start([sys.executable, str(HOSTILE), "grandchild", mark], LIMITS)
+    channel = start_over_pipes([sys.executable, str(HOSTILE), "grandchild", mark], LIMITS)
     AdapterSession(channel, greet(channel, LIMITS), new_backend("memory")).run((opened(),))
     assert marked(mark)
 
@@ -194,6 +194,6 @@ def marked(mark: str) -> list[int]:
 
 def test_a_program_that_is_missing_cannot_be_started(golden) -> None:
     with pytest.raises(StartError) as raised:
-        start(["/no/such/program"], LIMITS)
+        start_over_pipes(["/no/such/program"], LIMITS)
 
     golden("conform run", raised.value, "'/no/such/program'")

@@ -10,7 +10,7 @@ from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.conform.known_failures import KnownError, read_known
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.mismatches import CallMismatch, summarise
-from malachi_model.checker.conform.suite_run import Bench, run_one
+from malachi_model.checker.conform.suite_run import Bench, run_scenario
 from malachi_model.checker.conform.walks import walk
 from malachi_model.checker.support.differences import PathChange
 from malachi_model.checker.support.exits import Exit
@@ -72,7 +72,7 @@ def test_a_random_run_goes_on_behind_its_first_cause() -> None:
     assert broker is not None
     bench = Bench(lambda: InProcess(broker.adapter()), Limits())
 
-    result = run_one(bench, walk("roll", 0), "L3")
+    result = run_scenario(bench, walk("roll", 0), "L3")
 
     assert {each.finding.op for each in result.failures} == {"record_seal", "record_fence"}
 

@@ -98,7 +98,7 @@ def recorded(case, other=None):
     for step in first:
         caller.call("a", step["call"], step["args"])
     with pytest.MonkeyPatch.context() as patch:
-        way = other and machine.run_with(last["call"], other)
+        way = other and machine.runner_with(last["call"], other)
         patch.setattr(machine, "do_call", lambda *given: make(*given, way))
         caller.call("a", last["call"], last["args"])
     return machine.recording_lines(header, caller.called)

@@ -8,12 +8,12 @@ from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.conform.messages import Limits, protocol_schema
 from malachi_model.checker.conform.probes import probes
-from malachi_model.checker.conform.reports.open_holes import OUTSIDE, verdicts
+from malachi_model.checker.conform.reports.open_holes import OUTSIDE, hole_verdicts
 from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter
-from malachi_model.checker.conform.suite_run import Bench, run_one
+from malachi_model.checker.conform.suite_run import Bench, run_scenario
 from malachi_model.checker.conform.walks import walk
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.observe.simulation.campaign import Campaign
 from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
@@ -29,11 +29,11 @@ def bench_of(adapter, **more):
 
 
 def with_repairs(*names, **more):
-    return bench_of(reference_adapter(repairs=with_needs(names)), **more)
+    return bench_of(reference_adapter(repairs=with_dependencies(names)), **more)
 
 
 def statuses(bench):
-    return {each.hole: each.status for each in verdicts(bench.probe("L3"))}
+    return {each.hole: each.status for each in hole_verdicts(bench.probe("L3"))}
 
 
 def test_every_repair_has_a_probe_or_a_place_outside_the_frontend():
@@ -45,7 +45,7 @@ def test_every_repair_has_a_probe_or_a_place_outside_the_frontend():
 def test_the_probes_find_exactly_the_repairs_of_a_broker_by_its_replies(name):
     found = with_repairs(name).probe("L1")
 
-    assert found.repairs == {*with_needs([name])}
+    assert found.repairs == {*with_dependencies([name])}
     assert {*found.seen.values()} == {"repaired", "documented"}
 
 
@@ -62,7 +62,7 @@ def test_a_hole_is_closed_by_its_repairs_alone():
 
 def test_a_closed_hole_names_its_finding_that_needs_another_repair():
     def reason(*repairs):
-        found = verdicts(with_repairs(*repairs).probe("L3"))
+        found = hole_verdicts(with_repairs(*repairs).probe("L3"))
         return next(each.reason for each in found if each.hole == "uncommitted-read")
 
     assert "F31 also needs fetch-topic" in reason("read-horizon")
@@ -81,7 +81,7 @@ def test_a_broker_with_all_repairs_passes_unasked():
     bench = with_repairs(*EVERY)
     scenarios = [*shipped_scenarios()[::4], walk("mixed", 1), walk("recover", 0)]
 
-    results = [run_one(bench, each, "L3", shrink=False) for each in scenarios]
+    results = [run_scenario(bench, each, "L3", shrink=False) for each in scenarios]
 
     assert [each.scenario.id for each in results if each.outcome != "pass"] == []
     assert bench.found is not None, "some scenario went differently"

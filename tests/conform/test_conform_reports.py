@@ -98,7 +98,7 @@ def test_every_report_tells_that_a_run_was_interrupted_and_claims_no_more_than_a
     tmp_path: Path,
     golden,
 ) -> None:
-    lines = terminal.lines(summary(is_whole=False))
+    lines = terminal.report_lines(summary(is_whole=False))
     (said,) = [line for line in lines if re.fullmatch(r"\D+7\D+12\D+", line)]
     golden("conform run", said)
     for is_whole in (False, True):
@@ -106,17 +106,17 @@ def test_every_report_tells_that_a_run_was_interrupted_and_claims_no_more_than_a
         junit.write(told, tmp_path / "junit")
         log = json.loads(sarif.text(told))["runs"][0]
         texts = (
-            "\n".join(terminal.lines(told)),
+            "\n".join(terminal.report_lines(told)),
             markdown.text(told),
             page.html(told),
             (tmp_path / "junit").read_text(),
             json.dumps(log["invocations"]),
         )
-        claims = (told.claim, event_stream.footer(told)["claim"], log["properties"]["claim"])
+        claims = (told.claim, event_stream.footer_event(told)["claim"], log["properties"]["claim"])
 
         assert [said in text for text in texts] == [not is_whole] * len(texts)
         assert [str(each).startswith("partial (") for each in claims] == [not is_whole] * 3
-        assert event_stream.footer(told)["unplayed"] == (0 if is_whole else 5)
+        assert event_stream.footer_event(told)["unplayed"] == (0 if is_whole else 5)
 
 
 def test_a_sarif_file_has_what_the_standard_and_github_require() -> None:
@@ -214,8 +214,8 @@ def test_a_page_of_html_stands_alone_and_shows_what_was_said_as_text() -> None:
 
 
 def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported(golden) -> None:
-    short = list(terminal.lines(summary()))
-    whole = list(terminal.lines(summary(), is_verbose=True))
+    short = list(terminal.report_lines(summary()))
+    whole = list(terminal.report_lines(summary(), is_verbose=True))
 
     name = shipped_scenarios()[3].id
     assert not any(line.startswith(name) for line in short)

@@ -13,7 +13,7 @@ from malachi_model.checker.conform.coverage import coverage
 from malachi_model.checker.conform.diagnosis import (
     CatchingScenario,
     catching_scenarios,
-    first_catch,
+    earliest_catch,
 )
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.messages import Limits
@@ -28,7 +28,7 @@ from malachi_model.checker.conform.scenarios import (
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.shrinking import StepShrinker
 from malachi_model.checker.conform.steps import BrokerCall, Step
-from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_one
+from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_scenario
 from malachi_model.checker.conform.walks import WalkKind, walk, walks
 from malachi_model.checker.model.calls.calls import PROFILES, Profile
 from malachi_model.checker.model.calls.operations import OPERATIONS
@@ -114,7 +114,7 @@ def test_every_wrong_broker_is_caught_by_the_scenario_that_the_table_names(
     pinned = CAUGHT[broker.name]
     scenario = next(each for each in shipped_scenarios() if each.id == pinned["scenario"])
 
-    result = run_one(bench_of(broker), scenario, "L3")
+    result = run_scenario(bench_of(broker), scenario, "L3")
 
     assert result.finding is not None
     found = {
@@ -171,7 +171,7 @@ def test_a_wrong_broker_is_caught_at_the_lowest_level_that_shows_it(
     """`conform list --caught` prints all of them."""
     broker = next(each for each in FAULTY_BROKERS if each.name == name)
 
-    assert first_catch(broker, shipped_scenarios()) == expected
+    assert earliest_catch(broker, shipped_scenarios()) == expected
 
 
 @pytest.mark.slow_except(every=10)
@@ -185,7 +185,7 @@ def test_no_wrong_broker_is_caught_later_than_it_was(broker: FaultyBroker) -> No
         any(catching_scenarios(broker, bench_of(broker), telling, level)) for level in levels
     )
     if broker.hole:  # the runs of all others are made small above
-        assert first_catch(broker, telling).level in levels
+        assert earliest_catch(broker, telling).level in levels
 
 
 def test_nine_in_ten_wrong_brokers_are_shown_in_six_calls_or_fewer() -> None:
@@ -206,7 +206,7 @@ def test_what_shrinking_leaves_cannot_lose_a_step(name: str) -> None:
         if bench.play(each, each.steps, "L3").finding is not None
     )
 
-    result = run_one(bench, scenario, "L3")
+    result = run_scenario(bench, scenario, "L3")
 
     assert is_minimal(bench, result)
 

@@ -13,7 +13,12 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import Channel, ChannelError, InProcess
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.pipes_and_sockets import StartError, connect, listen, start
+from malachi_model.checker.conform.pipes_and_sockets import (
+    StartError,
+    connect,
+    start_over_pipes,
+    start_over_tcp,
+)
 from malachi_model.checker.conform.serving import IMPLEMENTATION, reference_adapter, serve
 from malachi_model.checker.conform.session import AdapterSession, greet
 from malachi_model.checker.model.calls.environment import new_backend
@@ -37,12 +42,12 @@ def agrees(channel: Channel) -> bool:
 
 @pytest.mark.slow
 def test_the_reference_fits_over_standard_input_and_output() -> None:
-    assert agrees(start(SERVE, LIMITS))
+    assert agrees(start_over_pipes(SERVE, LIMITS))
 
 
 @pytest.mark.slow
 def test_the_reference_fits_over_a_socket_that_the_harness_listens_on() -> None:
-    assert agrees(listen([*SERVE, "--tcp"], LIMITS))
+    assert agrees(start_over_tcp([*SERVE, "--tcp"], LIMITS))
 
 
 def test_the_reference_fits_over_a_socket_that_it_listens_on_itself() -> None:
@@ -139,7 +144,7 @@ def test_what_a_program_behind_a_socket_prints_is_no_part_of_the_report(
 
 def greeted(behaviour: str, limits: Limits) -> None:
     """Start an adapter over TCP, and greet it."""
-    channel = listen([*TCP, behaviour], limits)
+    channel = start_over_tcp([*TCP, behaviour], limits)
     try:
         greet(channel, limits)
     finally:

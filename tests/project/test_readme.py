@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.commands.core.check_summary import LOSSES, holes_of
+from malachi_model.checker.commands.core.check_summary import LOSSES, holes_causing
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.findings.findings import FINDINGS
@@ -52,7 +52,7 @@ def test_the_readme_counts_the_holes_that_lose_records() -> None:
     recorded = re.findall(r"(?m)^(\w+)\n((?: .*\n)+)", counts.PATH.read_text("utf-8"))
     breaches = {(law, name) for law, rows in recorded for name in re.findall(r"[\w-]+", rows)}
     breaches |= {(each.law, each.name) for each in FINDINGS}
-    losing = {each.name for each in holes_of({it for it in breaches if it[0] in LOSSES})}
+    losing = {each.name for each in holes_causing({it for it in breaches if it[0] in LOSSES})}
     real = [each for each in HOLES if each.name in losing and status_of(each).is_reachable]
 
     assert re.findall(r"(\d+) lose or hide", README) == [str(len(losing)), str(len(real))]

@@ -28,7 +28,7 @@ from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, UNRELIAB
 from malachi_model.checker.model.findings.today import HOLES
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.explorer.links import link_of
+from malachi_model.checker.tools.explorer.links import parse_link
 from malachi_model.checker.tools.explorer.screens import ScreenRequest, screen_for
 from malachi_model.checker.tools.explorer.subjects import catalog
 from tests.support.releases import (
@@ -272,7 +272,7 @@ def test_every_released_link_leads_to_the_same_state():
         today[name] = {
             "link": row["link"],
             "at": screen.at,
-            "state": link_of(screen.link).state,
+            "state": parse_link(screen.link).state,
             "breaking": " ".join(map(str, screen.breaking)),
             "violations": [
                 " ".join(each.clause for each in side.violations) for side in screen.sides

@@ -24,7 +24,7 @@ from malachi_model.checker.prove.durability.symbols import (
     symbolic_records,
 )
 from malachi_model.checker.prove.obligations import obligations
-from malachi_model.checker.prove.proof_run import failure_json
+from malachi_model.checker.prove.proof_run import counterexample_json
 from malachi_model.checker.prove.proving import prove_obligation
 from malachi_model.checker.prove.solving import smt_script
 from malachi_model.checker.prove.stand_ins import symbolic_lengths
@@ -139,7 +139,7 @@ def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(funct
     stage = obligations(REFERENCE, 1)[step]
 
     with seeded(BY_FUNCTION[function]):
-        shown = failure_json(stage, prove_obligation(step, stage).laws[law].refuted, law)
+        shown = counterexample_json(stage, prove_obligation(step, stage).laws[law].refuted, law)
 
     assert max(shown["values"].values()) >= 10**9 // 4
     assert shown["before"]

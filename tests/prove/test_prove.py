@@ -25,7 +25,13 @@ from malachi_model.checker.model.mechanisms.variables import RANGE
 from malachi_model.checker.prove.closure import SHAPE
 from malachi_model.checker.prove.obligations import CUT, invariant_names, obligations
 from malachi_model.checker.prove.paths import Draw
-from malachi_model.checker.prove.proof_run import Plain, Proofs, ProofSetup, ProverThread, run_all
+from malachi_model.checker.prove.proof_run import (
+    Plain,
+    Proofs,
+    ProofSetup,
+    ProverThread,
+    prove_in_parallel,
+)
 from malachi_model.checker.prove.proving import (
     Claim,
     Obligation,
@@ -251,7 +257,7 @@ def test_a_worker_is_not_taken_from_the_folder_it_is_started_in(
     found: list[Plain] = []
     name = next(iter(obligations(REFERENCE, 1)))
 
-    run_all([name], ProofSetup(1), None, 1, found.append)
+    prove_in_parallel([name], ProofSetup(1), None, 1, found.append)
 
     assert [each["unknown"] for each in found] == [None]
 
@@ -263,7 +269,7 @@ def test_a_worker_that_cannot_be_started_leaves_its_step_unknown(
     monkeypatch.setattr(ProverThread, "command", lambda _worker: ["/no/such/program"])
     found: list[Plain] = []
 
-    run_all(["a", "b"], ProofSetup(1), None, 1, found.append)
+    prove_in_parallel(["a", "b"], ProofSetup(1), None, 1, found.append)
 
     golden("prove", [each["unknown"] for each in found])
     assert len(found) == 2

@@ -14,7 +14,7 @@ from malachi_model.checker.prove.exact_pages import (
     unknown_end_obligation,
 )
 from malachi_model.checker.prove.paths import ReplayedDraw
-from malachi_model.checker.prove.proof_run import failure_json
+from malachi_model.checker.prove.proof_run import counterexample_json
 from malachi_model.checker.prove.proving import Obligation, replay_refuted
 from malachi_model.checker.prove.readers import (
     FAILING,
@@ -104,7 +104,7 @@ def test_a_defect_of_pages_is_refuted_on_plain_integers(defect: str) -> None:
 
     taken = replay_refuted(stage, found, law)
     assert taken.label in {"a page", "a read", "a page of a history"}
-    said = failure_json(stage, found, law)
+    said = counterexample_json(stage, found, law)
     assert any(str(line).startswith("r0: ") for line in said["before"])  # type: ignore[attr-defined] # lines
     assert any("answer" in str(line) for line in said["changes"])  # type: ignore[attr-defined] # lines
 

@@ -15,9 +15,9 @@ from malachi_model.checker.prove.exact_pages import (
     one_iteration,
 )
 from malachi_model.checker.prove.paths import Draw, ExcludedError, RandomDraw, using_draw
-from malachi_model.checker.prove.proof_run import failure_json
+from malachi_model.checker.prove.proof_run import counterexample_json
 from malachi_model.checker.prove.proving import replay_refuted
-from malachi_model.checker.prove.readers import CHILD, UNTROUBLED, any_source, reader_of
+from malachi_model.checker.prove.readers import CHILD, UNTROUBLED, any_range, reader_of
 from malachi_model.checker.prove.stand_ins import symbolic_lengths
 from malachi_model.reference import reading as machine
 from malachi_model.spec.laws import reading
@@ -47,8 +47,8 @@ def in_turns(draw: Draw) -> tuple[object, object, int]:
     The range and its ancestor have up to two segments each.
     """
     sources = (
-        any_source(draw, RANGE, 2, is_ancestor=True),
-        any_source(draw, CHILD, 2, is_ancestor=False),
+        any_range(draw, RANGE, 2, is_ancestor=True),
+        any_range(draw, CHILD, 2, is_ancestor=False),
     )
     scene = reader_of(draw, sources, UNTROUBLED)
     cursor = Cursor(draw.pick("in", (0, 1)), Offset(draw.integer("at", 0)))
@@ -148,7 +148,7 @@ def test_a_change_of_one_turn_is_refuted_and_the_turn_can_be_taken_again(
     found = refuted(stage, law, picks)
 
     assert replay_refuted(stage, found, law).label == "a turn of a page"
-    said: Any = failure_json(stage, found, law)
+    said: Any = counterexample_json(stage, found, law)
     assert {line.partition(":")[0] for line in said["before"]} >= {"r0", "r1", "page", "asked"}
     assert any("answer" in line for line in said["changes"])
     if "skips" in name:

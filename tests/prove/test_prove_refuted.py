@@ -25,7 +25,12 @@ from malachi_model.checker.prove.proving import (
     model_for,
     violated_in,
 )
-from malachi_model.checker.prove.refuting import REFUTED, checking_only, reach, rules_of
+from malachi_model.checker.prove.refuting import (
+    REFUTED,
+    model_checking_only,
+    rules_of,
+    search_violating_runs,
+)
 from malachi_model.checker.prove.start_states import TAKEN_OUT
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit
@@ -214,7 +219,7 @@ def test_a_refuted_step_that_a_run_comes_to_is_told_with_the_run(
     result: Any = run_task("f1/s0 is recorded", ProofSetup(1, laws=frozenset({law})), rules)
 
     outcome = ProofOutcome([result])
-    outcome.reach = reach(rules, {law}, 1)
+    outcome.reach = search_violating_runs(rules, {law}, 1)
     write_text(outcome, ProofSetup(1), is_long=True)
     out = capsys.readouterr().out
 
@@ -294,7 +299,7 @@ def test_what_only_large_numbers_break_is_reached_with_large_numbers() -> None:
     """[PRD-23] No run of small batches breaks the law; a batch of a million records does."""
     law = "an_answer_only_raises_the_counter"
 
-    found = reach(
+    found = search_violating_runs(
         with_changes(REFERENCE, {"adopt_answer": as_remedy(adopt_below_a_million)}), {law}, 1, 200
     )
 
@@ -308,7 +313,7 @@ def test_no_run_of_the_reference_breaks_a_law_that_is_proved() -> None:
     """As far as a small world goes, with every law judged in each of its states."""
     bounds = World(segments=1, refreshes=(1, 0), sweepers=("f1",), faults=1)
 
-    model = checking_only("small", bounds, REFERENCE, invariant_names())
+    model = model_checking_only("small", bounds, REFERENCE, invariant_names())
     report = search(model, max_states=700, options=Options(engine="plain"))
 
     assert report.trace is None
@@ -329,7 +334,7 @@ def test_a_state_that_breaks_a_law_is_excluded_by_it() -> None:
 def test_a_run_to_what_a_defect_breaks_is_found_without_its_scope(defect: str) -> None:
     law = "a_sealed_length_is_what_closing_answered"
 
-    found = reach(rules_of(defect), {law, REFUTED[defect].law}, 2, 1000)
+    found = search_violating_runs(rules_of(defect), {law, REFUTED[defect].law}, 2, 1000)
 
     assert found.traces[REFUTED[defect].law].moves
 

@@ -11,13 +11,13 @@ from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import as_remedy
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.stepping import owner_of
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import model_named
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
-from malachi_model.checker.model.scopes.symbolic_scopes import why_refused
+from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.prove.integers import Atom, NotSymbolicError, Number, deciding, unknown
 from malachi_model.checker.prove.regions import EVERYWHERE, NOWHERE, Regions
-from malachi_model.checker.prove.stand_ins import concrete
+from malachi_model.checker.prove.stand_ins import with_concrete_integers
 from malachi_model.checker.prove.symbolic_search import SPELLING, search_all_integers
 from malachi_model.checker.prove.symbolic_search import RegionSearch as SymbolicSearch
 from malachi_model.checker.prove.unknown_batches import (
@@ -63,7 +63,7 @@ def fence_with_short_bytes(log: Log) -> tuple[Log, Offset, ByteSize]:
 @pytest.mark.slow
 def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records() -> None:
     """[PRD-23] The searches on small batches hold, and say nothing of large ones."""
-    model = model_of(
+    model = build_model(
         "million",
         ONE_SEGMENT,
         with_changes(REFERENCE, {"adopt_answer": as_remedy(adopt_below_a_million)}),
@@ -83,7 +83,7 @@ def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records(
 def test_a_rule_that_is_wrong_for_four_gigabytes_is_found_with_as_many() -> None:
     """[ROL-1] A second fence answers the bytes of the log, however many these are."""
     bounds = World(batches=((1,), ()), segments=1, roll_at=0, sweepers=("f1", "f2"))
-    model = model_of("bytes", bounds, Rules(fence=fence_with_short_bytes))
+    model = build_model("bytes", bounds, Rules(fence=fence_with_short_bytes))
 
     found = search_all_integers(model)
 
@@ -110,7 +110,7 @@ def states_of(model: Model, values: dict[str, int]) -> set[tuple[object, ...]]:
         run = Search(symbolic_model(model).with_values(values, is_counted=True), Limits())
         run.run()
         return {
-            tuple(concrete(value, {}) for value in run.tables.parts_of(row).values())
+            tuple(with_concrete_integers(value, {}) for value in run.tables.parts_of(row).values())
             for row in run.rows
         }
 
@@ -123,7 +123,7 @@ def states_within(model: Model, values: dict[str, int]) -> set[tuple[object, ...
         run.run()
     places = range(len(run.tables.names))
     return {
-        tuple(concrete(value, values) for value in run.tables.values_of(places, row))
+        tuple(with_concrete_integers(value, values) for value in run.tables.values_of(places, row))
         for row, region in zip(run.rows, run.inside, strict=True)
         if all(atom.is_true(values) for atom in run.regions.atoms[region])
     }
@@ -143,7 +143,7 @@ def test_states_with_unknown_integers_are_those_with_numbers(
     bounds: World, numbers: tuple[int, ...]
 ) -> None:
     """For any integers the two searches come to the very same states, none more and none less."""
-    model = model_of("alike", bounds)
+    model = build_model("alike", bounds)
     names = [f"{slot}.{each}" for slot in symbolic_model(model).unknowns.slots for each in WORDS]
     values = dict(zip([*names, "segment_max_bytes"], numbers, strict=True))
 
@@ -159,7 +159,7 @@ WORDS = ("records", "bytes")
 def restarting() -> Model:
     """A frontend restarts while a batch of it is on its way."""
     shared = World(batches=((), (1,)), segments=1, roll_at=0, refreshes=(0, 1), faults=0)
-    return model_of("alike", replace(shared, restarts={"f2": 1}))
+    return build_model("alike", replace(shared, restarts={"f2": 1}))
 
 
 @pytest.mark.slow
@@ -198,7 +198,7 @@ def test_a_batch_that_would_be_cut_in_two_is_refused(golden) -> None:
 @pytest.mark.slow
 def test_a_covered_state_is_dropped_and_counted() -> None:
     """Two batches of one frontend differ in whether the first has filled the segment."""
-    result = search_all_integers(model_of("covered", World(batches=((1, 1), ()), segments=2)))
+    result = search_all_integers(build_model("covered", World(batches=((1, 1), ()), segments=2)))
 
     assert {law.verdict for law in result.report.laws} == {"holds"}
     assert result.covered > 0
@@ -208,7 +208,7 @@ def test_a_covered_state_is_dropped_and_counted() -> None:
 
 @pytest.mark.slow
 def test_a_search_says_what_bounds_are_left(golden) -> None:
-    result = search_all_integers(model_of("bounds", replace(ONE_SEGMENT, roll_at=1)))
+    result = search_all_integers(build_model("bounds", replace(ONE_SEGMENT, roll_at=1)))
 
     told = {bound.name: (bound.text, bound.felt) for bound in result.report.bounds}
 
@@ -219,7 +219,7 @@ def test_a_search_says_what_bounds_are_left(golden) -> None:
 
 @pytest.mark.slow
 def test_a_search_stops_at_a_number_of_states_and_at_a_size_of_memory() -> None:
-    model = model_of("stopped", World(segments=2))
+    model = build_model("stopped", World(segments=2))
 
     many = search_all_integers(model, Limits(max_states=300)).report
     large = search_all_integers(model, memory=1 << 20).report
@@ -234,7 +234,7 @@ def test_what_needs_the_value_of_an_unknown_integer_is_refused(golden) -> None:
     def counting(front: Frontend, dispatch: Dispatch, last: Offset) -> tuple[Frontend, bool]:
         return REFERENCE.adopt_answer(front, dispatch, Offset(len(range(last)) + 0))
 
-    model = model_of(
+    model = build_model(
         "counting", ONE_SEGMENT, with_changes(REFERENCE, {"adopt_answer": as_remedy(counting)})
     )
 
@@ -248,7 +248,7 @@ def test_a_fault_on_a_way_that_some_state_takes_is_raised() -> None:
             raise ArithmeticError(str(dispatch.count))
         return REFERENCE.adopt_answer(front, dispatch, last)
 
-    model = model_of(
+    model = build_model(
         "failing", ONE_SEGMENT, with_changes(REFERENCE, {"adopt_answer": as_remedy(failing)})
     )
 
@@ -308,7 +308,7 @@ def test_the_integers_of_a_region_add_up_to_the_least() -> None:
 
 
 def test_scopes_whose_numbers_are_batches_are_offered_and_others_say_why() -> None:
-    offered = [scope.name for scope in SCOPES if why_refused(scope) is None]
+    offered = [scope.name for scope in SCOPES if why_not_symbolic(scope) is None]
 
     assert {"roll", "faults", "batches", "age", "race", "recovery"} <= set(offered)
     assert {"recover", "expire-remembered", "failover", "doubts", "healing"} <= set(offered)
@@ -316,7 +316,7 @@ def test_scopes_whose_numbers_are_batches_are_offered_and_others_say_why() -> No
     for name in ("settling", "quiet", "served", "split", "read", "journal", "fencecore-2-1-1"):
         scope = scope_named(name)
         assert scope is not None
-        assert why_refused(scope), name
+        assert why_not_symbolic(scope), name
 
 
 @pytest.mark.slow
@@ -335,7 +335,7 @@ def test_the_size_of_a_search_is_the_same_each_time() -> None:
 
 
 def test_a_record_takes_at_least_its_name() -> None:
-    chosen = symbolic_model(model_of("named", ONE_SEGMENT))
+    chosen = symbolic_model(build_model("named", ONE_SEGMENT))
     values = {"f1.1.records": 3, "f1.1.bytes": 3 * LEAST_BYTES + 9, "segment_max_bytes": 9999}
     values |= {"f2.1.records": 1, "f2.1.bytes": LEAST_BYTES}
 

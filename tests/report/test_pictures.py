@@ -12,7 +12,7 @@ from malachi_model.checker.report.diagrams import (
     GraphDrawing,
     NoRendererError,
     draw_arrows,
-    draw_lineage,
+    draw_split_and_merge,
     drawings,
     render_svg,
 )
@@ -144,7 +144,7 @@ def test_imports_of_packages_point_down(made: tuple[GraphDrawing, ...]) -> None:
 
 
 def test_a_merged_range_descends_from_both_halves() -> None:
-    told = draw_lineage().description
+    told = draw_split_and_merge().description
 
     assert told.count("by split_range") == 2
     assert told.count("by merge_ranges") == 2

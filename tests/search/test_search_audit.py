@@ -11,7 +11,7 @@ import pytest
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.search.contract import clone, types, why_mutable
+from malachi_model.checker.search.contract import clone, nested_types, why_mutable
 from malachi_model.checker.search.model import (
     Accepting,
     Goal,
@@ -234,7 +234,7 @@ def test_a_value_that_can_change_is_told_from_one_that_cannot(value: object, gol
 def test_a_constant_value_is_equal_to_a_fresh_one(value: object) -> None:
     assert why_mutable(value) is None
     assert clone(value) == value
-    assert types(clone(value)) == types(value)
+    assert nested_types(clone(value)) == nested_types(value)
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Move, Progress, Trace
-from malachi_model.checker.search.traces import replay
+from malachi_model.checker.search.traces import confirm_violation
 from malachi_model.checker.support.errors import InternalError, ModelError
 from tests.support.search_models import below, counters
 
@@ -179,11 +179,13 @@ def test_a_trace_that_the_rules_do_not_confirm_is_an_internal_error(golden) -> N
     forged = Move(first.step, first.label, {**first.parts, "left": 3})
 
     with golden.raises("check", InternalError):
-        replay(counters(), Trace(trace.initial, (forged, *trace.moves[1:]), trace.law), law)
+        confirm_violation(
+            counters(), Trace(trace.initial, (forged, *trace.moves[1:]), trace.law), law
+        )
     with golden.raises("check", InternalError, "below_2"):
-        replay(counters(), Trace(trace.initial, trace.moves[:1], trace.law), law)
+        confirm_violation(counters(), Trace(trace.initial, trace.moves[:1], trace.law), law)
     with golden.raises("check", InternalError):
-        replay(counters(), Trace(first.parts, trace.moves[1:], trace.law), law)
+        confirm_violation(counters(), Trace(first.parts, trace.moves[1:], trace.law), law)
 
 
 def test_a_story_tells_what_changed_and_how_to_see_it_again(golden) -> None:

@@ -34,8 +34,8 @@ from malachi_model.checker.observe.simulation.schedule import (
     schedule_of,
 )
 from malachi_model.checker.observe.simulation.seeded_run import (
+    client_history_lines,
     create_topics,
-    history_of,
     open_frontends,
     play,
     start_action,
@@ -152,7 +152,7 @@ def outside_the_log(run):
 
 def anomalies_in(run):
     """Return what `conform history` finds in the client history of a run."""
-    return judge_history(native.read(enumerate(history_of(run), 1))).anomalies
+    return judge_history(native.parse_events(enumerate(client_history_lines(run), 1))).anomalies
 
 
 def has_emptied_a_range(run):
@@ -248,7 +248,7 @@ def has_verdict(segments, margin):
         if loss and not segments._why_undecided(one, facts, loss):  # noqa: SLF001
             return True
     waiting = ((each, known.get(each.segment_id, SegmentFacts())) for each in claims)
-    return any(not (segments._is_supported(*one) or segments._why_unsure(*one)) for one in waiting)  # noqa: SLF001
+    return any(not (segments._is_confirmed(*one) or segments._why_unsure(*one)) for one in waiting)  # noqa: SLF001
 
 
 def endless_log(segments):

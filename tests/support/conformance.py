@@ -13,7 +13,7 @@ from malachi_model.checker.conform.reports.summary import format_claim
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter, serve
 from malachi_model.checker.conform.session import AdapterSession, greet
 from malachi_model.checker.conform.steps import BrokerCall, Step, ViewOf
-from malachi_model.checker.conform.suite_run import run_one
+from malachi_model.checker.conform.suite_run import run_scenario
 from malachi_model.checker.model.calls.environment import Mode, new_backend
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Record
@@ -104,4 +104,4 @@ def claim(results):
 def run_all(bench, scenarios, level, *, shrink=True):
     """The result of each scenario in turn."""
     for scenario in scenarios:
-        yield run_one(bench, scenario, level, shrink=shrink)
+        yield run_scenario(bench, scenario, level, shrink=shrink)

@@ -151,11 +151,11 @@ class Wire:
 
     def send(self, key, **fields):
         """Send a request."""
-        self.write(frames.request(key, key + 100, fields))
+        self.write(frames.request_frame(key, key + 100, fields))
 
     def next(self, layout=frames.PUSH):
         """The fields of the next frame, or its error."""
-        _, code, payload = frames.split(frames.RESPONSE, self.frame()[4:])
+        _, code, payload = frames.split_frame(frames.RESPONSE, self.frame()[4:])
         return (
             frames.decode_payload(frames.ERROR, payload)["reason"]
             if code

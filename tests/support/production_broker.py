@@ -8,7 +8,7 @@ from dataclasses import replace
 from malachi_model.checker.conform.faulty import (
     crash_without_replicas,
     hide_unknown_loss,
-    stuck_before_empty,
+    stall_before_empty,
 )
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Forwarder, Run
@@ -95,8 +95,8 @@ def newest() -> ReferenceAdapter:
     runs: dict[str, Run] = {op: crash_without_replicas(OPERATIONS[op].run) for op in PRODUCES}
     for op in READS:
         runs[op] = crash_without_replicas(careful(OPERATIONS[op].run))
-    runs["read"] = nothing_asked_for(stuck_before_empty(runs["read"]))
-    runs["read_consume"] = stuck_before_empty(hide_unknown_loss(runs["read_consume"]))
+    runs["read"] = nothing_asked_for(stall_before_empty(runs["read"]))
+    runs["read_consume"] = stall_before_empty(hide_unknown_loss(runs["read_consume"]))
     runs |= {op: healed(op) for op in ("apply_heal", "apply_heal_reply")}
     runs["record_fence"] = gone_segment_stays_owed
     calls: dict[str, Operation] = {

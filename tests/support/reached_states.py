@@ -15,7 +15,7 @@ from malachi_model.checker.model.scopes.naming import rules_of, settings_named
 from malachi_model.checker.prove.durability import invariant
 from malachi_model.checker.prove.durability.invariant import NO_COPY, BrokerCopy, Lifetime
 from malachi_model.checker.prove.durability.scenes import precondition_of
-from malachi_model.checker.prove.durability.symbols import entry_of, number_of, numbers_of
+from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers, entry_of
 from malachi_model.reference.vnodes import merged
 from malachi_model.spec.commands import DeleteSegment, SealSegment, SetSegmentReplicas
 from malachi_model.spec.maps import Map
@@ -42,7 +42,7 @@ def after_a_step(past, control, disks):
         if it is None:
             it = replace(NEVER, seq=segment_id.seq, is_opened=True, first_replicas=replicas)
             it = replace(it, start=start, written=start, acknowledged=start)
-        ends = {number_of(b): log.end for b, log in disks.get(segment_id, {}).items()}
+        ends = {broker_number(b): log.end for b, log in disks.get(segment_id, {}).items()}
         held = [ends.get(each, it.start) for each in it.first_replicas]
         it = replace(it, written=max(it.written, held[0]), is_expired=start != it.start)
         if not it.is_sealed:
@@ -54,7 +54,7 @@ def after_a_step(past, control, disks):
 
 def with_copies(past, disks, segment_id):
     copies = {
-        number_of(broker): BrokerCopy(True, log.start, log.end, log.fenced)
+        broker_number(broker): BrokerCopy(True, log.start, log.end, log.fenced)
         for broker, log in disks.get(segment_id, {}).items()
     }
     return replace(past.get(segment_id, NEVER), copy_at=lambda each: copies.get(each, NO_COPY))
@@ -64,7 +64,7 @@ def of_cluster(past, control, disks):
     """Yield each part of the invariant that is about the log and the copies, with its value."""
     known = {each: with_copies(past, disks, each) for each in {*past, *disks}}
     for segment_id, it in known.items():
-        yield from invariant.segment_facts(it, numbers_of(disks.get(segment_id, ())))
+        yield from invariant.segment_facts(it, broker_numbers(disks.get(segment_id, ())))
         newest = known[max(each for each in known if each.range_id == segment_id.range_id)]
         yield applied(invariant.the_newest_segment_stays_listed, it, newest)
         for log in disks.get(segment_id, {}).values():
@@ -91,14 +91,14 @@ def of_view(view):
 
 
 def of_roll(roll):
-    given = roll.start_offset, number_of(roll.primary)
+    given = roll.start_offset, broker_number(roll.primary)
     yield invariant.a_roll_names_the_primary, roll.segment_id, *given
 
 
 def of_frontend(front):
     yield from of_view(front.view)
     for head in front.heads.values():
-        given = head.start_offset, numbers_of(head.replica_set)
+        given = head.start_offset, broker_numbers(head.replica_set)
         yield invariant.a_head_is_as_it_was_opened, head.id, *given
     for roll in front.rolling.values():
         yield from of_roll(roll)
@@ -118,19 +118,21 @@ def of_message(task):
     for place, each in enumerate(task.given):
         rest = task.given[place + 1 :]
         if isinstance(each, Dispatch):
-            given = each.base_offset, numbers_of(each.replica_set)
+            given = each.base_offset, broker_numbers(each.replica_set)
             yield invariant.a_head_is_as_it_was_opened, each.segment_id, *given
             if rest and isinstance(rest[0], Appended):
                 yield is_acknowledged_within, each.segment_id, rest[0].last
         elif isinstance(each, Roll):
             yield from of_roll(each)
-            yield from ((answered, each.segment_id, number_of(each.primary), e) for e in rest[:1])
+            yield from (
+                (answered, each.segment_id, broker_number(each.primary), e) for e in rest[:1]
+            )
         elif isinstance(each, SealSegment | SetSegmentReplicas | DeleteSegment):
             part, *given = precondition_of(each)
             yield part, each.segment_id, *given
     if task.name in {"next_copy", "decide_failover"}:
         for segment_id, answer in task.given[-1]:
-            yield answered, segment_id, number_of(answer.broker), answer.end_offset
+            yield answered, segment_id, broker_number(answer.broker), answer.end_offset
 
 
 def judge_search(name, **settings):

@@ -10,10 +10,14 @@ from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.scope_cases import case_model, case_of
 from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.report.sequence_diagrams import scene_of, sequence_diagram, sequence_svg
+from malachi_model.checker.report.sequence_diagrams import (
+    diagram_of_trace,
+    sequence_diagram,
+    sequence_svg,
+)
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.tools.explorer import subjects
-from malachi_model.checker.tools.explorer.links import link_of
+from malachi_model.checker.tools.explorer.links import parse_link
 from malachi_model.checker.tools.explorer.open_run import Walk
 from malachi_model.checker.tools.explorer.screens import ScreenRequest, screen_for
 from tests.support.diagram_grammar import faults_of
@@ -28,7 +32,7 @@ def verdict_of(trace: Trace, world: Setup) -> str:
     scope = scope_named(world.scope)
     assert scope is not None
     case = parse(written(case_of(trace, world, scope.show, "case")))
-    scene = scene_of(case_model(world).model, trace, scope.roles)
+    scene = diagram_of_trace(case_model(world).model, trace, scope.roles)
     assert faults_of(sequence_diagram(scene, ["the end"])) == []
     ET.fromstring(sequence_svg(scene, "case", ["the end"]))  # noqa: S314 - our own
     exported = export_case(case)
@@ -46,7 +50,7 @@ def assert_explorer_plays(name: str, trace: Trace) -> None:
     """The link to a defect or a finding leads through the states that the search found."""
     with patch.object(subjects, "search", return_value=Mock(trace=trace)):  # once is enough
         screen = screen_for(ScreenRequest(name, at=len(trace.moves)))
-    walk, shown = Walk(link_of(screen.link)), screen.sides[0].violations[0]
+    walk, shown = Walk(parse_link(screen.link)), screen.sides[0].violations[0]
     assert walk.notices == []
     assert [each.parts for each in walk.past] == [trace.initial, *(e.parts for e in trace.moves)]
     assert (shown.step, shown.sentence) == (len(trace.moves), trace.law.sentence)

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from malachi_model.checker.commands.conform.run import (
-    bad_welcome_error,
+    adapter_error,
     limit_option,
     run,
     start_error,
@@ -22,7 +22,7 @@ from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.configuration import AdapterSpec
 from malachi_model.checker.conform.coverage import coverage
 from malachi_model.checker.conform.defensive import DEFENSIVE
-from malachi_model.checker.conform.diagnosis import first_catch as where_caught
+from malachi_model.checker.conform.diagnosis import earliest_catch as where_caught
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
 from malachi_model.checker.conform.known_failures import KnownError, read_known, unscoped_warning
 from malachi_model.checker.conform.messages import PROTOCOL, Limits
@@ -30,9 +30,9 @@ from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.reports import event_stream
 from malachi_model.checker.conform.reports.event_stream import read
 from malachi_model.checker.conform.reports.summary import claim_in_words, shell_command
-from malachi_model.checker.conform.scenarios import shipped_named, shipped_scenarios
+from malachi_model.checker.conform.scenarios import shipped_scenario, shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
-from malachi_model.checker.conform.skeletons import ALIASES, CONFIG, SKELETONS, configuration
+from malachi_model.checker.conform.skeletons import ALIASES, CONFIG, SKELETONS, configuration_text
 from malachi_model.checker.conform.steps import BrokerCall
 from malachi_model.checker.conform.suite_run import Bench, PlayResult
 from malachi_model.checker.model.calls.calls import PROFILES
@@ -110,7 +110,7 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
     except StartError as error:
         raise start_error(error) from None
     except ChannelError as error:
-        raise bad_welcome_error(error, adapter, bench) from None
+        raise adapter_error(error, adapter, bench) from None
     finally:
         bench.close()
     if played.finding is None:
@@ -124,7 +124,7 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
 def run_smoke_test(bench: Bench) -> PlayResult:
     """Run the smoke test: open a frontend and create a topic. Only the replies are checked."""
     name = "core-a-topic-is-created-with-one-range"
-    scenario = shipped_named(name)
+    scenario = shipped_scenario(name)
     first = tuple(
         step for step in scenario.steps if isinstance(step, BrokerCall) and step.op in FIRST
     )
@@ -172,7 +172,7 @@ def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
 
 
 def print_catching_scenarios() -> int:
-    """Print the scenario that catches each defective broker; return a failure code if none does."""
+    """Print the scenario that catches each defective broker; return BROKEN if one survives."""
     every = [(broker, where_caught(broker, shipped_scenarios())) for broker in FAULTY_BROKERS]
     say(f"{'':<5} {'defect':<34} level calls shrunk scenario")
     for broker, found in every:
@@ -200,7 +200,7 @@ def init_command(lang: str, folder: Path) -> None:
     skeleton = SKELETONS.get(ALIASES.get(lang.lower(), lang.lower()))
     if skeleton is None:
         raise unknown_name("skeleton for", lang, SKELETONS, "malachi-model conform init --help")
-    found = {skeleton.file: skeleton.text(), CONFIG: configuration(skeleton)}
+    found = {skeleton.file: skeleton.text(), CONFIG: configuration_text(skeleton)}
     try:
         for name in found:
             if (folder / name).exists():

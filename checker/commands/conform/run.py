@@ -14,10 +14,15 @@ from click.core import ParameterSource
 from malachi_model.checker.commands.options import repair_options
 from malachi_model.checker.conform import configuration, parallel, selection
 from malachi_model.checker.conform.channel import ChannelError, transcript
-from malachi_model.checker.conform.configuration import NAMES_ADAPTER, AdapterSpec, is_file, read
+from malachi_model.checker.conform.configuration import (
+    NAMES_ADAPTER,
+    AdapterSpec,
+    is_file,
+    read_configuration,
+)
 from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.exhaustive import SOURCES, exhaustive_suite
-from malachi_model.checker.conform.hashes import hash_defects
+from malachi_model.checker.conform.hashes import detect_wrong_hashes
 from malachi_model.checker.conform.known_failures import (
     CheckedResult,
     KnownFailure,
@@ -42,7 +47,7 @@ from malachi_model.checker.conform.reports.summary import Rerun, Summary
 from malachi_model.checker.conform.reports.terminal import last_lines
 from malachi_model.checker.conform.scenarios import Scenario, UnwritableError, case_of
 from malachi_model.checker.conform.selection import ConformSettings, id_matches, profiles_named
-from malachi_model.checker.conform.suite_run import Bench, needs_missing_hash, run_one
+from malachi_model.checker.conform.suite_run import Bench, needs_missing_hash, run_scenario
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cases.case_files import written
 from malachi_model.checker.support.differences import shown
@@ -70,7 +75,7 @@ class ReportPaths:
         return self.html_path is not None or self.transcript_path is not None
 
     def refuse_shared(self, known_path: Path | None) -> None:
-        """Raise CommandError if two reports, or a report and `--known`, name the same file.
+        """Raise CommandError if two reports name one file, or one would overwrite `--known`.
 
         One would overwrite the other. A terminal, a pipe or another special file may be shared.
         """
@@ -117,10 +122,10 @@ def write_reports(
     """
     for line in terminal_lines(summary, is_verbose=is_verbose):
         say(printable(line))
-    write_files(reports, summary, stream, earlier)
+    write_report_files(reports, summary, stream, earlier)
 
 
-def write_files(
+def write_report_files(
     reports: ReportPaths, summary: Summary, stream: event_stream.Writer, earlier: EarlierKnown
 ) -> None:
     """Write each requested report file; raise CommandError at the end if any failed."""
@@ -139,7 +144,7 @@ def terminal_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     """Yield the lines of the terminal report, with annotations under GitHub Actions."""
     if os.environ.get("GITHUB_ACTIONS") == "true":
         yield from markdown.annotations(summary)
-    yield from terminal.lines(summary, is_verbose=is_verbose)
+    yield from terminal.report_lines(summary, is_verbose=is_verbose)
 
 
 def report_writers(
@@ -150,7 +155,10 @@ def report_writers(
         (reports.events_path, lambda _: stream.end(summary)),
         (reports.markdown_path, lambda path: write_report(path, markdown.text(summary))),
         (reports.sarif_path, lambda path: write_report(path, sarif.text(summary))),
-        (reports.transcript_path, lambda path: path.write_bytes(b"".join(transcripts(summary)))),
+        (
+            reports.transcript_path,
+            lambda path: path.write_bytes(b"".join(transcript_chunks(summary))),
+        ),
         (reports.junit_path, lambda path: junit.write(summary, path)),
         (reports.html_path, lambda path: write_report(path, page.html(summary))),
         (reports.save, lambda path: save_failures(path, summary)),
@@ -174,7 +182,7 @@ def write_report(path: Path, text: str) -> None:
     path.write_text(text, "utf-8", errors="backslashreplace")
 
 
-def transcripts(summary: Summary) -> Iterator[bytes]:
+def transcript_chunks(summary: Summary) -> Iterator[bytes]:
     """Yield the message transcript of each scenario, or of its smallest failing run."""
     for each in summary.weighed:
         yield f"# {each.result.scenario.id}\n".encode()
@@ -182,7 +190,7 @@ def transcripts(summary: Summary) -> Iterator[bytes]:
 
 
 def save_failures(folder: Path, summary: Summary) -> None:
-    """Save each failing run as a case that can be played again."""
+    """Save each failing run as a case in `folder`, skipping those that no case can express."""
     folder.mkdir(parents=True, exist_ok=True)
     for each in summary.weighed:
         result = each.result
@@ -205,7 +213,7 @@ OUT = click.Path(path_type=Path, dir_okay=False)
 
 
 def limit_option(option: str, default: int, said: str) -> Callable[[Callable[..., int]], Any]:
-    """Return a click option that takes an integer within limits."""
+    """Return a click option that takes an integer within its `configuration.BOUNDS`."""
     name = f"--{option.replace('_', '-')}"
     return click.option(
         name, type=configuration.bounded_type(option), default=default, show_default=True, help=said
@@ -318,10 +326,10 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
     if asked.jobs < 1 or (asked.jobs > 1 and asked.adapter.address is not None):
         raise CommandError("-j must be 1 or more, and exactly 1 with --connect")
     refuse_unknown_scopes(asked.scopes)
-    known = selection.known_failures(asked.known_path)
+    known = selection.load_known_failures(asked.known_path)
     before = EarlierKnown((*known, *read_earlier_known(asked.reports.write_known)), today())
     every = asked.available()
-    selection.refuse_unmatched(known, every)
+    selection.check_known_names(known, every)
     make = partial(asked.adapter.bench, asked.limits, keep_lines=asked.reports.need_messages)
     bench = make()
     try:
@@ -329,7 +337,7 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
             found = play_selected(asked, bench, make, every, index_entries(known))
     except StartError as error:
         nothing = empty_results(asked, error, len(asked.chosen(every)))
-        write_files(asked.reports, *nothing, before)
+        write_report_files(asked.reports, *nothing, before)
         raise start_error(error) from None
     finally:
         bench.close()
@@ -364,7 +372,7 @@ def collect_options(given: dict[str, Any]) -> RunOptions:
     left = {name: left[name] for name in left.keys() - named.keys() | {"repairs"}}
     written = {name: left.pop(name) for name in ReportPaths.__dataclass_fields__}
     adapter = AdapterSpec(**named)
-    rerun = rerun_of(given, adapter)
+    rerun = rerun_arguments(given, adapter)
     return RunOptions(adapter=adapter, reports=ReportPaths(**written), rerun=rerun, **left)
 
 
@@ -372,8 +380,8 @@ DECIDING = {"files", "scopes", "level", "no_shrink", "known_path", "start_ms", "
 """The options that affect which scenarios exist, or what their results are."""
 
 
-def rerun_of(given: dict[str, Any], adapter: AdapterSpec) -> Rerun:
-    """Return the command line that replays one scenario with this run's configuration.
+def rerun_arguments(given: dict[str, Any], adapter: AdapterSpec) -> Rerun:
+    """Return the arguments that replay a scenario with this run's settings and adapter.
 
     With `--exhaustive` it also repeats `--profile`, because the generated scenarios are numbered
     within the selected profiles.
@@ -412,7 +420,7 @@ def read_earlier_known(path: Path | None) -> tuple[KnownFailure, ...]:
 
     A file that is not such a list raises an error and is not overwritten.
     """
-    return selection.known_failures(path if path is not None and path.is_file() else None)
+    return selection.load_known_failures(path if path is not None and path.is_file() else None)
 
 
 def refuse_unknown_scopes(scopes: tuple[str, ...]) -> None:
@@ -466,7 +474,7 @@ def play_selected(
                     show(f"{len(found)}/{len(scenarios)} {result.scenario.id}")
         if not asked.only and any(each.result.outcome == "pass" for each in found.values()):
             probed = bench.probe(level)
-        hashes += hash_defects(bench, [each.result for each in found.values()], level)
+        hashes += detect_wrong_hashes(bench, [each.result for each in found.values()], level)
     except (KeyboardInterrupt, WorkerError, StartError) as error:
         trouble = error
     weighed = tuple(found[place] for place in sorted(found))
@@ -479,7 +487,7 @@ def play_selected(
         tuple(left_out),
         tuple(exhausted),
         len(scenarios) - len(weighed),
-        files_of(asked),
+        setup_files(asked),
         str(trouble) if isinstance(trouble, StartError) else "",
         asked.unmatched([*available, *every]) if scenarios else (),
         asked.repairs,
@@ -520,13 +528,13 @@ def empty_results(
         (),
         is_whole=False,
         unplayed=count,
-        files=files_of(asked),
+        files=setup_files(asked),
         unstarted=str(error),
     )
     return summary, event_stream.Writer(asked.reports.events_path, name, level)
 
 
-def files_of(asked: RunOptions) -> tuple[Path, ...]:
+def setup_files(asked: RunOptions) -> tuple[Path, ...]:
     """Return the run's configuration file and the files named in the adapter's command."""
     folder = asked.adapter.folder or Path()
     adapter = tuple(folder / each for each in asked.adapter.argv if is_file(folder / each))
@@ -534,15 +542,15 @@ def files_of(asked: RunOptions) -> tuple[Path, ...]:
 
 
 def read_welcome(adapter: AdapterSpec, bench: Bench) -> Welcome:
-    """Return the adapter's first message, its `Welcome`. Raises StartError if none comes."""
+    """Return the adapter's `Welcome`. Raises StartError, or CommandError for a bad message."""
     try:
         return bench.welcome()
     except ChannelError as error:
-        raise bad_welcome_error(error, adapter, bench) from None
+        raise adapter_error(error, adapter, bench) from None
 
 
-def bad_welcome_error(error: ChannelError, adapter: AdapterSpec, bench: Bench) -> CommandError:
-    """Return the command error for an adapter whose first message is wrong."""
+def adapter_error(error: ChannelError, adapter: AdapterSpec, bench: Bench) -> CommandError:
+    """Return the command error for an adapter that exited, timed out or sent a bad message."""
     said = f"{error.outcome}: the adapter {error}"
     if NO_MESSAGE in said and adapter.argv and not adapter.tcp:
         said += "; standard output is for messages alone: write logs to standard error"
@@ -565,7 +573,7 @@ def play_scenarios(
     shrink = not asked.no_shrink
     if asked.jobs == 1:
         for place, scenario in enumerate(scenarios):
-            yield place, run_one(bench, scenario, level, shrink=shrink)
+            yield place, run_scenario(bench, scenario, level, shrink=shrink)
         return
     bench.close()
     yield from parallel.run_in_workers(make, scenarios, level, asked.jobs, shrink=shrink)
@@ -592,7 +600,7 @@ def with_configuration(given: dict[str, Any]) -> dict[str, Any]:
     left_out = {*NAMES_ADAPTER, "folder"} if names_adapter else set()
     return merged | {
         name: value
-        for name, value in read(path).items()
+        for name, value in read_configuration(path).items()
         if name not in left_out and not is_on_command_line(name)
     }
 

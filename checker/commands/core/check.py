@@ -146,14 +146,14 @@ def check(
             "--junit": junit,
             "--markdown": markdown,
         }
-        check_symbolic_options(
+        refuse_nonsymbolic_options(
             {"--audit": is_audited, "--all-shortest": most_traces, **files}, given
         )
         run = check_run.SymbolicRun(form, given, max_states, max_seconds)
         chosen = run.supported_scopes(chosen, are_named=bool(names))
     elif given["symmetry"]:
         for scope in chosen:
-            check_run.options_for(scope.build(), None, given)
+            check_run.search_options_for(scope.build(), None, given)
     run.is_audited, run.most_traces = is_audited, most_traces or 1
     run.is_verbose, run.is_named = is_verbose, bool(names)
     run.is_recording, run.is_cached = is_recording, not is_fresh
@@ -169,7 +169,7 @@ def check(
         run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])
     finally:
         if junit is not None or markdown is not None:
-            from malachi_model.checker.commands.core.check_ci import publish  # noqa: PLC0415 - slow to import
+            from malachi_model.checker.commands.core.check_ci import write_ci_reports  # noqa: PLC0415 - slow to import
 
             word = (
                 f"{run.display_verdict} in {shard}, a part of the check"
@@ -177,11 +177,11 @@ def check(
                 else run.display_verdict
             )
             results = run.reports, run.expected, run.unsearched(chosen)
-            publish(*results, word, junit_file=junit, markdown_file=markdown)
+            write_ci_reports(*results, word, junit_file=junit, markdown_file=markdown)
     return worst(run.exits)
 
 
-def check_symbolic_options(asked: dict[str, object], given: dict[str, Any]) -> None:
+def refuse_nonsymbolic_options(asked: dict[str, object], given: dict[str, Any]) -> None:
     """Raise a usage error for options that cannot be combined with `--data symbolic`."""
     names = ("spill", "checkpoint", "symmetry", "reduction", "resume")
     for option, value in {**asked, **{f"--{name}": given[name] for name in names}}.items():

@@ -6,7 +6,7 @@ from pathlib import Path
 from junitparser import Skipped, TestCase
 
 from malachi_model.checker.commands.core import check_report
-from malachi_model.checker.commands.core.check_report import Searched, changes_of
+from malachi_model.checker.commands.core.check_report import Searched, change_messages
 from malachi_model.checker.commands.core.check_summary import not_searched_lines, undecided_lines
 from malachi_model.checker.conform.reports.markdown import escape
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -15,7 +15,12 @@ from malachi_model.checker.report.counterexamples import trace_report
 from malachi_model.checker.report.expectations import DefectsAndFindings
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.report import LawReport, Report
-from malachi_model.checker.support.ci_formats import annotation, case_of, failed, junit_xml
+from malachi_model.checker.support.ci_formats import (
+    case_of,
+    github_annotation,
+    junit_failure,
+    junit_xml,
+)
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import clauses
@@ -26,7 +31,7 @@ STOPPED = "the search ended before every state was judged"
 AS_RECORDED = "its size and goals are as recorded"
 
 
-def publish(
+def write_ci_reports(
     searched: Searched,
     expected: DefectsAndFindings | None,
     unsearched: Unsearched,
@@ -37,27 +42,29 @@ def publish(
 ) -> None:
     """Write the JUnit file and the Markdown summary, each if it was requested."""
     if junit_file is not None:
-        write_file(junit_file, junit(searched, expected, unsearched))
+        write_file(junit_file, junit_report(searched, expected, unsearched))
     if markdown_file is not None:
         lines = markdown_summary(searched, expected, unsearched, verdict)
         write_file(markdown_file, "".join(f"{line}\n" for line in lines))
 
 
-def junit(searched: Searched, expected: DefectsAndFindings | None, unsearched: Unsearched) -> str:
+def junit_report(
+    searched: Searched, expected: DefectsAndFindings | None, unsearched: Unsearched
+) -> str:
     """Return JUnit XML with a suite per scope and a test per invariant.
 
     Defects and findings get suites of their own, and so does all that was not searched.
     """
     suites = {}
     for scope, report in searched:
-        changes = [failed(each, "changed") for each in changes_of(scope, report)]
+        changes = [junit_failure(each, "changed") for each in change_messages(scope, report)]
         results = changes or ([Skipped(STOPPED)] if report.stopped_by is not None else [])
         size = case_of(AS_RECORDED, scope.name, *results, seconds=report.seconds)
         suites[scope.name] = [*(_invariant_case(scope, report, law) for law in report.laws), size]
     for kind in ("defects", "findings") if expected is not None else ():
         suites[kind] = []
         for each in getattr(expected, kind).caught:
-            changes = [failed(each.problem, "changed")] if each.problem else []
+            changes = [junit_failure(each.problem, "changed")] if each.problem else []
             suites[kind].append(case_of(f"{each.record.name} {each.record.title}", kind, *changes))
     for kind, names in unsearched.items():
         reason = "not searched: the check did not finish"
@@ -74,7 +81,7 @@ def _invariant_case(scope: Scope, report: Report, law: LawReport) -> TestCase:
             if trace and trace.law.name == law.name
             else ""
         )
-        case.result = [failed(law.sentence, law.clause, text)]
+        case.result = [junit_failure(law.sentence, law.clause, text)]
     elif law.verdict == "unfinished":
         case.result = [Skipped(STOPPED)]
     elif (reason := check_report.why_undetermined(report)) is not None:
@@ -103,9 +110,11 @@ def markdown_summary(
     for broken in check_report.broken_invariants(searched):
         law, command = broken.law, broken.scope.command
         yield from ("", f"### {escape(law.name)} \\[{law.clause}\\]", "")
-        yield f"{severity_of(law.clause).sentence} {escape(_sentence(law))}"
+        yield f"{severity_of(law.clause).sentence} {escape(_rule_sentence(law))}"
         yield from ("", "```text", trace_report(broken.scope, broken.trace, command), "```")
-    changed = [(scope, each) for scope, report in searched for each in changes_of(scope, report)]
+    changed = [
+        (scope, each) for scope, report in searched for each in change_messages(scope, report)
+    ]
     if changed:
         yield from ("", "### Not as recorded", "")
         yield from (f"- {escape(f'{scope.name}: {each}')}" for scope, each in changed)
@@ -123,12 +132,12 @@ def annotations(searched: Searched, unsearched: Unsearched) -> Iterator[str]:
         steps = "; ".join(
             f"{number}. {move.label}" for number, move in enumerate(broken.trace.moves, 1)
         )
-        said = f"{_sentence(law)}\n{steps}\n{broken.scope.command}"
-        yield annotation("error", said, **where, title=f"{law.clause}: {law.name}")
+        said = f"{_rule_sentence(law)}\n{steps}\n{broken.scope.command}"
+        yield github_annotation("error", said, **where, title=f"{law.clause}: {law.name}")
     for line in (*undecided_lines(searched), *not_searched_lines(unsearched)):
-        yield annotation("warning", line, title="Without a verdict")
+        yield github_annotation("warning", line, title="Without a verdict")
 
 
-def _sentence(law: LawReport) -> str:
+def _rule_sentence(law: LawReport) -> str:
     """Return the sentence of an invariant's clause, or else the invariant's own."""
     return next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)

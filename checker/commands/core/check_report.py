@@ -7,10 +7,10 @@ from textwrap import fill, shorten
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.scopes.counts import count_problem
-from malachi_model.checker.model.scopes.naming import findings_in, parse_name
+from malachi_model.checker.model.scopes.naming import parse_name, tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.sizes import first_depth_differing
-from malachi_model.checker.model.scopes.vacuity import idle_problems, why_idle, why_unmet
+from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
+from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
 from malachi_model.checker.report.counterexamples import displayed_trace, trace_json, trace_report
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.audit import AuditError
@@ -35,7 +35,7 @@ def size_problem(scope: Scope, report: Report) -> str | None:
     counted = report.states, report.transitions, report.depth
     if counted == pinned:
         return None
-    where = first_depth_differing(scope, report)
+    where = depth_mismatch_text(scope, report)
     return (
         f"{counted[0]:,} states, {counted[1]:,} transitions and depth {counted[2]}, "
         f"where {pinned[0]:,}, {pinned[1]:,} and {pinned[2]} are on record"
@@ -43,7 +43,7 @@ def size_problem(scope: Scope, report: Report) -> str | None:
     )
 
 
-def problem_of(scope: Scope, report: Report) -> str | None:
+def recorded_mismatch(scope: Scope, report: Report) -> str | None:
     """Describe how a scope's search differs from the results recorded for it, or return None.
 
     It may differ in its size, in how often invariants were checked, or in which invariants never
@@ -51,7 +51,7 @@ def problem_of(scope: Scope, report: Report) -> str | None:
     """
     size = size_problem(scope, report)
     counts = count_problem(scope, report, is_resized=size is not None)
-    found = [size, *idle_problems(scope, report), counts]
+    found = [size, *coverage_problems(scope, report), counts]
     return "; ".join(each for each in found if each is not None) or None
 
 
@@ -75,7 +75,7 @@ def verdict_of(report: Report) -> str:
 
 
 def with_milder_verdict(scope: Scope, report: Report) -> Report:
-    """Return a scope's report, with a milder verdict if the user chose the scope's bounds.
+    """Return the report, as `holds` if the scope has no recorded size and no invariant broke.
 
     Such a scope has no recorded size, and may be too small to reach each goal state and to fire
     each rule. Those misses are still shown, but only a broken invariant fails the search.
@@ -90,7 +90,9 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield a report line for each invariant, each reachability goal, and any other failure."""
     for law in report.laws:
         word = with_findings(law.verdict, law.but_for)
-        yield (f"{word:<10} [{law.clause}] {law.name}{cases_note(law)}{met_note(scope, law)}")
+        yield (
+            f"{word:<10} [{law.clause}] {law.name}{cases_note(law)}{precondition_note(scope, law)}"
+        )
     for hole, times in report.known:
         yield f"{'let pass':<10} the hole {hole}: {counted(times, 'step')} with a breach"
     for goal in report.goals:
@@ -111,12 +113,12 @@ def cases_note(law: LawReport) -> str:
     return "" if law.cases is None else f": {counted(law.cases, 'case')}"
 
 
-def met_note(scope: Scope, law: LawReport) -> str:
+def precondition_note(scope: Scope, law: LawReport) -> str:
     """Return a phrase on how often an invariant's precondition held, or why it never did."""
     if law.met is None:
         return ""
     if law.met == 0:
-        reason = why_idle(scope.name, law.name) or why_unmet(law.name)
+        reason = why_vacuous(scope.name, law.name) or why_never_met(law.name)
         return f"; its precondition never holds here{reason and f': {reason}'}"
     number = f"{'' if law.is_all else 'at least '}{law.met:,}"
     return (
@@ -134,7 +136,7 @@ def states_phrase(goal: GoalReport) -> str:
 
 
 def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield how many invariants hold and goals are reached, then a line for each that does not."""
+    """Yield a count of held invariants and reached goals, then a line for each exception."""
     held = sum(law.verdict == "holds" for law in report.laws)
     reached = sum(goal.reached for goal in report.goals)
     hit = [bound.name for bound in report.bounds if bound.felt == "hit"]
@@ -156,7 +158,7 @@ def bound_lines(report: Report) -> Iterator[str]:
 
 def as_json(scope: Scope, report: Report) -> dict[str, object]:
     """Return the JSON report of one scope."""
-    problem = problem_of(scope, report)
+    problem = recorded_mismatch(scope, report)
     content: dict[str, object] = {
         "name": scope.name,
         "mode": scope.mode,
@@ -195,7 +197,7 @@ def invariant_json(scope: Scope, law: LawReport) -> dict[str, object]:
         content["cases"] = law.cases
     if law.met is not None:
         content |= {"met": law.met, "is_all_met": law.is_all}
-    reason = why_idle(scope.name, law.name) or why_unmet(law.name) if law.met == 0 else ""
+    reason = why_vacuous(scope.name, law.name) or why_never_met(law.name) if law.met == 0 else ""
     return content | {"idle": reason} if reason else content
 
 
@@ -333,15 +335,15 @@ def wrap_sentence(text: str, indent: str = "") -> str:
     ).replace("\0", " ")
 
 
-def differences(
+def recorded_change_lines(
     searched: Searched, expected: "DefectsAndFindings | None", *, is_whole: bool = False
 ) -> Iterator[str]:
     """Yield the ways in which scopes, defects and findings differ from their recorded results.
 
-    Unless `is_integer` is set, long lists are cut short.
+    Unless `is_whole` is set, long lists are cut short.
     """
     changed = [
-        (scope.name, each) for scope, report in searched for each in changes_of(scope, report)
+        (scope.name, each) for scope, report in searched for each in change_messages(scope, report)
     ]
     names = [*dict.fromkeys(name for name, _ in changed)]
     # With an invariant broken these say nothing of their own: what it forbids changes them too.
@@ -370,11 +372,11 @@ def differences(
             yield f"and {more} more of the {kind}: malachi-model {kind}"
 
 
-def changes_of(scope: Scope, report: Report) -> Iterator[str]:
+def change_messages(scope: Scope, report: Report) -> Iterator[str]:
     """Yield how a scope differs from its recorded results, unless an invariant is broken in it."""
     if report.trace is not None:
         return
-    problem = problem_of(scope, report)
+    problem = recorded_mismatch(scope, report)
     if problem is not None:
         yield problem
     if report.verdict == "broken":
@@ -387,7 +389,7 @@ def failure_lines(searched: Searched, *, is_whole: bool = False) -> Iterator[str
     """Yield the last lines of a failed check, which show the broken invariants, if there are any.
 
     The most harmful broken invariant comes last, with its shortest run, and the others are named
-    before it. With `is_integer`, a long run is printed with all that each step changes.
+    before it. With `is_whole`, a long run is printed with all that each step changes.
     """
     laws = broken_invariants(searched)
     if not laws:
@@ -450,11 +452,11 @@ def format_duration(report: Report) -> str:
 
 def display_verdict(scope: Scope, report: Report) -> str:
     """Return a search's verdict, or `changed` if it only differs from its recorded results."""
-    is_changed = any(changes_of(scope, report))
+    is_changed = any(change_messages(scope, report))
     return "changed" if is_changed else with_findings(verdict_of(report), report.but_for)
 
 
-def _heading(scope: Scope, report: Report) -> Iterator[str]:
+def _heading_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield the first lines of a scope's report.
 
     They give its verdict and size, how it differs from the recorded results, and what stopped the
@@ -466,7 +468,7 @@ def _heading(scope: Scope, report: Report) -> Iterator[str]:
         f"{counted(report.states, 'state')}, {counted(report.transitions, 'transition')}, "
         f"depth {report.depth}{mode}, {format_duration(report)}"
     )
-    yield from (wrap_sentence(each, "  ") for each in changes_of(scope, report))
+    yield from (wrap_sentence(each, "  ") for each in change_messages(scope, report))
     if report.stopped_by is not None:
         yield f"  stopped by {report.stopped_by}: what was searched holds, the rest is open"
 
@@ -478,7 +480,7 @@ def detail_lines(
 
     With `is_verbose`, add its counterexample and each invariant, goal and bound.
     """
-    yield from _heading(scope, report)
+    yield from _heading_lines(scope, report)
     if is_verbose and report.trace is not None and not seen.traces:
         yield trace_report(scope, report.trace, scope.command)
     yield from seen.lines(scope, scope.command)
@@ -498,12 +500,12 @@ def known_finding_hint(scope: Scope, law: str) -> Iterator[str]:
     from malachi_model.checker.model.findings.findings import FINDINGS  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.findings.today import STATUSES  # noqa: PLC0415 - slow to import
 
-    own = [name for name, each in STATUSES.items() if is_script_of(scope, each.scope)]
+    own = [name for name, each in STATUSES.items() if has_same_script(scope, each.scope)]
     if names := own or [each.name for each in FINDINGS if each.law == law]:
         yield names_line("  This may be a known finding (`malachi-model explain ID`): ", names)
 
 
-def is_script_of(scope: Scope, name: str) -> bool:
+def has_same_script(scope: Scope, name: str) -> bool:
     """Return whether a scope runs the same script as the scope `name`, with any settings."""
     return parse_name(scope.name).world == parse_name(name).world
 
@@ -514,7 +516,9 @@ def symbolic_lines(
     """Yield the text report of one symbolic search."""
     result = seen.symbolic
     assert result is not None, f"{scope.name} was searched with unknown integers"
-    let_pass = f", but for any of {', '.join(known)}" if (known := findings_in(scope.name)) else ""
+    let_pass = (
+        f", but for any of {', '.join(known)}" if (known := tolerated_findings(scope.name)) else ""
+    )
     yield (
         f"{scope.name}: {verdict_of(report)} for all batches and bytes{let_pass},"
         f" {counted(report.states, 'symbolic state')}, {counted(report.transitions, 'step')},"

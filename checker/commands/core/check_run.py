@@ -11,7 +11,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.commands.core import check_report, check_summary
-from malachi_model.checker.commands.core.check_report import detail_lines, differences
+from malachi_model.checker.commands.core.check_report import detail_lines, recorded_change_lines
 from malachi_model.checker.commands.core.check_summary import holes_phrase
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.mechanisms.settings import World
@@ -27,7 +27,7 @@ from malachi_model.checker.model.scopes.scopes import (
     scope_named,
 )
 from malachi_model.checker.model.scopes.sizes import record_sizes
-from malachi_model.checker.model.scopes.symbolic_scopes import why_refused
+from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
 from malachi_model.checker.report.modes import mode_in_words
 from malachi_model.checker.search.audit import audit
@@ -53,8 +53,8 @@ VERDICTS = {
 }
 
 
-def options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
-    """Build the search options for one model from the command-line options."""
+def search_options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
+    """Validate and return a model's search options, and create any checkpoint folder."""
     if given["symmetry"] and not model.symmetries:
         raise CommandError(f"{model.name} declares no symmetries: search it without --symmetry")
     if given["resume"] and given["checkpoint"] is None:
@@ -67,7 +67,7 @@ def options_for(model: Model, expected_states: int | None, given: dict[str, Any]
 
 
 def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scope, ...]:
-    """Return the named scopes without duplicates, or all scopes of a level if none is named."""
+    """Return the named scopes, or else all of `level`. Raises CommandError for a bad name."""
     if not names:
         return tuple(scope for scope in SCOPES if scope.is_searched_at(level))
     chosen: dict[str, Scope] = {}
@@ -82,7 +82,7 @@ def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scop
 def with_repairs(
     repairs: Collection[str], scopes: Sequence[Scope], *, are_named: bool
 ) -> tuple[Scope, ...]:
-    """Return the scopes with the given repairs applied.
+    """Return the scopes with the given repairs, and warn where a repair must be left out.
 
     If the user named no scopes, keep only the scopes that run a script of acts.
     """
@@ -231,7 +231,7 @@ class CheckRun:
         """
         jobs = [*map(job_of, scopes), *(record.job for record in records)]
         with closing(self.searches.all(jobs, self.given["workers"])) as answers:
-            yield from output.watched(answers, search_kinds(scopes, records))
+            yield from output.track_progress(answers, search_kinds(scopes, records))
 
     def search_all(self, scopes: Sequence[Scope]) -> None:
         """Search the scopes, the defects and the findings, until done or interrupted."""
@@ -252,7 +252,7 @@ class CheckRun:
                 self.locate_size_change(*min(moved, key=lambda each: each[1].states))
 
     def require_evidence(self, scopes: Sequence[Scope]) -> None:
-        """Prevent exit code 0 if no scope is selected, or if nothing was checked in some scope."""
+        """Warn and prevent exit code 0 if no scope is selected, or a scope checked nothing."""
         if not scopes:
             complain("no scope is selected: `malachi-model scopes` lists them")
             self.exits.append(Exit.NOTHING)
@@ -262,14 +262,14 @@ class CheckRun:
                 self.exits.append(Exit.UNDETERMINED)
 
     def locate_size_change(self, scope: Scope, report: Report) -> None:
-        """Find the first new and the first missing state of a scope whose size changed."""
+        """Store in `seen` the first new and first missing state of a scope whose size changed."""
         from malachi_model.checker.tools.compare.changed_sizes import state_change_lines  # noqa: PLC0415 - slow to import
 
         found = state_change_lines(scope, report)
         self.seen[scope.name] = replace(self.seen[scope.name], difference=found)
 
     def search_in_parallel(self, scopes: Sequence[Scope]) -> "DefectsAndFindings | None":
-        """Search scopes in parallel, the largest first, and then defects and findings."""
+        """Search scopes into `ahead`, then defects and findings; return the latter's results."""
         if not scopes and not self.has_records:
             return None
         from malachi_model.checker.report.expectations import split_results  # noqa: PLC0415 - slow to import
@@ -289,7 +289,7 @@ class CheckRun:
         return split_results(records, ends) if is_reached else None
 
     def check_scope(self, scope: Scope) -> bool:
-        """Search one scope, and return whether the run should continue."""
+        """Search a scope, store and maybe print its result; return whether to continue."""
         if REQUEST.is_made and scope.name not in self.ahead:
             complain(f"interrupted before {scope.name}")
             self.exits.append(Exit.UNFINISHED)
@@ -313,9 +313,9 @@ class CheckRun:
             or (self.is_named and not check_report.size_problem(scope, report))
         )
         if is_asked and report.verdict == "holds" and naming.is_fixed_script(scope.name):
-            from malachi_model.checker.model.scopes.building import refuse_unmet_faults  # noqa: PLC0415 - slow to import
+            from malachi_model.checker.model.scopes.building import reject_impossible_faults  # noqa: PLC0415 - slow to import
 
-            refuse_unmet_faults(
+            reject_impossible_faults(
                 scope.name,
                 naming.settings_named(scope.name) or World(),
                 naming.rules_of(scope.name),
@@ -343,7 +343,7 @@ class CheckRun:
 
     def exit_of(self, scope: Scope, report: Report) -> Exit:
         """Return the exit code for the search of one scope."""
-        if report.verdict == "broken" or check_report.problem_of(scope, report) is not None:
+        if report.verdict == "broken" or check_report.recorded_mismatch(scope, report) is not None:
             return Exit.BROKEN
         return Exit.UNFINISHED if report.verdict == "unfinished" else Exit.OK
 
@@ -369,7 +369,9 @@ class CheckRun:
                 max_states=self.max_states,
                 max_seconds=self.max_seconds,
                 progress=progress_callback(show, scope.name),
-                options=options_for(model, scope.size.states if scope.size else None, self.given),
+                options=search_options_for(
+                    model, scope.size.states if scope.size else None, self.given
+                ),
             )
 
         if scope.name in self.ahead:
@@ -380,7 +382,7 @@ class CheckRun:
         return self.searches.cached(job) or self.searches.run_job(job, run_search)
 
     def search_scope(self, scope: Scope, show: Show | None) -> Report:
-        """Search one scope and return its report.
+        """Search one scope, store its extra analyses in `seen`, and return its report.
 
         Audit its model and find further counterexamples, if the user asked for that.
         """
@@ -433,7 +435,7 @@ class CheckRun:
             seen = self.seen[scope.name]
             if seen.complaints or seen.traces or seen.parts:
                 yield from detail_lines(scope, report, seen, is_verbose=False)
-        yield from differences(self.reports, self.expected, is_whole=self.is_verbose)
+        yield from recorded_change_lines(self.reports, self.expected, is_whole=self.is_verbose)
         for seen in self.seen.values():
             yield from ("", *seen.difference, "") if seen.difference else ()
         yield from check_summary.undecided_lines(self.reports)
@@ -498,13 +500,15 @@ class SymbolicRun(CheckRun):
     """For each scope that cannot be searched symbolically, the reason."""
 
     def supported_scopes(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
-        """Return the scopes that can be searched symbolically, adapted for display.
+        """Return the scopes that can be searched symbolically; store the others in `refused`.
 
         Raises CommandError if the user named one that cannot.
         """
         from malachi_model.checker.prove.unknown_batches import symbolic_scope  # noqa: PLC0415 - slow to import
 
-        self.refused = {each.name: why for each in scopes if (why := why_refused(each)) is not None}
+        self.refused = {
+            each.name: why for each in scopes if (why := why_not_symbolic(each)) is not None
+        }
         for name, why in self.refused.items() if are_named else ():
             raise CommandError(f"{name} is not searched with --data symbolic: {why}")
         return tuple(symbolic_scope(each) for each in scopes if each.name not in self.refused)
@@ -515,7 +519,7 @@ class SymbolicRun(CheckRun):
         return False
 
     def search_scope(self, scope: Scope, show: Show | None) -> Report:
-        """Search one scope symbolically and return its report."""
+        """Search a scope symbolically, store the details in `seen`, and return its report."""
         from malachi_model.checker.prove.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
 
         limits = Limits(self.max_states, self.max_seconds, progress_callback(show, scope.name))

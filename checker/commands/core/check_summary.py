@@ -35,7 +35,7 @@ def known_violations(searched: Searched, expected: "DefectsAndFindings | None" =
     return found | {(each.caught_by, each.record.name) for each in findings if each.caught_by}
 
 
-def holes_of(breaches: Breaches) -> list[Hole]:
+def holes_causing(breaches: Breaches) -> list[Hole]:
     """Return the holes that cause some of these violations, the most important first."""
     names = {name for _, name in breaches}
     return [hole for hole in CAUSES if names & {hole.name, *hole.variants}]
@@ -43,15 +43,15 @@ def holes_of(breaches: Breaches) -> list[Hole]:
 
 def holes_phrase(searched: Searched, expected: "DefectsAndFindings | None") -> str:
     """Return a phrase such as ` apart from 2 known holes`; an empty string if no hole occurred."""
-    holes = holes_of(known_violations(searched, expected))
+    holes = holes_causing(known_violations(searched, expected))
     return f" apart from {counted(len(holes), 'known hole')}" if holes else ""
 
 
 def passed_lines(searched: Searched, expected: "DefectsAndFindings | None") -> Iterator[str]:
     """Yield the summary sentences of a check that passed, each based on a search of this run."""
     breaches = known_violations(searched, expected)
-    holes = holes_of(breaches)
-    losing = holes_of({(law, name) for law, name in breaches if law in LOSSES})
+    holes = holes_causing(breaches)
+    losing = holes_causing({(law, name) for law, name in breaches if law in LOSSES})
     if holes:
         reached = f"{len(holes)} of the {len(CAUSES)} known ones"
         yield f"Without repairs, the protocol has holes: this run reached {reached}."
@@ -76,7 +76,7 @@ def passed_lines(searched: Searched, expected: "DefectsAndFindings | None") -> I
 def _repaired_lines(searched: Searched) -> Iterator[str]:
     """Yield a summary of the searches of the repaired protocol, if there were any."""
     repaired = [each for each in searched if parse_name(each[0].name).repairs == REPAIRS.keys()]
-    if left := holes_of(known_violations(repaired)):
+    if left := holes_causing(known_violations(repaired)):
         yield names_line("The repaired protocol still has holes: ", [each.name for each in left])
     elif repaired:
         states = counted(sum(report.states for _, report in repaired), "state")

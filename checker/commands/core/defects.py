@@ -72,7 +72,7 @@ def defects(  # noqa: C901 - one case for each option
             raise click.UsageError(
                 "--harm cannot be combined with --strength, --only, --look or --negated"
             )
-        return show_harm(names, folder, form)
+        return search_for_harm(names, folder, form)
     if looks := is_only + is_looking + is_negated:
         if looks > 1:
             raise click.UsageError(
@@ -90,10 +90,10 @@ def defects(  # noqa: C901 - one case for each option
     searched = expectations.search_recorded(
         [record_of(each) for each in select_named("defect", names, DEFECTS, defect_named)]
     )
-    expectations.save_all(searched.caught, folder)
+    expectations.save_counterexamples(searched.caught, folder)
     if is_compared:
         from malachi_model.checker.commands.proofs import strength  # noqa: PLC0415 - not of the core
-    compared = strength.compare(searched) if is_compared else []
+    compared = strength.compare_with_prover(searched) if is_compared else []
     if form == "json":
         content: dict[str, object] = {
             "defects": searched.rows(),
@@ -104,7 +104,7 @@ def defects(  # noqa: C901 - one case for each option
             content["strength"] = [each.as_json() for each in compared]
         write_json("defects", content)
     elif is_compared:
-        strength.write_comparisons(compared)
+        strength.print_comparisons(compared)
     else:
         expectations.write_text(searched.caught, is_told=bool(names))
         total = counted(len(searched.caught), "defect")
@@ -112,8 +112,8 @@ def defects(  # noqa: C901 - one case for each option
     return worst([searched.exit, *(Exit.BROKEN for each in compared if each.is_weaker)])
 
 
-def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
-    """Search for a run in which each defect breaks a guarantee to clients; print the results."""
+def search_for_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
+    """Search for a run in which each defect harms clients; print and optionally save them."""
     chosen = select_named("defect", names, DEFECTS, defect_named)
     found = dict(map_in_workers(harm_of, chosen, cores()))
     caught: list[RecordResult] = []
@@ -125,7 +125,7 @@ def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
         scope, trace = harm
         shown = replace(defect, scope=scope, caught_by=trace.law.name, steps=len(trace.moves))
         caught.append(RecordResult(replace(record_of(shown), options=" --harm"), trace, 0))
-    expectations.save_all(caught, folder)
+    expectations.save_counterexamples(caught, folder)
     survivors = [name for name, reason in harmless.items() if not reason]
     stale = [each.name for each in chosen if why_harmless(each) and each.name not in harmless]
     for name in stale:

@@ -98,11 +98,11 @@ def findings(
         return try_remedies(chosen, form)
     statuses = [STATUSES[each.name] for each in chosen if each.name in STATUSES]
     if tests is not None:
-        return write_tests(statuses, tests)
+        return write_exunit_tests(statuses, tests)
     searched = expectations.search_recorded([expectations.record_of(each) for each in chosen])
     is_listed = searched.unsearched or search_with_todays_callers(statuses) is not None
     code = worst([searched.exit, Exit.OK if is_listed else Exit.BROKEN])
-    expectations.save_all(searched.caught, folder)
+    expectations.save_counterexamples(searched.caught, folder)
     if form == "json":
         content = {"gone": searched.missed, "unsearched": searched.unsearched}
         write_json("findings", {"findings": searched.rows(), **content, **holes_json(chosen)})
@@ -133,8 +133,8 @@ def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulR
     return None if wrong else {name: run for name, run in runs.items() if run}
 
 
-def write_tests(statuses: Sequence[Status], folder: Path) -> Exit:
-    """Write the ExUnit tests of some findings. A file that somebody has changed is not replaced."""
+def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
+    """Search the findings and write their ExUnit tests; raise rather than replace an edit."""
     tested = [each for each in statuses if each.promise]
     if not tested:
         having = ", ".join(name for name, each in STATUSES.items() if each.promise)
@@ -187,7 +187,7 @@ def status_json(status: Status) -> dict[str, object]:
 
 
 def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
-    """Check that each finding's remedy removes it, in each of the finding's scopes.
+    """Check that each finding's remedy removes it in all its scopes, and print the results.
 
     The searches run on two cores, and stop at an interrupt.
     """
@@ -313,7 +313,7 @@ def scope_of(sound: CleanScope) -> Scope:
 
 
 def recorded_states(sound: CleanScope) -> int:
-    """Return the number of states of a scope whose search showed no new finding."""
+    """Return the recorded number of states of a scope whose search showed no new finding."""
     if sound.states is not None:
         return sound.states
     size = scope_of(sound).size

@@ -13,7 +13,7 @@ from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.commands.options import FOLDER, Format, format_option
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.call_cases import run_case
-from malachi_model.checker.model.cases.case_files import locate_error, parse, read
+from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
 from malachi_model.checker.model.cases.case_types import CaseResult, ScopeCase
 from malachi_model.checker.model.cases.deviations import DeviationsError
 from malachi_model.checker.model.cases.exporting import export_case
@@ -55,15 +55,15 @@ def run_cases(
 ) -> JudgeOutcome:
     """Run case files and folders. `copies` maps each pipe to a file with its content."""
     run = CaseRunner(folder)
-    for path in case_files(paths, run):
+    for path in find_case_files(paths, run):
         run.run_case(path, copies.get(str(path), path))
 
     def json_report() -> dict[str, object]:
         """Return the JSON report of all cases."""
-        files = [as_json(path, result) for path, result in run.results]
+        files = [case_json(path, result) for path, result in run.results]
         return {"files": files, "unreadable": run.unreadable, "verdict": run.verdict}
 
-    lines = (line for each in run.results for line in report_of(*each, is_told=is_told))
+    lines = (line for each in run.results for line in printable_case_lines(*each, is_told=is_told))
     return JudgeOutcome(run.exit, "run", json_report, chain(lines, [run.summary]))
 
 
@@ -77,7 +77,7 @@ class CaseRunner:
         self.empty: list[str] = []
 
     def run_case(self, path: Path, content: Path) -> None:
-        """Run the case in the file `content`. Error messages call that file `path`."""
+        """Run the case in the file `content`, and store its result or error under `path`."""
         written = ""
         try:
             written = read(content)
@@ -87,7 +87,7 @@ class CaseRunner:
                 has_defect = isinstance(case, ScopeCase) and case.world.defect is not None
                 save_exported(self.folder, path.stem, export_case(case), has_defect=has_defect)
         except MalformedError as error:
-            self.unreadable.append(locate_error(path, written, error))
+            self.unreadable.append(error_with_location(path, written, error))
             complain(cut_middle(self.unreadable[-1]))
 
     @property
@@ -136,8 +136,8 @@ def checked_phrase(results: Sequence[CaseResult]) -> str:
     return f"{said}, {sum(each.succeeded for each in outcomes):,} of {writes} succeeded"
 
 
-def case_files(paths: Sequence[str], run: CaseRunner) -> Iterator[Path]:
-    """Yield the case files that the paths name, with the files of each folder sorted."""
+def find_case_files(paths: Sequence[str], run: CaseRunner) -> Iterator[Path]:
+    """Yield the case files that the paths name; report empty folders, and note them in `run`."""
     if "" in paths:
         raise CommandError("a PATH is empty: name a case or a folder of them (. is this one)")
     for each in paths:
@@ -160,16 +160,16 @@ def is_folder(path: Path) -> bool:
         return False
 
 
-def report_of(path: Path, result: CaseResult, *, is_told: bool) -> Iterator[str]:
-    """Yield the text report of one case."""
+def printable_case_lines(path: Path, result: CaseResult, *, is_told: bool) -> Iterator[str]:
+    """Yield the text report of one case, with each line shortened and safe to print."""
     taken, steps = len(result.taken), len(result.case.steps)
     whole = counted(steps, "step") if taken == steps else f"{taken} of {counted(steps, 'step')}"
-    for line in lines_of(path, result, whole, is_told=is_told):
+    for line in raw_case_lines(path, result, whole, is_told=is_told):
         yield printable(cut_middle(line))
 
 
-def lines_of(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> Iterator[str]:
-    """Yield the lines of the text report of one case."""
+def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> Iterator[str]:
+    """Yield a case's report lines before shortening. `whole` says how many steps were taken."""
     name = result.case.heading.name
     yield f"{path}: {result.verdict}, {whole}" + (f": {name}" if name != path.stem else "")
     if is_told:
@@ -197,7 +197,7 @@ def indented(text: str) -> Iterator[str]:
     return (f"  {line}" for line in text.split("\n"))
 
 
-def as_json(path: Path, result: CaseResult) -> dict[str, object]:
+def case_json(path: Path, result: CaseResult) -> dict[str, object]:
     """Return the JSON report entry for one case."""
     breaks, outcome = result.breaks, result.outcome
     return {

@@ -6,7 +6,7 @@ from malachi_model.checker.commands.options import Format, format_option
 from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
-from malachi_model.checker.model.scopes.symbolic_scopes import why_refused
+from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.report.modes import MEANINGS, mode_in_words
 from malachi_model.checker.support.output import say, write_json
 
@@ -27,7 +27,9 @@ def scopes(form: Format) -> None:
         return
     width = max(len(scope.name) for scope in SCOPES)
     for scope in SCOPES:
-        marks = MARKS[scope.level] + "s" * bool(symmetries_of(scope)) + "d" * is_symbolic(scope)
+        marks = (
+            MARKS[scope.level] + "s" * bool(symmetries_of(scope)) + "d" * supports_symbolic(scope)
+        )
         named = f"{scope.name:<{width}}  {scope.mode or '':<13}"
         say(f"{marks:<2} {named}  {format_size(scope)}  {scope.sentence}")
     say("* searched by `malachi-model check`; + added by --deep, x by --exhaustive")
@@ -45,9 +47,9 @@ def symmetries_of(scope: Scope) -> list[str]:
     return [] if settings_named(scope.name) else [each.name for each in scope.build().symmetries]
 
 
-def is_symbolic(scope: Scope) -> bool:
+def supports_symbolic(scope: Scope) -> bool:
     """Return whether a scope can be searched with symbolic integers."""
-    return why_refused(scope) is None
+    return why_not_symbolic(scope) is None
 
 
 def format_size(scope: Scope) -> str:
@@ -70,7 +72,7 @@ def scope_json(scope: Scope) -> dict[str, object]:
         "findings": list(scope.findings),
         "needs": dict(scope.needs),
         "symmetries": symmetries_of(scope),
-        "symbolic": is_symbolic(scope),
+        "symbolic": supports_symbolic(scope),
         "states": None if size is None else size.states,
         "transitions": None if size is None else size.transitions,
         "depth": None if size is None else size.depth,

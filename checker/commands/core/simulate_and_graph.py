@@ -8,10 +8,16 @@ import click
 
 from malachi_model.checker.commands import options
 from malachi_model.checker.commands.core.check_run import scopes_named
-from malachi_model.checker.commands.options import FILE, FOLDER, formats, int_option, seconds
+from malachi_model.checker.commands.options import (
+    FILE,
+    FOLDER,
+    format_option_for,
+    int_option,
+    seconds,
+)
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.scope_cases import NO_LAW
-from malachi_model.checker.model.scopes.naming import findings_in
+from malachi_model.checker.model.scopes.naming import tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report import counterexamples
 from malachi_model.checker.report.counterexamples import SavedTrace
@@ -90,7 +96,7 @@ def simulate_command(
     if form == "json":
         write_json("simulate", walk_json(scope, report))
     else:
-        write_walk(scope, report, again)
+        print_walk_report(scope, report, again)
     if report.verdict == "broken":
         return Exit.BROKEN
     if report.stopped_by is not None:
@@ -110,7 +116,7 @@ def save_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
     )
 
 
-def write_walk(scope: Scope, report: WalkReport, again: str) -> None:
+def print_walk_report(scope: Scope, report: WalkReport, again: str) -> None:
     """Print the text report of the random walks."""
     say(
         f"{scope.name}: {report.verdict}, {counted(report.walks, 'walk')}, "
@@ -126,7 +132,7 @@ def write_walk(scope: Scope, report: WalkReport, again: str) -> None:
         say("No walk took a step, so no step was judged.")
         return
     if report.trace is None:
-        known = ", ".join(findings_in(scope.name))
+        known = ", ".join(tolerated_findings(scope.name))
         let_pass = known and f", but for any of {known}"
         say(f"No walk broke an invariant{let_pass}. This proves nothing: see `check {scope.name}`.")
         return
@@ -162,7 +168,9 @@ GraphFormat = Literal["dot", "graphml", "json"]
 
 @click.command("graph")
 @click.argument("name", metavar="SCOPE")
-@formats("dot", "graphml", "json", said="DOT for Graphviz, GraphML for yEd and Gephi, or JSON.")
+@format_option_for(
+    "dot", "graphml", "json", said="DOT for Graphviz, GraphML for yEd and Gephi, or JSON."
+)
 @int_option("--depth", least=0, said="Only states at most this many steps from the initial state.")
 @click.option(
     "--where",
@@ -212,9 +220,9 @@ def graph_command(
     (scope,) = scopes_named([name])
     if is_minimised and not parts:
         raise CommandError("--minimise needs --project: name the parts of the state to keep")
-    graph = whole_graph(scope, depth, max_states)
+    graph = bounded_graph(scope, depth, max_states)
     for condition in wheres:
-        graph = where_shown(graph, condition)
+        graph = filter_graph(graph, condition)
     if radius is not None:
         graph = near_counterexample(scope, graph, radius)
     if not graph.nodes:
@@ -223,7 +231,7 @@ def graph_command(
         )
     if parts:
         for part in parts:
-            check_variable(graph, part)
+            require_variable(graph, part)
         graph = project_graph(graph, parts, is_minimised=is_minimised)
     text = serialise_graph(graph, form)
     if output is None:
@@ -233,8 +241,8 @@ def graph_command(
     return Exit.OK
 
 
-def whole_graph(scope: Scope, depth: int | None, max_states: int) -> Graph:
-    """Return a scope's state graph up to `depth`; raise an error if it is too large."""
+def bounded_graph(scope: Scope, depth: int | None, max_states: int) -> Graph:
+    """Return a scope's state graph up to `depth`; raise CommandError above `max_states`."""
     graph = reachable_graph(scope.build(), max_states=max_states, max_depth=depth, show=scope.show)
     if len(graph.nodes) > max_states:
         raise CommandError(
@@ -245,24 +253,24 @@ def whole_graph(scope: Scope, depth: int | None, max_states: int) -> Graph:
     return graph
 
 
-def where_shown(graph: Graph, condition: str) -> Graph:
-    """Return the subgraph of the states that satisfy a condition `PART=VALUE`."""
+def filter_graph(graph: Graph, condition: str) -> Graph:
+    """Return the subgraph of the states that satisfy `PART=VALUE`. Raises CommandError."""
     part, sign, value = condition.partition("=")
     if not sign:
         raise CommandError(f"--where {condition!r} is not of the form PART=VALUE")
-    check_variable(graph, part)
+    require_variable(graph, part)
     return subgraph_where(graph, lambda parts: shown(parts[part]) == value)
 
 
 def near_counterexample(scope: Scope, graph: Graph, radius: int) -> Graph:
-    """Return the subgraph within `radius` steps of the shortest counterexample."""
+    """Search the scope; return the subgraph within `radius` steps of its counterexample."""
     trace = search(scope.build()).trace
     if trace is None:
         raise CommandError(f"{scope.name} has no counterexample to look around", Exit.NOTHING)
     return subgraph_around(graph, counterexamples.displayed_trace(scope, trace), radius)
 
 
-def check_variable(graph: Graph, part: str) -> None:
+def require_variable(graph: Graph, part: str) -> None:
     """Raise CommandError if the states of a graph have no state variable with this name."""
     known = [] if not graph.nodes else list(graph.nodes[0].parts)
     if part not in known:

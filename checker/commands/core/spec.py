@@ -10,7 +10,7 @@ from typing import Literal
 
 import click
 
-from malachi_model.checker.commands.options import formats
+from malachi_model.checker.commands.options import format_option_for
 from malachi_model.checker.report.spec_lookup import PAGES, LookupResult, find_all, names
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.output import is_terminal, say, write_json
@@ -42,7 +42,7 @@ WIDEST = 100
     is_flag=True,
     help="For each clause that no defect breaks, look for a mutant that does.",
 )
-@formats(
+@format_option_for(
     "text",
     "json",
     "markdown",
@@ -68,9 +68,12 @@ def spec_command(
         return report_properties(wanted, form)
     if is_trace or is_break:
         # Only here: reading a chapter needs neither worlds nor mutants.
-        from malachi_model.checker.tools.traceability.clauses import break_clauses, trace_clauses  # noqa: PLC0415
+        from malachi_model.checker.tools.traceability.clauses import (  # noqa: PLC0415
+            rewrite_breaking_list,
+            trace_clauses,
+        )
 
-        return break_clauses(wanted) if is_break else trace_clauses(wanted, form)
+        return rewrite_breaking_list(wanted) if is_break else trace_clauses(wanted, form)
     if form in {"markdown", "html"}:
         raise CommandError(f"--format {form} applies only to --trace: add that option")
     found = find_all(wanted)
@@ -78,11 +81,13 @@ def spec_command(
         content = {"found": [asdict(each) for each in found], "names": list(names())}
         write_json("spec", content)
         return 0
-    print_markdown("\n\n".join(format_lookup(each) for each in found) if found else contents())
+    print_markdown(
+        "\n\n".join(format_lookup(each) for each in found) if found else table_of_contents()
+    )
     return 0
 
 
-def contents() -> str:
+def table_of_contents() -> str:
     """Return the table of contents: each page with its number of clauses, then all names."""
     lines = ["# The specification", ""]
     for name in PAGES:
@@ -99,20 +104,20 @@ def format_lookup(found: LookupResult) -> str:
     """Format the result of a lookup as Markdown."""
     if found.kind == "page":
         return found.text.strip()
-    return "\n\n".join(_sections(found))
+    return "\n\n".join(_lookup_paragraphs(found))
 
 
-def _sections(found: LookupResult) -> Iterator[str]:
+def _lookup_paragraphs(found: LookupResult) -> Iterator[str]:
     """Yield the Markdown paragraphs that present the result of a lookup."""
     if found.kind != "clause":
         yield f"# {found.kind} `{found.name}`"
         if found.text:
             yield found.text
     for clause in found.clauses:
-        yield from clause_sections(clause)
+        yield from clause_paragraphs(clause)
 
 
-def clause_sections(clause: Clause) -> Iterator[str]:
+def clause_paragraphs(clause: Clause) -> Iterator[str]:
     """Yield the Markdown paragraphs that present a clause."""
     yield f"## {clause.id} {clause.title}"
     yield clause.sentence

@@ -12,7 +12,7 @@ import click
 
 from malachi_model.checker.commands import options
 from malachi_model.checker.commands.conform.run import (
-    bad_welcome_error,
+    adapter_error,
     repair_arguments,
     start_error,
     today,
@@ -26,11 +26,11 @@ from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.reports.summary import shell_command
-from malachi_model.checker.conform.selection import known_failures
+from malachi_model.checker.conform.selection import load_known_failures
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.model.calls.environment import Mode
 from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_needs
+from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_dependencies
 from malachi_model.checker.model.calls.terms import MalformedError, write_line
 from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.findings.holes import CAUSES
@@ -50,7 +50,7 @@ from malachi_model.checker.observe.simulation.known_failures import known_mismat
 from malachi_model.checker.observe.simulation.run_text import run_lines
 from malachi_model.checker.observe.simulation.saving import case_of_hole, case_of_mismatch
 from malachi_model.checker.observe.simulation.schedule import FAULTS, SEED, Shape
-from malachi_model.checker.observe.simulation.seeded_run import history_of
+from malachi_model.checker.observe.simulation.seeded_run import client_history_lines
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, unknown_name, worst
 from malachi_model.checker.support.output import Show, complain, say
@@ -147,7 +147,7 @@ class ClusterOptions:
             raise CommandError(said, Exit.NOTHING)
 
     def check_files(self) -> None:
-        """Raise CommandError if the output options are inconsistent or cannot be written."""
+        """Create the `--out` folder; raise CommandError if the output options conflict."""
         if self.events is None and (self.kinds is not None or self.skew_ms):
             raise CommandError(
                 "--kinds and --skew-ms apply only to the event log: add --events FILE"
@@ -254,24 +254,24 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
         raise CommandError("the repairs are for the mode raft: leave out --mode")
     asked.check_sharing()
     asked.check_files()
-    adapter, limits = adapter_of(asked)
-    known = known_mismatches(known_failures(known_path_of(asked)), today())
+    adapter, limits = adapter_and_limits(asked)
+    known = known_mismatches(load_known_failures(known_path_of(asked)), today())
     with ExitStack() as stack, rarely_collecting():
-        remotes = remotes_of(asked, adapter, limits, stack)
-        repairs = repairs_of(asked, remotes)
+        remotes = start_adapters(asked, adapter, limits, stack)
+        repairs = cluster_repairs(asked, remotes)
         shape = Shape(len(asked.names), asked.actions, asked.mode, faults, repairs=repairs)
         are_defensive = (each.bench().welcome().capabilities.defensive for each in remotes)
         shape = replace(shape, known=known, is_defensive=asked.defensive or all(are_defensive))
-        campaign = Campaign(list(members_of(asked.names, remotes, repairs)), shape)
+        campaign = Campaign(list(cluster_members(asked.names, remotes, repairs)), shape)
         try:
             code = play_seeds(asked, campaign, kinds)
             with output.progress_line() as show:
-                report = report_of(asked, campaign, show, is_hurried=code is Exit.UNFINISHED)
+                report = build_report(asked, campaign, show, is_hurried=code is Exit.UNFINISHED)
         except (ChannelError, MalformedError) as error:
             outcome = error.outcome if isinstance(error, ChannelError) else "error/protocol"
             said = ChannelError(outcome, f"{error} (seed {campaign.seed})")
             bench = max((each.bench() for each in remotes), key=lambda one: len(one.complaints()))
-            raise bad_welcome_error(said, adapter, bench) from None
+            raise adapter_error(said, adapter, bench) from None
     if asked.form == "json":
         output.write_json("cluster", report)
     else:
@@ -290,9 +290,9 @@ def parse_names(noun: str, text: str | None, known: Collection[str]) -> tuple[st
     return tuple(names)
 
 
-def adapter_of(asked: ClusterOptions) -> tuple[AdapterSpec, Limits]:
-    """Return the user's adapter and its time limits."""
-    settings = {} if asked.config is None else configuration.read(asked.config)
+def adapter_and_limits(asked: ClusterOptions) -> tuple[AdapterSpec, Limits]:
+    """Return the adapter that the arguments or the configuration name, and its limits."""
+    settings = {} if asked.config is None else configuration.read_configuration(asked.config)
     limits = {
         each: settings[each] for each in ("start_ms", "turn_ms", "effects") if each in settings
     }
@@ -308,10 +308,10 @@ def known_path_of(asked: ClusterOptions) -> Path | None:
     """Return the file of known failures that `--known` or else the configuration names."""
     if asked.known is not None or asked.config is None:
         return asked.known
-    return configuration.read(asked.config).get("known_path")
+    return configuration.read_configuration(asked.config).get("known_path")
 
 
-def remotes_of(
+def start_adapters(
     asked: ClusterOptions, adapter: AdapterSpec, limits: Limits, stack: ExitStack
 ) -> list[AdapterMember]:
     """Start the user's adapter, and return an adapter for each frontend that it is to run.
@@ -325,8 +325,8 @@ def remotes_of(
     return remotes
 
 
-def repairs_of(asked: ClusterOptions, remotes: list[AdapterMember]) -> tuple[str, ...]:
-    """Return the repairs with which the whole simulated cluster runs.
+def cluster_repairs(asked: ClusterOptions, remotes: list[AdapterMember]) -> tuple[str, ...]:
+    """Return the cluster's repairs; warn or raise if the adapter lacks a requested one.
 
     These are the requested ones, and those of the adapter's repairs that work only if all frontends
     and the control plane have them.
@@ -340,10 +340,10 @@ def repairs_of(asked: ClusterOptions, remotes: list[AdapterMember]) -> tuple[str
         raise CommandError(f"{said}: name other repairs with --repairs", Exit.UNDETERMINED)
     if lacking := [each for each in asked.repairs if each in OF_FRONTENDS - found]:
         complain(f"the adapter lacks {', '.join(lacking)}: `conform run` shows each on its own")
-    return with_needs({*asked.repairs, *found & {*OF_PLANE, "no-replay"}})
+    return with_dependencies({*asked.repairs, *found & {*OF_PLANE, "no-replay"}})
 
 
-def members_of(
+def cluster_members(
     names: list[str], remotes: Iterable[AdapterMember], repairs: Collection[str]
 ) -> Iterator[implementations.Member]:
     """Yield each frontend's implementation: an adapter, the reference or a defective broker."""
@@ -371,7 +371,7 @@ def start_adapter(
     except StartError as error:
         raise start_error(error) from None
     except ChannelError as error:
-        raise bad_welcome_error(error, adapter, bench) from None
+        raise adapter_error(error, adapter, bench) from None
     if missing := sorted(NEEDED - set(remote.ops)):
         said = f"a cluster needs calls that the adapter does not have: {', '.join(missing)}"
         raise CommandError(f"{said}; `conform run` tests those that it has", Exit.UNDETERMINED)
@@ -383,7 +383,7 @@ def play_seeds(asked: ClusterOptions, campaign: Campaign, kinds: Collection[str]
     try:
         with output.progress_line() as show:
             if asked.address is None:
-                play_here(asked, campaign, kinds, show)
+                play_locally(asked, campaign, kinds, show)
             else:
                 play_on_workers(asked, asked.address, campaign, show)
     except KeyboardInterrupt:
@@ -402,17 +402,17 @@ def count_unplayed(asked: ClusterOptions, campaign: Campaign) -> int:
     return 0 if should_stop(asked, campaign) else due - campaign.runs
 
 
-def play_here(
+def play_locally(
     asked: ClusterOptions, campaign: Campaign, kinds: Collection[str], show: Show | None
 ) -> None:
-    """Play one range of seeds after the other in this process."""
+    """Play the seeds in this process, add the results to `campaign`, and write any logs."""
     due = sum(each.runs for each in asked.ranges)
     for seeds in asked.ranges:
         own = Campaign(campaign.members, campaign.shape)
         try:
             for run in own.play_seeds(*seeds, needs_steps=asked.events is not None):
-                write_lines(asked.events, event_log_lines(run, kinds, asked.skew_ms))
-                write_lines(asked.history, history_of(run))
+                write_json_lines(asked.events, event_log_lines(run, kinds, asked.skew_ms))
+                write_json_lines(asked.history, client_history_lines(run))
                 if show is not None:
                     show(f"{campaign.runs + own.runs} of {due} seeds played")
                 if should_stop(asked, own):
@@ -437,9 +437,9 @@ class SeedJob:
         first, runs = self.seeds
         asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
         with rarely_collecting():
-            members = list(members_of(asked.names, (), asked.repairs))
+            members = list(cluster_members(asked.names, (), asked.repairs))
             campaign = Campaign(members, self.shape)
-            play_here(asked, campaign, (), lambda said: show(f"from seed {first}: {said}"))
+            play_locally(asked, campaign, (), lambda said: show(f"from seed {first}: {said}"))
         return replace(campaign, members=())
 
 
@@ -447,7 +447,7 @@ def play_on_workers(
     asked: ClusterOptions, address: str, campaign: Campaign, show: Show | None
 ) -> None:
     """Play the ranges of seeds on a Dask scheduler's workers, and merge the results in order."""
-    from malachi_model.checker.tools.distribution.scheduler import connected  # noqa: PLC0415 - rarely needed
+    from malachi_model.checker.tools.distribution.scheduler import connect_scheduler  # noqa: PLC0415 - rarely needed
 
     tasks = [SeedJob(asked, campaign.shape, each) for each in asked.ranges]
     due, arrived = sum(each.runs for each in asked.ranges), dict[int, Campaign]()
@@ -459,7 +459,7 @@ def play_on_workers(
             show(f"{runs} of {due} seeds played{said and '; '}{said}")
 
     try:
-        with connected(address) as scheduler:
+        with connect_scheduler(address) as scheduler:
             if len(tasks) < min(scheduler.threads, due) and not asked.parts:
                 said = f"{counted(len(tasks), 'range')} of seeds for {scheduler.threads} threads"
                 complain(f"{said}: --parts {scheduler.threads} would use them all")
@@ -475,16 +475,16 @@ def play_on_workers(
                 campaign.add(arrived[at])
 
 
-def write_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None:
+def write_json_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None:
     """Write JSON lines to a file, if a path is given."""
     if path is not None:
         output.write_file(path, b"".join(map(write_line, lines)).decode())
 
 
-def report_of(
+def build_report(
     asked: ClusterOptions, campaign: Campaign, show: Show | None, *, is_hurried: bool
 ) -> dict[str, Any]:
-    """Return the report on all seeds as a dict, after shrinking the failures shown in full."""
+    """Return the report on all seeds as a dict; shrink and save the failures shown in full."""
     coverage = campaign.coverage
     wrong = sorted(campaign.departures.values(), key=lambda each: -each.damage)
     is_brief = is_hurried or asked.actions > Shape().actions * 10

@@ -19,7 +19,7 @@ from malachi_model.checker.commands.options import (
     format_option,
     repair_options,
 )
-from malachi_model.checker.observe.file_kinds import Input, Kind, detect_input, is_regular
+from malachi_model.checker.observe.file_kinds import Input, Kind, detect_input, is_regular_file
 from malachi_model.checker.observe.logs.log_report import LAWS
 from malachi_model.checker.observe.logs.mapping import PACKAGE
 from malachi_model.checker.observe.pipes import STANDARD_INPUT
@@ -71,7 +71,7 @@ class FileGroup:
         return [each for each in self.inputs if each.kind is None]
 
     def heading(self) -> list[str]:
-        """Return the report's first lines: the kind of the files, and those that are not of it."""
+        """Return the report's first lines: the files, their kind, and any unrecognised ones."""
         assert self.kind
         strays = {each.name: each.refusal for each in self.unrecognised}
         names = [each for each in dict.fromkeys(self.names) if each not in strays]
@@ -165,12 +165,12 @@ def judge(
         groups = group_files(
             paths, options["kind"] or ("events" if options["mapping"] else None), stack
         )
-        refuse_unused(options, groups)
+        refuse_unused_options(options, groups)
         if len(groups) == 1 and groups[0].kind:
-            return show_one(groups[0], outcome_of(groups[0], options), form)
+            return show_report(groups[0], judge_or_refuse(groups[0], options), form)
         if form == "json" and not any(each.kind for each in groups):
-            return show_no_events(groups, options)
-        return show_several(groups, options, form)
+            return show_empty_report(groups, options)
+        return judge_and_show_all(groups, options, form)
 
 
 def is_folder(path: Path) -> bool:
@@ -185,7 +185,7 @@ def group_files(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -
         {each for each in paths if paths.count(each) > 1} if len({*paths}) < len(paths) else ()
     )
     for path in repeated:
-        is_known = is_regular(path) and detect_input(path, stack, kind).kind in IN_FOLDERS
+        is_known = is_regular_file(path) and detect_input(path, stack, kind).kind in IN_FOLDERS
         if not (is_known or is_folder(path)):
             raise CommandError(f"{path} is given twice: name each log once")
     found: list[FileGroup] = []
@@ -222,7 +222,7 @@ def groups_in_folder(folder: Path, stack: ExitStack) -> Iterator[FileGroup]:
     refusals = [each.text() for each in below.malformed]
     logs: list[Input] = []
     for path in paths:
-        if not is_regular(path):
+        if not is_regular_file(path):
             refusals.append(f"{path}: not a regular file")
         elif (one := detect_input(path, stack)).kind in OF_ONE_RUN:
             logs.append(one)
@@ -239,7 +239,7 @@ def groups_in_folder(folder: Path, stack: ExitStack) -> Iterator[FileGroup]:
         yield FileGroup(None, [Input(folder, None, said)])
 
 
-def refuse_unused(options: Mapping[str, object], groups: Sequence[FileGroup]) -> None:
+def refuse_unused_options(options: Mapping[str, object], groups: Sequence[FileGroup]) -> None:
     """Raise CommandError for an option that applies to none of the files."""
     known = [(each.kind, each.inputs[0]) for each in groups if each.kind]
     for parameter in judge.params if known else ():
@@ -252,8 +252,8 @@ def refuse_unused(options: Mapping[str, object], groups: Sequence[FileGroup]) ->
             raise CommandError(f"{said}: leave it out")
 
 
-def outcome_of(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
-    """Judge a group of files. Raises CommandError, which names each log that it leaves unjudged."""
+def judge_or_refuse(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
+    """Judge a group of files; if the logs of a run are refused, name them all in the error."""
     try:
         return judge_group(group, options)
     except CommandError as error:
@@ -296,13 +296,15 @@ def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> Jud
     begun = {each.path: each.pipe.from_the_start() for each in inputs if each.pipe}
     outcome = judge_logs([each.path for each in inputs], begun, **options)
     if options["mapping"] and not outcome.content()["events"]:
-        regular = (detect_input(each.path, ExitStack()) for each in inputs if is_regular(each.path))
-        refuse_unused(options, [FileGroup(each.kind, [each]) for each in regular])
+        regular = (
+            detect_input(each.path, ExitStack()) for each in inputs if is_regular_file(each.path)
+        )
+        refuse_unused_options(options, [FileGroup(each.kind, [each]) for each in regular])
     return outcome
 
 
-def with_kind(group: FileGroup, outcome: JudgeOutcome) -> JudgeOutcome:
-    """Return the outcome with first report lines that say what kind of files were detected."""
+def with_heading(group: FileGroup, outcome: JudgeOutcome) -> JudgeOutcome:
+    """Return the outcome with the files' kind added to its JSON, and as a text heading."""
     return replace(
         outcome,
         content=lambda: {"kind": group.kind, **outcome.content()},
@@ -310,12 +312,12 @@ def with_kind(group: FileGroup, outcome: JudgeOutcome) -> JudgeOutcome:
     )
 
 
-def show_one(group: FileGroup, outcome: JudgeOutcome, form: Format) -> Exit:
+def show_report(group: FileGroup, outcome: JudgeOutcome, form: Format) -> Exit:
     """Print the report on one group of files, and return its exit code."""
-    return with_kind(group, outcome).show(form)
+    return with_heading(group, outcome).show(form)
 
 
-def show_no_events(groups: Sequence[FileGroup], options: Mapping[str, Any]) -> Exit:
+def show_empty_report(groups: Sequence[FileGroup], options: Mapping[str, Any]) -> Exit:
     """Report an error for files of unknown kinds, and print an empty JSON report of event logs.
 
     A script that expects the report of an event log then gets one even if the log is empty.
@@ -324,11 +326,13 @@ def show_no_events(groups: Sequence[FileGroup], options: Mapping[str, Any]) -> E
     for each in inputs:
         complain(cut_middle(each.refusal))
     with suppress(CommandError):
-        outcome_of(FileGroup("events", inputs), options).show("json")
+        judge_or_refuse(FileGroup("events", inputs), options).show("json")
     return Exit.USAGE
 
 
-def show_several(groups: Sequence[FileGroup], options: Mapping[str, Any], form: Format) -> Exit:
+def judge_and_show_all(
+    groups: Sequence[FileGroup], options: Mapping[str, Any], form: Format
+) -> Exit:
     """Judge each group and print its report; in JSON, one object that holds all reports."""
     entries: list[dict[str, object]] = []
     exits, is_interrupted, reports = [], False, 0
@@ -338,7 +342,7 @@ def show_several(groups: Sequence[FileGroup], options: Mapping[str, Any], form: 
         try:
             if is_interrupted:
                 raise KeyboardInterrupt  # noqa: TRY301 - each remaining group is listed alike
-            outcome = with_kind(group, outcome_of(group, options))
+            outcome = with_heading(group, judge_or_refuse(group, options))
         except CommandError as refusal:
             code, error = refusal.code, cut_middle(str(refusal))
         except KeyboardInterrupt:

@@ -14,7 +14,7 @@ from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.formats import judge_native
 from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
 from malachi_model.checker.observe.logs.anomaly_causes import TracedAnomaly, Tracer
-from malachi_model.checker.observe.logs.lines import events_of
+from malachi_model.checker.observe.logs.lines import events_from_files
 from malachi_model.checker.observe.logs.log_judge import WAITING, EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_report import KEPT, LogReport, LogViolation
 from malachi_model.checker.observe.logs.mapping import read_mapping
@@ -42,14 +42,14 @@ def judge_logs(
     `streams` has the content of each pipe that is already open. Raises CommandError.
     """
     report = LogReport(repairs=frozenset(repairs))
-    judging, anomalies = EventLogJudge(report), anomalies_in(clients, report)
+    judging, anomalies = EventLogJudge(report), judge_client_history(clients, report)
     tracer = Tracer(judging, anomalies)
-    events = events_of(paths, report, read_mapping(mapping) if mapping else None, streams)
+    events = events_from_files(paths, report, read_mapping(mapping) if mapping else None, streams)
     # In a file, a later line may show an earlier event to be impossible. A pipe is not waited for.
     beyond = WAITING if all(each != STANDARD_INPUT and each.is_file() for each in paths) else 0
     if not beyond:
         report.announce = partial(print_violation, is_all=is_all or bool(anomalies))
-        report.warn = warn
+        report.warn = warn_of_damage
     is_interrupted = False
     try:
         with rarely_collecting():
@@ -83,8 +83,8 @@ def print_violation(word: str, found: LogViolation, *, is_all: bool) -> None:
         click.echo(printable(cut_middle(f"{found.place}: {word}: {found.text}")), err=True)
 
 
-def warn(sort: str, text: str) -> None:
-    """Warn at once that a log is damaged.
+def warn_of_damage(sort: str, text: str) -> None:
+    """Warn at once that a log is damaged, unless the final report is about to say so.
 
     On an open pipe, a damaged log would otherwise look like a healthy cluster.
     """
@@ -92,8 +92,8 @@ def warn(sort: str, text: str) -> None:
         click.echo(printable(cut_middle(text)), err=True)
 
 
-def anomalies_in(path: Path | None, report: LogReport) -> list[Anomaly]:
-    """Return the anomalies in a client history file; an empty list if no file is given."""
+def judge_client_history(path: Path | None, report: LogReport) -> list[Anomaly]:
+    """Return the anomalies in a client history, if given; note in `report` if it is usable."""
     if path is None:
         return []
     try:

@@ -19,7 +19,7 @@ from malachi_model.checker.observe.histories.anomalies import ADVICE
 from malachi_model.checker.observe.histories.history_judge import judge
 from malachi_model.checker.observe.histories.native import events
 from malachi_model.checker.observe.live import live_page, live_report, live_run
-from malachi_model.checker.observe.live.connections import PASSWORD, Access, Address, reason_of
+from malachi_model.checker.observe.live.connections import PASSWORD, Access, Address, describe_error
 from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.diagnosis import Diagnosis
 from malachi_model.checker.observe.live.fault_commands import read_plan
@@ -124,15 +124,15 @@ class LiveOptions:
             raise CommandError(f"a login is needed: give --user and set {PASSWORD}, or give --cert")
         mapped = {}
         for advertised, _, reached in (each.partition("=") for each in self.maps):
-            mapped[address_of(advertised, "--map")] = address_of(reached, "--map")
+            mapped[parse_address(advertised, "--map")] = parse_address(reached, "--map")
         tls = client_tls(self.ca, self.cert, self.key) if self.tls else None
         password = "" if self.user is None else password_of_user()
         limits = self.timeout, self.logins
         return Access(self.user, password, tls, self.server_name, mapped, *limits, self.cert)
 
 
-def address_of(text: str, where: str = "an address") -> Address:
-    """Parse `HOST:PORT`. The error omits the text, because that may contain a password."""
+def parse_address(text: str, where: str = "an address") -> Address:
+    """Parse `HOST:PORT`. The error hides a text with `@`, which may contain a password."""
     found = ADDRESS.fullmatch(text)
     if found is None or int(found[3]) not in PORTS:
         shown = "..." if "@" in text else text[:80]
@@ -154,14 +154,14 @@ def client_tls(
     try:
         context = ssl.create_default_context(cafile=ca)
     except OSError as error:
-        raise CommandError(f"{ca} is not a certificate in PEM ({reason_of(error)})") from None
+        raise CommandError(f"{ca} is not a certificate in PEM ({describe_error(error)})") from None
     # The default differs between Pythons: 3.13 refuses a CA without a key usage, and 3.11 refuses
     # an intermediate CA in --ca. Chain, dates and host name are checked in any case.
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
-    return with_certificate(context, cert, key) if cert else context
+    return load_certificate(context, cert, key) if cert else context
 
 
-def with_certificate(context: ssl.SSLContext, cert: Path, key: Path | None) -> ssl.SSLContext:
+def load_certificate(context: ssl.SSLContext, cert: Path, key: Path | None) -> ssl.SSLContext:
     """Load a certificate into a TLS context and return the context. Raises CommandError."""
 
     def refuse_passphrase() -> NoReturn:
@@ -172,23 +172,23 @@ def with_certificate(context: ssl.SSLContext, cert: Path, key: Path | None) -> s
         context.load_cert_chain(cert, key, refuse_passphrase)
     except OSError as error:
         said = f"{cert} and {key or 'the key in it'} are not a certificate and its key in PEM"
-        raise CommandError(f"{said} ({reason_of(error)})") from None
+        raise CommandError(f"{said} ({describe_error(error)})") from None
     return context
 
 
 def server_tls(cert: Path, key: Path | None) -> ssl.SSLContext:
     """Return the TLS context of a demo node. Raises CommandError."""
-    return with_certificate(ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), cert, key)
+    return load_certificate(ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), cert, key)
 
 
 def run_live_test(asked: LiveOptions) -> Exit:
-    """Run `conform live`."""
+    """Run clients against a cluster, judge their history, and write the reports."""
     asked.check()
     settings = asked.settings()
     run: Run = partial(_test_demo, asked, settings)
     if not asked.demo:
         run = partial(
-            live_run.run, list(map(address_of, asked.addresses)), asked.access(), settings
+            live_run.run, list(map(parse_address, asked.addresses)), asked.access(), settings
         )
     for each in filter(None, (asked.junit, asked.markdown)):
         if not each.parent.is_dir():
@@ -225,7 +225,7 @@ def _signals_as_interrupts() -> Iterator[None]:
 
 
 def _run_and_record(run: Run, history: Path) -> RunFacts:
-    """Perform a run, and write its history to a file. Remove the file if the run never began."""
+    """Perform a run and write its history to a file; remove the file if it stays empty."""
 
     async def run_with_progress(file: BinaryIO) -> RunFacts:
         """Perform the run, and show its progress line."""
@@ -295,7 +295,7 @@ def serve_demo(
     cert: Path | None,
     key: Path | None,
 ) -> Exit:
-    """Run `conform demo-server`."""
+    """Serve a simulated cluster, and print its addresses; return when it is interrupted."""
     if key and not cert:
         raise CommandError("--key needs --cert")
     login = None if user is None else (user, password_of_user())

@@ -57,7 +57,7 @@ class EventLogFile:
         self._events: set[bytes] = set()
 
     def write(self, lines: bytes) -> None:
-        """Write complete lines to the file, so that another program can read them at once."""
+        """Write and count complete lines, unbuffered. The first call opens the file."""
         try:
             if self._file is None:
                 target = os.dup(sys.stdout.fileno()) if self._path == Path("-") else self._path
@@ -72,7 +72,7 @@ class EventLogFile:
         self._events.update(EVENT.findall(lines))
 
     def next_step(self) -> str:
-        """Suggest the `judge` command that requires the checks for which this log has events.
+        """Return advice on which `judge` command suits the kinds of events in this log.
 
         The tracer cannot see every kind of event, so without `--require` no log of it passes.
         """
@@ -84,7 +84,7 @@ class EventLogFile:
         return f"next: {shell_command(['malachi-model', 'judge', str(self._path), *required])}"
 
 
-def cookie_from(path: Path | None) -> bytes:
+def read_cookie(path: Path | None) -> bytes:
     """Return the Erlang cookie from a file or else the environment; errors never include it."""
     try:
         cookie = os.environ.get(COOKIE, "") if path is None else read_text(path).strip()
@@ -141,7 +141,7 @@ def trace(
         raise CommandError(
             "NODE is not the name of a node: write NAME@HOST, as in malachi@10.0.0.1"
         )
-    cookie, settings = cookie_from(cookie_file), TracerSettings(duration, queue, skew_ms, values)
+    cookie, settings = read_cookie(cookie_file), TracerSettings(duration, queue, skew_ms, values)
     with ExitStack() as stack:
         log = EventLogFile(out, node, stack)
         word, text = attaching.trace_node(node, cookie, settings, log.write)

@@ -46,7 +46,7 @@ def bound_sentence(segments: int) -> str:
     return f"the range lists at most {counted(segments, 'segment')} at one time"
 
 
-def holes_in(refuted: Refuted, repairs: Sequence[str]) -> list[dict[str, Any]]:
+def explaining_holes(refuted: Refuted, repairs: Sequence[str]) -> list[dict[str, Any]]:
     """Return the known holes that explain why proof steps fail, with their missing repairs."""
     found: dict[str, dict[str, Any]] = {}
     for name, need in NEEDED.items():
@@ -64,7 +64,7 @@ def covered_functions(results: Iterable[Mapping[str, Any]]) -> dict[str, list[st
     return {"ran": sorted(ran), "not_run": sorted(functions_of_reference().keys() - ran)}
 
 
-def write_theorem(verdict: str, repairs: Sequence[str], segments: int, defect: str | None) -> None:
+def print_theorem(verdict: str, repairs: Sequence[str], segments: int, defect: str | None) -> None:
     """Print the theorem in one sentence, and then what the proof covers and assumes."""
     missing = [each for each in REPAIRS if each not in repairs]
     protocol = f"the protocol with {', '.join(repairs)}" if repairs else "the documented protocol"
@@ -83,7 +83,7 @@ def write_theorem(verdict: str, repairs: Sequence[str], segments: int, defect: s
     _print_wrapped(f"only the search covers: {'; '.join(LEFT_OUT)}")
 
 
-def write_functions(functions: Mapping[str, list[str]], *, is_verbose: bool) -> None:
+def print_covered_functions(functions: Mapping[str, list[str]], *, is_verbose: bool) -> None:
     """Print which functions of the reference the proof ran."""
     ran, left = (_group_by_module(functions[each]) for each in ("ran", "not_run"))
     total, untouched = sum(map(len, functions.values())), ", ".join(sorted(left.keys() - ran))
@@ -97,9 +97,9 @@ def write_functions(functions: Mapping[str, list[str]], *, is_verbose: bool) -> 
             _print_wrapped(f"  {module}: {', '.join(names)}", "    ")
 
 
-def write_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool) -> None:
+def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool) -> None:
     """Print why proof steps fail: a known hole where one explains it, or else a counterexample."""
-    holes = holes_in(refuted, repairs)
+    holes = explaining_holes(refuted, repairs)
     for each in holes:
         closed = " and ".join(each["repairs"])
         finding = next(next(iter(it.variants)) for it in CAUSES if it.name == each["hole"])

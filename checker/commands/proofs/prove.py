@@ -25,8 +25,20 @@ from malachi_model.checker.prove.obligations import (
     invariant_names,
     obligations,
 )
-from malachi_model.checker.prove.proof_run import UNCACHED, Plain, Proofs, ProofSetup, run_all
-from malachi_model.checker.prove.refuting import MOST_STATES, Reach, is_covered, reach, rules_of
+from malachi_model.checker.prove.proof_run import (
+    UNCACHED,
+    Plain,
+    Proofs,
+    ProofSetup,
+    prove_in_parallel,
+)
+from malachi_model.checker.prove.refuting import (
+    MOST_STATES,
+    Reach,
+    is_covered,
+    rules_of,
+    search_violating_runs,
+)
 from malachi_model.checker.prove.start_states import TAKEN_OUT
 from malachi_model.checker.prove.unknown_batches import collapse_batches
 from malachi_model.checker.report.counterexamples import story
@@ -35,7 +47,13 @@ from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.verdict_cache import remove_oldest
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
-from malachi_model.checker.support.output import claim, complain, progress_line, say, write_json
+from malachi_model.checker.support.output import (
+    claim_folder,
+    complain,
+    progress_line,
+    say,
+    write_json,
+)
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.wording import counted, unknown
 
@@ -76,7 +94,7 @@ class ProofOutcome:
             ]
 
     def _add_result(self, result: Mapping[str, Any]) -> None:
-        """Add the result of one proof obligation to the rows of its invariants."""
+        """Add one proof obligation's result to `rows`, `refuted` and `unknown`."""
         if result["unknown"] is not None:
             self.unknown.append((result["step"], result["unknown"]))
         for law in result["laws"]:
@@ -139,7 +157,7 @@ class ProofOutcome:
         }
 
 
-def write_table(outcome: ProofOutcome, *, is_long: bool) -> None:
+def print_invariant_table(outcome: ProofOutcome, *, is_long: bool) -> None:
     """Print a line for each invariant; with `is_long`, also one for each of its proof steps."""
     rows = sorted(outcome.rows.values(), key=lambda row: row.law)
     width = max((len(row.law) for row in rows), default=0)
@@ -149,7 +167,7 @@ def write_table(outcome: ProofOutcome, *, is_long: bool) -> None:
             f" {row.paths:>8,} paths {row.seconds:>7.1f} s"
         )
         if is_long:
-            write_steps(outcome, row.law)
+            print_step_results(outcome, row.law)
 
 
 def write_text(
@@ -162,15 +180,15 @@ def write_text(
     say("In that mode a frontend gets fresh metadata with each command.")
     say("Production runs the mode raft: `malachi-model prove --repaired` is the proof for that.")
     if is_long or is_verbose:
-        write_table(outcome, is_long=is_long)
+        print_invariant_table(outcome, is_long=is_long)
     for step, law in outcome.refuted:
-        write_refuted(step, law, outcome.reach)
+        print_refutation(step, law, outcome.reach)
     told: set[tuple[str, ...]] = set()
     for _, trace in sorted(outcome.reach.traces.items()):
         labels = tuple(move.label for move in trace.moves)
         if labels not in told:
             told.add(labels)
-            write_run(outcome.reach, labels, trace)
+            print_counterexample(outcome.reach, labels, trace)
     for what, why in outcome.unknown:
         say(f"UNKNOWN {what}: {why}")
     say(
@@ -194,16 +212,18 @@ def write_text(
     )
 
 
-def write_durability(
+def print_raft_report(
     outcome: ProofOutcome, asked: ProofSetup, defect: str | None, *, is_verbose: bool
 ) -> None:
     """Print the report of the proof in the mode `raft`."""
     repairs = asked.repairs or ()
-    durability.write_theorem(outcome.verdict, repairs, asked.segments, defect)
-    durability.write_functions(durability.covered_functions(outcome.results), is_verbose=is_verbose)
+    durability.print_theorem(outcome.verdict, repairs, asked.segments, defect)
+    durability.print_covered_functions(
+        durability.covered_functions(outcome.results), is_verbose=is_verbose
+    )
     if is_verbose:
-        write_table(outcome, is_long=False)
-    durability.write_failures(outcome.refuted, repairs, shows_all=is_verbose or defect is not None)
+        print_invariant_table(outcome, is_long=False)
+    durability.print_failures(outcome.refuted, repairs, shows_all=is_verbose or defect is not None)
     for what, why in outcome.unknown:
         say(f"UNKNOWN {what}: {why}")
     paths = sum(int(str(each["paths"])) for each in outcome.results)
@@ -213,7 +233,7 @@ def write_durability(
     )
 
 
-def write_steps(outcome: ProofOutcome, law: str) -> None:
+def print_step_results(outcome: ProofOutcome, law: str) -> None:
     """Print the result of one invariant at each step."""
     for result in outcome.results:
         found: Any = result["laws"]
@@ -225,7 +245,7 @@ def write_steps(outcome: ProofOutcome, law: str) -> None:
                 )
 
 
-def write_refuted(step: str, law: Mapping[str, Any], reach: Reach) -> None:
+def print_refutation(step: str, law: Mapping[str, Any], reach: Reach) -> None:
     """Print a step that breaks an invariant, with the states before and after it.
 
     Also print whether a run from the initial state reaches such a violation.
@@ -260,7 +280,7 @@ def write_refuted(step: str, law: Mapping[str, Any], reach: Reach) -> None:
         )
 
 
-def write_run(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
+def print_counterexample(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
     """Print a run from the initial state, with the invariants that it breaks."""
     broken = [
         law
@@ -394,7 +414,7 @@ def prove(
             repairs_without(repairs, without),
             None if defect is None else exact_defect_name(defect),
         )
-        asked = ProofSetup(segments, timeout, scripts=smtlib_folder(scripts), repairs=kept)
+        asked = ProofSetup(segments, timeout, scripts=claim_smtlib_folder(scripts), repairs=kept)
         is_fresh = fresh or scripts is not None
         results = prove_all(asked, changed, jobs or min(2, cores()), is_fresh=is_fresh)
         return report_durability(results, asked, changed, form, is_verbose=is_verbose)
@@ -405,9 +425,12 @@ def prove(
     for name in sorted({*names} & {*without}):
         raise CommandError(f"{name} is asked for, and left out by --without: drop one of the two")
     asked = ProofSetup(
-        segments, timeout, without=excluded_invariants(without), scripts=smtlib_folder(scripts)
+        segments,
+        timeout,
+        without=excluded_invariants(without),
+        scripts=claim_smtlib_folder(scripts),
     )
-    changed = None if defect is None else rules_named(defect)
+    changed = None if defect is None else covered_defect_name(defect)
     results = prove_all(
         asked, changed, jobs or min(2, cores()), is_fresh=fresh or scripts is not None
     )
@@ -416,7 +439,7 @@ def prove(
     outcome.downgrade_dependents(ProofOutcome(results))
     if outcome.refuted:
         broken = {str(law["law"]) for _, law in outcome.refuted} - LAW_NAMES - {SHAPE}
-        outcome.reach = reach(rules_of(changed), broken, segments, max_states)
+        outcome.reach = search_violating_runs(rules_of(changed), broken, segments, max_states)
     if form == "json":
         about = {"segments": segments, "defect": changed, "without": sorted(asked.without)}
         write_json("prove", {**outcome.as_json(), **about})
@@ -431,7 +454,7 @@ def report_durability(
     """Print the result of the proof in the mode `raft`, and return the exit code."""
     outcome, repairs = ProofOutcome(results, (each.__name__ for each in PARTS)), asked.repairs or ()
     if form != "json":
-        write_durability(outcome, asked, defect, is_verbose=is_verbose)
+        print_raft_report(outcome, asked, defect, is_verbose=is_verbose)
         return outcome.exit
     about = {
         "segments": asked.segments,
@@ -442,7 +465,7 @@ def report_durability(
             "theorem": durability.THEOREM,
             "repairs": list(repairs),
             "assumptions": [durability.bound_sentence(asked.segments), *durability.ASSUMPTIONS],
-            "holes": durability.holes_in(outcome.refuted, repairs),
+            "holes": durability.explaining_holes(outcome.refuted, repairs),
             **durability.covered_functions(results),
         },
     }
@@ -451,7 +474,7 @@ def report_durability(
 
 
 def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str, ...]:
-    """Return the repairs except those in `without`, even if a remaining repair needs them."""
+    """Return the repairs minus `without`; raise CommandError if it names one not among them."""
     for name in without:
         if name not in REPAIRS:
             raise CommandError(unknown("repair", name, REPAIRS, "malachi-model spec repairs"))
@@ -475,9 +498,9 @@ def excluded_invariants(names: Sequence[str]) -> frozenset[str]:
     return frozenset(names)
 
 
-def smtlib_folder(path: Path | None) -> str | None:
-    """Return the folder for SMT-LIB scripts; it must be new or hold only earlier scripts."""
-    return None if path is None else str(claim(path, "smtlib"))
+def claim_smtlib_folder(path: Path | None) -> str | None:
+    """Prepare and return the folder for SMT-LIB scripts, if given; refuse one with other files."""
+    return None if path is None else str(claim_folder(path, "smtlib"))
 
 
 def invariants_named(names: Sequence[str]) -> frozenset[str] | None:
@@ -539,7 +562,7 @@ def invariant_listing() -> list[Plain]:
 
 
 def exact_defect_name(defect: str) -> str:
-    """Return the exact name of a defect that changes a rule, given any accepted spelling."""
+    """Return a defect's exact name; raise CommandError if it is unknown or changes no rule."""
     found = defect_named(defect)
     if found is None:
         raise unknown_name("defect", defect.upper(), [], "malachi-model defects")
@@ -548,8 +571,8 @@ def exact_defect_name(defect: str) -> str:
     return found.name
 
 
-def rules_named(defect: str) -> str:
-    """Return a defect's name; raise an error if the proof does not cover the rule it changes."""
+def covered_defect_name(defect: str) -> str:
+    """Return a defect's exact name; raise CommandError if the proof does not cover its rule."""
     name = exact_defect_name(defect)
     if not is_covered(name):
         raise _unproved_defect_error(name)
@@ -585,14 +608,14 @@ def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: boo
             if show is not None:
                 show(f"{len(results)} of {len(names)} steps, last: {name}")
 
-        run_all(left, asked, defect, jobs, note_result)
+        prove_in_parallel(left, asked, defect, jobs, note_result)
     if reasons:
         complain(f"proofs are not cached: {reasons[0]}")
     return [results[name] for name in names]
 
 
 def filter_result(result: Plain, laws: frozenset[str] | None) -> Plain:
-    """Filter the result of a proof obligation to these invariants.
+    """Return a proof obligation's result for only the invariants `laws`; None keeps all.
 
     All invariants are always proved and cached together.
     """

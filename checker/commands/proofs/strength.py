@@ -52,7 +52,7 @@ class DefectComparison:
         return {"name": name, "caught": self.strength, "step": step, "law": law}
 
 
-def write_comparisons(compared: Sequence[DefectComparison]) -> None:
+def print_comparisons(compared: Sequence[DefectComparison]) -> None:
     """Print a row for each defect, then how many the search and the prover each catch."""
     width = max((len(each.caught.record.title) for each in compared), default=0)
     for each in compared:
@@ -64,7 +64,7 @@ def write_comparisons(compared: Sequence[DefectComparison]) -> None:
     say(f"{counted(len(compared), 'defect')}: {said}")
 
 
-def compare(searched: RecordResults) -> list[DefectComparison]:
+def compare_with_prover(searched: RecordResults) -> list[DefectComparison]:
     """Run the prover on each defect that was searched."""
     return [
         DefectComparison(each, confirm_refutation(each.record.name)) for each in searched.caught

@@ -9,9 +9,9 @@ from typing import Any
 import click
 
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.options import FOLDER, formats, seconds
+from malachi_model.checker.commands.options import FOLDER, format_option_for, seconds
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import claim, complain, say, write_file, write_json
+from malachi_model.checker.support.output import claim_folder, complain, say, write_file, write_json
 from malachi_model.checker.tools.compare import comparison
 from malachi_model.checker.tools.compare.comparison import PARTS, CompareSelection, clause_sentences
 from malachi_model.checker.tools.compare.comparison_report import ComparisonReport
@@ -63,7 +63,9 @@ EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETER
 )
 @click.option("-v", "--verbose", "is_verbose", is_flag=True, help="Print long lists in full.")
 @options.repair_options
-@formats("text", "json", "markdown", said="Text, one JSON object, or Markdown for a pull request.")
+@format_option_for(
+    "text", "json", "markdown", said="Text, one JSON object, or Markdown for a pull request."
+)
 def compare(
     old: str | None,
     new: str | None,
@@ -90,7 +92,7 @@ def compare(
     # What a version prints is not part of the report.
     with redirect_stdout(sys.stderr), open_versions(old, new, repairs) as pair:
         if folder is not None:
-            claim(folder, "compare")
+            claim_folder(folder, "compare")
         clauses = clause_sentences(pair.old) | clause_sentences(pair.new)
         result = comparison.compare(pair, CompareSelection(**selected))
     report = ComparisonReport(

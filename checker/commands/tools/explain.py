@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Literal
 
 import click
 
-from malachi_model.checker.commands.options import formats
+from malachi_model.checker.commands.options import format_option_for
 from malachi_model.checker.model.defects.defects import defect_named
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
 from malachi_model.checker.report import stories
-from malachi_model.checker.report.citations import laws_written
+from malachi_model.checker.report.citations import spec_invariant_names
 from malachi_model.checker.report.expectations import record_of, search_recorded
 from malachi_model.checker.report.explanations import Explanation
 from malachi_model.checker.report.stories import DisplayedRun
@@ -28,7 +28,7 @@ Form = Literal["text", "json", "mermaid", "markdown"]
 
 @click.command()
 @click.argument("name", metavar="ID")
-@formats(
+@format_option_for(
     "text",
     "json",
     "mermaid",
@@ -88,29 +88,31 @@ def look_up(name: str) -> tuple[Explanation | None, list["IdEntry"]]:
     wanted = name.strip().strip("[]`,:")
     if evidence := defect_named(wanted) or finding_named(wanted):
         # A title may have other meanings: NO-REPLAY is a defect, and no-replay a repair.
-        return by_name.explanation_of(wanted), index_entries(
+        return by_name.explanation_of(wanted), other_id_entries(
             wanted
         ) if evidence.title == wanted.upper() else []
-    if wanted.lower() in laws_written() and (found := by_name.explanation_of(wanted.lower())):
+    if wanted.lower() in spec_invariant_names() and (
+        found := by_name.explanation_of(wanted.lower())
+    ):
         return found, []
-    return other_meanings(wanted)
+    return look_up_fallback(wanted)
 
 
-def index_entries(wanted: str) -> list["IdEntry"]:
+def other_id_entries(wanted: str) -> list["IdEntry"]:
     """Return the meanings of an id apart from invariants, defects, findings and clauses."""
     from malachi_model.checker.tools.explain.other_ids import OTHERS, entries_of  # noqa: PLC0415 - slow to import
 
     return entries_of(wanted, OTHERS)
 
 
-def other_meanings(wanted: str) -> tuple[Explanation | None, list["IdEntry"]]:
-    """Return the meanings of an id that does not name a defect, a finding or an invariant.
+def look_up_fallback(wanted: str) -> tuple[Explanation | None, list["IdEntry"]]:
+    """Look up an id that `look_up` did not find directly. Raises CommandError if it is unknown.
 
     Only the invariants of `spec.laws` count here.
     """
     from malachi_model.checker.tools.explain.other_ids import CLAUSES, OTHERS, PROOF, entries_of  # noqa: PLC0415 - slow to import
 
-    others = index_entries(wanted)
+    others = other_id_entries(wanted)
     about = by_name.invariants_of_clause(wanted)
     if len(about) == 1:
         return by_name.explanation_of(about[0]), others

@@ -25,7 +25,13 @@ from malachi_model.checker.support.inputs import UnreadableError, read_lines
 from malachi_model.checker.support.output import flush_stdout, progress_line, say
 from malachi_model.checker.tools.explorer import subjects
 from malachi_model.checker.tools.explorer.lessons import lessons
-from malachi_model.checker.tools.explorer.links import ExplorerError, Link, link_of, packed, version
+from malachi_model.checker.tools.explorer.links import (
+    ExplorerError,
+    Link,
+    packed,
+    parse_link,
+    version,
+)
 from malachi_model.checker.tools.explorer.screens import OF_A_LOG, ScreenRequest, screen_for
 from malachi_model.checker.tools.explorer.server import ExplorerServer
 from malachi_model.checker.tools.explorer.subjects import catalog
@@ -83,7 +89,7 @@ def explore(
         say("\n".join(menu_lines(catalog())))
         return Exit.OK
     if not (what or terminal or beside or mapping or repairs):
-        return serve("", port, is_opened=not no_open)
+        return serve_explorer("", port, is_opened=not no_open)
     try:
         if mapping or len(what) > 1:
             link = link_to_log([Path(each) for each in what], mapping)
@@ -95,7 +101,7 @@ def explore(
     except (ExplorerError, CaseError) as error:
         raise CommandError(str(error)) from None
     if not terminal:
-        return serve(text, port, is_opened=not no_open)
+        return serve_explorer(text, port, is_opened=not no_open)
     with suppress(KeyboardInterrupt):
         Terminal(screen).run(sys.stdin or ())
     return Exit.OK
@@ -105,12 +111,12 @@ def link_to(what: str) -> Link:
     """Return the explorer link for a command-line argument: a file, a name or a link."""
     path = Path(what)
     is_file = os.path.isfile(what)  # noqa: PTH113 - a link is too long a name for Path
-    if what == "-" or (is_file and is_log(path)):
+    if what == "-" or (is_file and is_event_log(path)):
         return link_to_log([path])
     if not is_file and (
         "#" in what or (path.suffix not in {".toml", ".jsonl"} and "/" not in what)
     ):
-        return link_of(what)
+        return parse_link(what)
     try:
         case = case_of_recording(path) if path.suffix == ".jsonl" else load_case(path)
     except (MalformedError, OSError) as error:
@@ -119,7 +125,7 @@ def link_to(what: str) -> Link:
 
 
 def with_repairs(link: Link, repairs: tuple[str, ...]) -> Link:
-    """Return an explorer link that opens the same scope with repairs.
+    """Return a link to the same scope with repairs; raise CommandError if it cannot have any.
 
     For a recorded run, the repaired rules are shown next to the run's own rules.
     """
@@ -131,10 +137,10 @@ def with_repairs(link: Link, repairs: tuple[str, ...]) -> Link:
         )
     if subject.recorded or link.steps:
         return replace(link, beside=subjects.rule_of_repairs(repairs))
-    return Link(repaired_scope(subjects.scope_of(subject.scope), repairs)[0])
+    return Link(repaired_scope(subjects.require_scope(subject.scope), repairs)[0])
 
 
-def is_log(path: Path) -> bool:
+def is_event_log(path: Path) -> bool:
     """Return whether a file is an event log, judging by its first lines."""
     with suppress(UnreadableError):
         for _, line in islice(read_lines(path), 10_000):
@@ -149,7 +155,7 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
     """Judge an event log, and return an explorer link that holds an excerpt of the log."""
     # Loading the judge would slow the start of everything else.
     from malachi_model.checker.conform.parallel import rarely_collecting  # noqa: PLC0415
-    from malachi_model.checker.observe.logs.lines import events_of  # noqa: PLC0415
+    from malachi_model.checker.observe.logs.lines import events_from_files  # noqa: PLC0415
     from malachi_model.checker.observe.logs.mapping import read_mapping  # noqa: PLC0415
     from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of  # noqa: PLC0415
 
@@ -164,7 +170,7 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
     name = paths[0].name + f" and {len(paths) - 1} more" * (len(paths) > 1)
     with rarely_collecting(), progress_line() as show:
         excerpt = excerpt_of(
-            name, lambda report: with_progress(events_of(paths, report, rules), show)
+            name, lambda report: with_progress(events_from_files(paths, report, rules), show)
         )
     return Link(version=version(), log=excerpt.packed())
 
@@ -188,8 +194,8 @@ def open_server(port: int | None) -> ExplorerServer:
         raise CommandError(f"port {port} cannot be used ({error.strerror}): name another") from None
 
 
-def serve(link: str, port: int | None, *, is_opened: bool) -> Exit:
-    """Serve the explorer's page until the user interrupts."""
+def serve_explorer(link: str, port: int | None, *, is_opened: bool) -> Exit:
+    """Serve the explorer until the user interrupts; with `is_opened`, try to open a browser."""
     with open_server(port) as server, suppress(KeyboardInterrupt):
         address = server.address_of(link)
         say(f"{address}\nCtrl-C stops the explorer. Without a browser, add --terminal.")

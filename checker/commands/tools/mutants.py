@@ -19,7 +19,7 @@ from malachi_model.checker.tools.mutants.mutation_run import (
     MutationRun,
     Plan,
     as_json,
-    is_named,
+    is_selected,
     relevant_test_files,
     sources_hash,
 )
@@ -89,7 +89,7 @@ def mutants(
     if form == "json":
         write_json("mutants", as_json(result, seed, result.problems()))
     else:
-        write_text(result)
+        print_score(result)
     if is_interrupted:
         complain(f"interrupted: {counted(len(result.untried), 'mutant')} not tried")
     return exit_of(result)
@@ -109,7 +109,7 @@ def all_mutants(plan: Plan) -> tuple[Mutant, ...]:
     relevant_test_files(ROOT)
     mutants = mutants_of(ROOT / "reference")
     for name in plan.names:
-        if not any(is_named(mutant, [name]) for mutant in mutants):
+        if not any(is_selected(mutant, [name]) for mutant in mutants):
             known = {":".join(mutant.name.split(":")[:2]) for mutant in mutants}
             raise unknown_name("mutant", name, sorted(known), "malachi-model mutants --list")
     return mutants
@@ -117,7 +117,7 @@ def all_mutants(plan: Plan) -> tuple[Mutant, ...]:
 
 def selected_mutants(plan: Plan) -> list[Mutant]:
     """Return the mutants whose names the user selected."""
-    return [mutant for mutant in all_mutants(plan) if is_named(mutant, plan.names)]
+    return [mutant for mutant in all_mutants(plan) if is_selected(mutant, plan.names)]
 
 
 def run_to_end(run: MutationRun) -> bool:
@@ -145,7 +145,7 @@ def is_conclusive(result: MutantScore) -> bool:
     return bool(result.of("killed")) or not (result.of("raised") or result.unlisted())
 
 
-def write_text(result: MutantScore) -> None:
+def print_score(result: MutantScore) -> None:
     """Print the surviving mutants, then a row for each module, then the totals."""
     reasons = result.reasons()
     for mutant in result.of("survived"):

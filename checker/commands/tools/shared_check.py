@@ -19,12 +19,12 @@ from malachi_model.checker.support.output import Show, TaskCounts, complain, pro
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.distribution.scheduler import Scheduler, connected
+from malachi_model.checker.tools.distribution.scheduler import Scheduler, connect_scheduler
 from malachi_model.checker.tools.distribution.search_parts import (
     Part,
-    first_broken,
+    merge_broken_reports,
     merge_reports,
-    parts_of,
+    split_search,
 )
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ class ScopeSearch:
         return f"{self.name}, {self.part}" if self.part else self.name
 
     def report(self, show: Show | None) -> Report | None:
-        """Search on one core. Return None if there is no counterexample of up to `steps` steps."""
+        """Search on one core and return the report; None if the depth exceeds `steps`."""
         scopes = scopes_named([self.name])
         (scope,) = check_run.without_invariants(self.without, scopes) if self.without else scopes
         model = self.part.narrow(scope.build()) if self.part else scope.build()
@@ -87,7 +87,7 @@ class ScopeSearch:
                 max_states=self.max_states,
                 max_seconds=self.max_seconds,
                 progress=progress,
-                options=check_run.options_for(model, expected, self.given | {"workers": 1}),
+                options=check_run.search_options_for(model, expected, self.given | {"workers": 1}),
             )
         except TooDeepError:
             return None
@@ -126,7 +126,7 @@ class SearchBatch:
 
 
 def max_acts(scope: Scope) -> int:
-    """Return the most freely chosen actions (acts) in one run of a scope; 0 if it has none."""
+    """Return how many freely chosen acts a run of this scope may have; 0 if it allows none."""
     world = settings_named(scope.name)
     return world.script.acts if world is not None and world.script is not None else 0
 
@@ -160,10 +160,10 @@ class SharedRun(check_run.CheckRun):
         is_whole = scope.size or self.is_recording or (self.shard and scope.findings)
         if acts < LEAST or total == 1 or is_whole or self.given["checkpoint"]:
             return []
-        return parts_of(acts, total)
+        return split_search(acts, total)
 
     def share_of(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-        """Divide the work among the shards, and return the scopes that this shard searches.
+        """Store this shard's share of the work, and return the scopes that it searches.
 
         The scopes, or their parts, are dealt out largest first, and then the defects and findings.
         """
@@ -204,10 +204,10 @@ class SharedRun(check_run.CheckRun):
         return check_run.CheckRun.records(self) if self.own_records is None else self.own_records
 
     def search_all(self, scopes: Sequence[Scope]) -> None:
-        """Connect to the scheduler if there is one, and search."""
+        """Connect to any scheduler, split the large scopes into parts, and run all searches."""
         with ExitStack() as stack:
             if self.address is not None:
-                self.scheduler = stack.enter_context(connected(self.address))
+                self.scheduler = stack.enter_context(connect_scheduler(self.address))
             for scope in scopes if self.shard is None else ():
                 if parts := self.parts_of(scope, self.scheduler.threads if self.scheduler else 1):
                     self.split[scope.name] = parts
@@ -260,7 +260,7 @@ class SharedRun(check_run.CheckRun):
                     yield from ((at, report) for at, report in pairs if report is not None)
 
     def check_scope(self, scope: Scope) -> bool:
-        """Report one scope, and return whether the run should continue.
+        """Search or report one scope, and return whether the run should continue.
 
         A scope that the workers failed to search is not searched locally, and leaves the run
         unfinished.
@@ -287,7 +287,7 @@ class SharedRun(check_run.CheckRun):
         if any(each.trace for each in reports):
             if is_missing or any(each.stopped_by for each in reports):
                 complain(f"{scope.name}: an unfinished part may have a shorter counterexample")
-            return first_broken(scope.build(), reports)
+            return merge_broken_reports(scope.build(), reports)
         report = merge_reports(reports, is_missing=is_missing)
         return replace(report, stopped_by="interrupt") if is_missing and REQUEST.is_made else report
 

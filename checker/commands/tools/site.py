@@ -5,11 +5,17 @@ from pathlib import Path
 import click
 
 from malachi_model.checker.conform.reports.event_stream import EventsError
-from malachi_model.checker.report.citations import ROOT, is_checkout, needs_checkout
+from malachi_model.checker.report.citations import ROOT, is_checkout, require_checkout
 from malachi_model.checker.report.diagrams import drawings, render_svg
 from malachi_model.checker.report.stories import all_explanations, stories
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import claim, complain, make_folder, progress_line, say
+from malachi_model.checker.support.output import (
+    claim_folder,
+    complain,
+    make_folder,
+    progress_line,
+    say,
+)
 from malachi_model.checker.support.wording import counted
 
 
@@ -35,10 +41,10 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
     """
     # Slow to import, and no other command needs them.
     from malachi_model.checker.tools.explorer import bundle  # noqa: PLC0415
-    from malachi_model.checker.tools.site import build, needs_extra  # noqa: PLC0415
+    from malachi_model.checker.tools.site import build, require_site_extra  # noqa: PLC0415
 
-    needs_extra()
-    claim(folder, "site")
+    require_site_extra()
+    claim_folder(folder, "site")
     try:
         pyodide, left_out = bundle.pyodide_files(), ""
     except bundle.NoPyodideError as error:
@@ -71,7 +77,7 @@ def draw(folder: Path | None, *, is_graphs: bool) -> Exit:
     packages with their imports, and a sequence diagram for each defect and finding. Each is an SVG
     file with its source in DOT or Mermaid beside it.
     """
-    needs_checkout("draw")
+    require_checkout("draw")
     into = make_folder(ROOT / "diagrams" if folder is None else folder)
     count = 0
     for each in drawings():

@@ -14,7 +14,7 @@ import pytest
 
 from malachi_model.checker.conform import selection
 from malachi_model.checker.conform.channel import ChannelError
-from malachi_model.checker.conform.configuration import AdapterSpec, read
+from malachi_model.checker.conform.configuration import AdapterSpec, read_configuration
 from malachi_model.checker.conform.known_failures import (
     CheckedResult,
     KnownFailures,
@@ -24,16 +24,16 @@ from malachi_model.checker.conform.known_failures import (
 from malachi_model.checker.conform.messages import Welcome
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.plugin import CONFIG
-from malachi_model.checker.conform.reports.summary import Rerun, claim_in_words, run_claim
+from malachi_model.checker.conform.reports.summary import Rerun, claim_in_words, claim_of_run
 from malachi_model.checker.conform.reports.terminal import failure_with_rerun, last_lines
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.selection import ConformSettings
-from malachi_model.checker.conform.suite_run import needs_missing_hash, run_one
+from malachi_model.checker.conform.suite_run import needs_missing_hash, run_scenario
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import counted, printable
 
 
-def scenarios_of(settings: ConformSettings) -> list[Scenario]:
+def selected_scenarios(settings: ConformSettings) -> list[Scenario]:
     """Return the selected scenarios. Raises CommandError if there are none."""
     found = settings.chosen(settings.available())
     if not found:
@@ -44,8 +44,8 @@ def scenarios_of(settings: ConformSettings) -> list[Scenario]:
 
 def read_known_failures(settings: ConformSettings) -> KnownFailures:
     """Read the known failures that the settings name, as a dict. Raises CommandError."""
-    known = selection.known_failures(settings.known_path)
-    selection.refuse_unmatched(known, settings.available() if settings.files else ())
+    known = selection.load_known_failures(settings.known_path)
+    selection.check_known_names(known, settings.available() if settings.files else ())
     return index_entries(known)
 
 
@@ -76,7 +76,7 @@ def absolute(path: Path) -> Path:
     return Path(os.path.abspath(path))  # noqa: PTH100 # resolve follows links
 
 
-def adapter_named(config: pytest.Config) -> tuple[str, ...]:
+def adapter_command(config: pytest.Config) -> tuple[str, ...]:
     """Return the adapter's command from the command-line option, or else the ini file."""
     said = config.getoption("conform_adapter") or config.getini("conform_adapter")
     try:
@@ -85,9 +85,9 @@ def adapter_named(config: pytest.Config) -> tuple[str, ...]:
         raise CommandError(f"the adapter's command {said!r} cannot be read: {error}") from None
 
 
-def settings_of(path: Path | None, adapter: tuple[str, ...]) -> ConformSettings:
-    """Return a configuration file's settings; `adapter` replaces its own. Raises CommandError."""
-    found: dict[str, Any] = {} if path is None else read(path)
+def read_settings(path: Path | None, adapter: tuple[str, ...]) -> ConformSettings:
+    """Read the settings from a file; a given `adapter` overrides its own. Raises CommandError."""
+    found: dict[str, Any] = {} if path is None else read_configuration(path)
     if adapter:
         found = {**found, "argv": adapter, "address": None, "folder": None}
     named = AdapterSpec(
@@ -134,7 +134,7 @@ class ScenarioPlayer:
         self._trouble: ScenarioFailure | Unstarted | None = None
 
     def welcome(self) -> Welcome:
-        """Start the adapter if necessary and return its `Welcome`. A failed start is final."""
+        """Start the adapter if needed; return its `Welcome`, or raise its first start error."""
         if self._trouble is None:
             try:
                 return self._bench.welcome()
@@ -152,7 +152,7 @@ class ScenarioPlayer:
         if needs_missing_hash(welcome, scenario):
             pytest.skip("topics are routed by another hash there")
         level = self.settings.level or welcome.level
-        result = run_one(self._bench, scenario, level)
+        result = run_scenario(self._bench, scenario, level)
         weighed = compare_with_known(result, self._known, datetime.now(UTC).date())
         return weighed, f"{welcome.implementation}, judged at {level}"
 
@@ -172,7 +172,7 @@ class ScenarioItem(pytest.Item):
         self.extra_keyword_matches |= {*scenario.clauses, *scenario.spoken_for}
 
     def setup(self) -> None:
-        """Start the adapter. If that fails, pytest reports an error, not a failed test."""
+        """Start the adapter. If it cannot be started, pytest reports an error, not a failure."""
         said = ""
         try:
             self.judge.welcome()
@@ -216,8 +216,8 @@ class ConformFile(pytest.File):
     def collect(self) -> Iterator[ScenarioItem]:
         """Yield a test item for each selected scenario."""
         try:
-            settings = settings_of(self.path, adapter_named(self.config))
-            yield from items_of(self, settings)
+            settings = read_settings(self.path, adapter_command(self.config))
+            yield from scenario_items(self, settings)
         except CommandError as error:
             raise self.CollectError(str(error)) from None
 
@@ -227,14 +227,14 @@ class ConformNode(pytest.Collector):
 
     def collect(self) -> Iterator[ScenarioItem]:
         """Yield a test item for each selected scenario."""
-        yield from items_of(self, settings_of(None, adapter_named(self.config)))
+        yield from scenario_items(self, read_settings(None, adapter_command(self.config)))
 
 
-def items_of(parent: pytest.Collector, settings: ConformSettings) -> Iterator[ScenarioItem]:
+def scenario_items(parent: pytest.Collector, settings: ConformSettings) -> Iterator[ScenarioItem]:
     """Yield a test item for each scenario. They share one adapter until pytest exits."""
     judge = ScenarioPlayer(settings)
     parent.config.add_cleanup(judge.close)
-    for scenario in scenarios_of(settings):
+    for scenario in selected_scenarios(settings):
         yield ScenarioItem.from_parent(parent, name=scenario.id, scenario=scenario, judge=judge)
 
 
@@ -286,11 +286,11 @@ class Evidence:
 def pytest_configure(config: pytest.Config) -> None:
     """Validate the settings before any test runs, and make pytest collect the scenarios."""
     try:
-        adapter = adapter_named(config)
+        adapter = adapter_command(config)
         paths = config_paths(config, is_adapter_named=bool(adapter))
         files: list[Path | None] = [*paths] or [None]
         for path in files:
-            check_runnable(settings_of(path, adapter))
+            check_runnable(read_settings(path, adapter))
     except CommandError as error:
         raise pytest.UsageError(f"conform: {error}") from None
     config.stash[PATHS] = paths
@@ -304,9 +304,9 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
 
 
 def check_runnable(settings: ConformSettings) -> None:
-    """Raise CommandError if the adapter, the scenarios or the adapter's program is missing."""
+    """Raise CommandError if the adapter, the scenarios or the known failures are unusable."""
     settings.adapter.connect(settings.limits)
-    scenarios_of(settings)
+    selected_scenarios(settings)
     read_known_failures(settings)
     if not settings.adapter.is_installed:
         said = f"{settings.adapter.argv[0]!r} cannot be started: there is no such program"
@@ -342,7 +342,7 @@ def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None
         own = [each for each in judged if each[JUDGED] == name]
         shown = [(each[LEVEL] or None, each[PROFILES].split("+")) for each in own]
         seen = left_out.union(each[ID] for each in own)
-        reached = claim_in_words(run_claim(shown, seen))
+        reached = claim_in_words(claim_of_run(shown, seen))
         terminalreporter.write_line(f"{name}; level reached: {reached}")
 
 

@@ -61,13 +61,13 @@ class Writer:
             self._next += 1
 
     def end(self, summary: Summary) -> None:
-        """Write the remaining results and the footer. Raises OSError if any write failed."""
+        """Write the remaining events and close the file. Raises OSError if a write failed."""
         for place in sorted(self._held):
             self._write(result_event(self._held[place]))
         for scope in summary.exhausted:
             for each in scope.left_out:
                 self._write(left_out_event(scope.scope, each))
-        self._write(footer(summary))
+        self._write(footer_event(summary))
         self.close()
         if self._error is not None:
             raise self._error
@@ -94,7 +94,7 @@ class Writer:
             self._error = self._error or error
 
 
-def footer(summary: Summary) -> dict[str, object]:
+def footer_event(summary: Summary) -> dict[str, object]:
     """Return the footer event, which says how the run ended."""
     return {
         "event": "footer",
@@ -184,5 +184,5 @@ def count_decided_in_both(before: RunEvents, after: RunEvents) -> int:
 
 
 def result_text(event: dict[str, Any] | None) -> str:
-    """Return how a scenario failed, or else its outcome; `(absent)` for None."""
+    """Return a result's failure signature, or else its outcome; `(absent)` for None."""
     return "(absent)" if event is None else str(event["signature"] or event["outcome"])

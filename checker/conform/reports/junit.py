@@ -13,7 +13,7 @@ from malachi_model.checker.conform.reports.summary import (
     sanitise,
 )
 from malachi_model.checker.conform.reports.terminal import failure_with_rerun
-from malachi_model.checker.support.ci_formats import case_of, failed, junit_xml
+from malachi_model.checker.support.ci_formats import case_of, junit_failure, junit_xml
 
 
 def write(summary: Summary, path: Path) -> None:
@@ -22,7 +22,7 @@ def write(summary: Summary, path: Path) -> None:
     facts |= {"claim": summary.claim, "whole": str(summary.is_whole).lower()}
     cases = []
     if summary.unstarted:
-        error = failed(sanitise(summary.unstarted), "error/start")
+        error = junit_failure(sanitise(summary.unstarted), "error/start")
         cases.append(case_of("the adapter starts", "adapter", error, seconds=None))
     if summary.interruption:
         facts["interrupted"] = summary.interruption
@@ -32,13 +32,15 @@ def write(summary: Summary, path: Path) -> None:
     for number, group in enumerate(summary.causes, 1):
         facts[f"cause {number}"] = sanitise(f"{group.title} ({group.counted})")
     passed = [each for each in summary.weighed if each.is_expected]
-    cases += (_case(each, summary.rerun) for each in (*summary.failed, *passed, *summary.untested))
+    cases += (
+        _test_case(each, summary.rerun) for each in (*summary.failed, *passed, *summary.untested)
+    )
     xml = junit_xml({"malachi-model conform": cases}, *facts.items(), is_strict=True)
     path.write_text(xml, "utf-8")
 
 
-def _case(weighed: CheckedResult, rerun: Rerun) -> TestCase:
-    """Return the test of one scenario. Failures with the same cause have the same message."""
+def _test_case(weighed: CheckedResult, rerun: Rerun) -> TestCase:
+    """Return the JUnit test case for the result of one scenario."""
     result = weighed.result
     case = case_of(result.scenario.id, "+".join(result.scenario.spoken_for), seconds=result.seconds)
     if weighed.is_expected and weighed.known is not None:
@@ -50,5 +52,5 @@ def _case(weighed: CheckedResult, rerun: Rerun) -> TestCase:
             "; ".join(result_title(weighed, each) for each in weighed.unknown or (None,))
         )
         said = "\n".join(sanitise(line) for line in failure_with_rerun(weighed, rerun))
-        case.result = [failed(message, result.outcome, said)]
+        case.result = [junit_failure(message, result.outcome, said)]
     return case

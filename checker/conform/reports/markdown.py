@@ -12,7 +12,7 @@ from malachi_model.checker.conform.reports.summary import (
     counts_line,
 )
 from malachi_model.checker.conform.reports.terminal import untested_lines
-from malachi_model.checker.support.ci_formats import annotation
+from malachi_model.checker.support.ci_formats import github_annotation
 from malachi_model.checker.support.wording import printable
 
 ANNOTATIONS = 10
@@ -29,7 +29,7 @@ WIDTH = 1_000
 
 def text(summary: Summary) -> str:
     """Return the Markdown report, with its last rows dropped to fit GitHub's size limit."""
-    above = "".join(f"{line}\n" for line in lines(summary))
+    above = "".join(f"{line}\n" for line in heading_lines(summary))
     below = "".join(f"\n{escape(line)}.\n" for line in untested_lines(summary))
     rows = [f"{cause_row(each, summary.rerun)}\n" for each in summary.causes]
     taken = len((above + below).encode(errors="backslashreplace")) + LEFT_OUT_BYTES
@@ -40,7 +40,7 @@ def text(summary: Summary) -> str:
     return above + "".join(rows[:shown]) + more + below
 
 
-def lines(summary: Summary) -> Iterator[str]:
+def heading_lines(summary: Summary) -> Iterator[str]:
     """Yield the lines of the Markdown report that precede the rows of its table."""
     verdict = "as expected" if summary.exit == 0 else f"exit code {int(summary.exit)}"
     yield f"## Conformance: {escape(summary.implementation)}, {verdict}"
@@ -67,18 +67,18 @@ def cause_row(group: FailureGroup, rerun: Rerun) -> str:
 
 
 def annotations(summary: Summary) -> Iterator[str]:
-    """Yield a GitHub annotation command for each failure cause."""
+    """Yield GitHub annotations: errors for the first ten causes, warnings for untested parts."""
     causes = summary.causes
     for number, group in enumerate(causes[:ANNOTATIONS], 1):
         more = len(causes) - ANNOTATIONS if number == ANNOTATIONS else 0
         follow = [f"{more:,} more causes follow"] if more > 0 else []
         said = "\n".join([*group.lines(summary.rerun), *follow])
-        yield annotation("error", said, title=f"{group.title} ({group.counted})")
+        yield github_annotation("error", said, title=f"{group.title} ({group.counted})")
     for line in filter(None, (summary.interruption, *untested_lines(summary))):
-        yield annotation("warning", line, title="Not tested")
+        yield github_annotation("warning", line, title="Not tested")
 
 
 def escape(text: str) -> str:
-    """Escape a string so that Markdown shows it literally, on one line."""
+    """Escape a string for Markdown, as one line of at most `WIDTH` visible characters."""
     line = printable(" ".join(text.split()))
     return SPECIAL.sub(r"\\\1", line if len(line) <= WIDTH else f"{line[: WIDTH - 3]}...")

@@ -6,7 +6,7 @@ from typing import Literal, NamedTuple
 
 from malachi_model.checker.conform.probes import ProbeResults, RepairProbe, Seen, probes
 from malachi_model.checker.conform.variants import OF_FRONTENDS
-from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_needs
+from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_dependencies
 from malachi_model.checker.model.findings.holes import Hole
 from malachi_model.checker.model.findings.today import HOLES, STATUSES, VERSION, status_of
 
@@ -50,8 +50,8 @@ class HoleVerdict(NamedTuple):
     reason: str
 
 
-def verdicts(found: ProbeResults) -> tuple[HoleVerdict, ...]:
-    """Return for each hole whether the broker closed it; those reachable in Malachi come first."""
+def hole_verdicts(found: ProbeResults) -> tuple[HoleVerdict, ...]:
+    """Return a verdict for each hole: open, closed or not visible in the tested broker."""
     return tuple(_decide_hole(cause, found) for cause in HOLES)
 
 
@@ -62,7 +62,7 @@ def _decide_hole(cause: Hole, found: ProbeResults) -> HoleVerdict:
     to have them all.
     """
     lacking, unknown, had = [], [], []
-    for repair in with_needs(cause.repairs):
+    for repair in with_dependencies(cause.repairs):
         odd = [each for each in _probes_of(repair, cause) if found.of(each) != "repaired"]
         if repair in OUTSIDE:
             unknown.append(f"{repair} lies in {OUTSIDE[repair]}")
@@ -93,7 +93,7 @@ def _remaining_findings(cause: Hole, found: ProbeResults) -> Iterator[str]:
     """
     for status in map(STATUSES.__getitem__, cause.variants):
         lacking = [each for each in status.repairs if each not in found.repairs]
-        others = [each for each in lacking if each not in with_needs(cause.repairs)]
+        others = [each for each in lacking if each not in with_dependencies(cause.repairs)]
         if status.is_reachable and others:
             yield f"but {status.finding} also needs {', '.join(others)}"
 
@@ -113,7 +113,7 @@ def hole_lines(found: ProbeResults) -> Iterator[str]:
         why = "as the adapter lacks calls"
         yield f"repairs of the protocol's known flaws (holes): not tested, {why}"
         return
-    every = verdicts(found)
+    every = hole_verdicts(found)
     counts = Counter(each.status for each in every)
     yield (
         f"holes of the documented protocol: {counts['open']} open, {counts['closed']} closed,"
@@ -127,7 +127,7 @@ def hole_lines(found: ProbeResults) -> Iterator[str]:
         yield f"  {each.hole:<{width}}  {each.status}: {each.reason}"
 
 
-def demand_lines(asked: Collection[str]) -> Iterator[str]:
+def required_repair_lines(asked: Collection[str]) -> Iterator[str]:
     """Yield report lines that say which of the requested repairs the run enforces.
 
     Repairs outside a frontend cannot be enforced, and are listed separately.

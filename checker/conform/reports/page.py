@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from importlib.resources import files
 
 from malachi_model.checker.conform.channel import Line
-from malachi_model.checker.conform.mismatches import brief
+from malachi_model.checker.conform.mismatches import format_truncated
 from malachi_model.checker.conform.reports import terminal
 from malachi_model.checker.conform.reports.summary import (
     Summary,
@@ -54,7 +54,7 @@ def html(summary: Summary) -> str:
         lacking=terminal.untested_lines(summary),
         profiles=PROFILES,
         arrows=arrows,
-        brief=brief,
+        brief=format_truncated,
         last_lines=terminal.last_lines,
         sentence_of=sentence_of,
         story=terminal.failing_run_lines,
@@ -62,7 +62,7 @@ def html(summary: Summary) -> str:
 
 
 def arrows(lines: Sequence[Line]) -> Iterator[MessageArrow]:
-    """Yield a diagram arrow for each of the last messages up to the mismatch.
+    """Yield the arrows of a sequence diagram for the last messages up to the mismatch.
 
     The messages that reset the adapter are left out.
     """
@@ -70,7 +70,7 @@ def arrows(lines: Sequence[Line]) -> Iterator[MessageArrow]:
     while said and said[-1][0] == ">":
         said.pop()
     for at, (who, message) in enumerate(said[-LAST:], 1):
-        text = brief({name: each for name, each in message.items() if name != "type"})
+        text = format_truncated({name: each for name, each in message.items() if name != "type"})
         shortened = text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
         is_last = at == min(LAST, len(said))
         yield MessageArrow(who == ">", str(message.get("type")), shortened, is_last)

@@ -50,17 +50,17 @@ def text(summary: Summary) -> str:
     """Return the SARIF report of a run as JSON text."""
     wrong = summary.causes[:MOST]
     lacking = [NOT_TESTED] if untested_lines(summary) else []
-    rules = sorted({*map(rule_of, wrong), *lacking})
+    rules = sorted({*map(rule_id_of, wrong), *lacking})
     driver = {
         "name": "malachi-model",
         "version": version("malachi-model"),
-        "rules": [rule(name) for name in rules],
+        "rules": [sarif_rule(name) for name in rules],
     }
     run = {
         "tool": {"driver": driver},
-        "invocations": [invocation(summary)],
+        "invocations": [sarif_invocation(summary)],
         "results": [
-            *(result(each, rules, summary) for each in wrong),
+            *(cause_result(each, rules, summary) for each in wrong),
             *(untested_result(rules, summary) for _ in lacking),
         ],
         "properties": {"implementation": summary.implementation, "claim": summary.claim},
@@ -68,7 +68,7 @@ def text(summary: Summary) -> str:
     return json.dumps({"$schema": FORMAT, "version": "2.1.0", "runs": [run]}, indent=1) + "\n"
 
 
-def invocation(summary: Summary) -> dict[str, object]:
+def sarif_invocation(summary: Summary) -> dict[str, object]:
     """Return the SARIF invocation: how the run ended, and how far it got if interrupted."""
     left_out = len(summary.causes) - MOST
     said = [{"level": "error", "message": {"text": sanitise(summary.ending)}}]
@@ -78,14 +78,14 @@ def invocation(summary: Summary) -> dict[str, object]:
     return {**ended, **({"toolExecutionNotifications": notified} if notified else {})}
 
 
-def rule_of(group: FailureGroup) -> str:
+def rule_id_of(group: FailureGroup) -> str:
     """Return the SARIF rule id for a group of failures: the broken clause, or the outcome."""
     if group.finding is None and group.first.weighed.complaint == PASSES:
         return UNEXPECTED
     return group.clause or group.first.weighed.result.outcome
 
 
-def rule(name: str) -> dict[str, object]:
+def sarif_rule(name: str) -> dict[str, object]:
     """Return the SARIF rule for a clause id or an outcome."""
     if name in RULES:
         title, sentence = RULES[name]
@@ -103,19 +103,19 @@ def rule(name: str) -> dict[str, object]:
     }
 
 
-def result(group: FailureGroup, rules: list[str], summary: Summary) -> dict[str, object]:
+def cause_result(group: FailureGroup, rules: list[str], summary: Summary) -> dict[str, object]:
     """Return the SARIF result for one failure cause."""
     return {
-        "ruleId": rule_of(group),
-        "ruleIndex": rules.index(rule_of(group)),
+        "ruleId": rule_id_of(group),
+        "ruleIndex": rules.index(rule_id_of(group)),
         "level": "error",
-        "message": {"text": message(group, summary)},
-        "locations": [location(group, summary.files)],
+        "message": {"text": cause_message(group, summary)},
+        "locations": [cause_location(group, summary.files)],
         "partialFingerprints": fingerprints(group.title),
     }
 
 
-def message(group: FailureGroup, summary: Summary) -> str:
+def cause_message(group: FailureGroup, summary: Summary) -> str:
     """Return the message of a SARIF result. GitHub may show only its first sentence."""
     more = len(group.shown) - NAMED
     names = [each.id for each in group.shown[:NAMED]] + ([f"{more:,} more"] if more > 0 else [])
@@ -147,7 +147,7 @@ def fingerprints(name: str) -> dict[str, str]:
     return {"primaryLocationLineHash": f"{hashed}:1", "cause": name}
 
 
-def location(group: FailureGroup, files: Iterable[Path]) -> dict[str, object]:
+def cause_location(group: FailureGroup, files: Iterable[Path]) -> dict[str, object]:
     """Return the SARIF location of a group of failures: its smallest scenario, and a file.
 
     The file is the first of these that is in the repository: the scenario's file, the run's
@@ -162,13 +162,17 @@ def location(group: FailureGroup, files: Iterable[Path]) -> dict[str, object]:
 
 
 def physical_location(path: Path) -> dict[str, object] | None:
-    """Return the SARIF location of a file's first line; None if it is outside the repository."""
+    """Return the SARIF location of a file's first line; None unless it is in the repository."""
     uri = uri_of(path)
-    return None if uri is None else {"artifactLocation": {"uri": uri}, "region": first_line(path)}
+    return (
+        None
+        if uri is None
+        else {"artifactLocation": {"uri": uri}, "region": first_line_region(path)}
+    )
 
 
 def uri_of(path: Path) -> str | None:
-    """Return the URI of a file relative to the repository, or None if it is outside."""
+    """Return a file's URI relative to the repository; None if it is missing or outside it."""
     real, root = path.resolve(), repository_root(Path.cwd())
     if not real.is_file() or not real.is_relative_to(root):
         return None
@@ -181,8 +185,8 @@ def repository_root(folder: Path) -> Path:
     return next((each for each in (real, *real.parents) if (each / ".git").exists()), real)
 
 
-def first_line(path: Path) -> dict[str, int]:
-    """Return the SARIF region that spans the first line of a file."""
+def first_line_region(path: Path) -> dict[str, int]:
+    """Read a file's first line, and return the SARIF region that spans it."""
     with path.open("rb") as file:
         length = len(file.readline(1 << 16).decode(errors="replace").rstrip("\r\n"))
     return {"startLine": 1, "startColumn": 1, "endLine": 1, "endColumn": length + 1}

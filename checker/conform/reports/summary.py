@@ -14,12 +14,16 @@ from pathlib import Path
 from malachi_model.checker.conform import known_failures, mismatches
 from malachi_model.checker.conform.diagnosis import diagnose
 from malachi_model.checker.conform.exhaustive import Exhaustive
-from malachi_model.checker.conform.hashes import explains
+from malachi_model.checker.conform.hashes import could_explain
 from malachi_model.checker.conform.known_failures import CheckedResult, Mistakes, SharedDefect
 from malachi_model.checker.conform.messages import LEVELS
 from malachi_model.checker.conform.mismatches import OUTCOMES, CallMismatch, Outcome
 from malachi_model.checker.conform.probes import ProbeResults
-from malachi_model.checker.conform.scenarios import profiles_of, shipped_named, shipped_names
+from malachi_model.checker.conform.scenarios import (
+    profiles_in_name,
+    shipped_names,
+    shipped_scenario,
+)
 from malachi_model.checker.conform.suite_run import WALK, ShrunkFailure
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.support.exits import Exit, worst
@@ -27,7 +31,7 @@ from malachi_model.checker.support.wording import counted, printable
 from malachi_model.spec.clauses import sentence_of
 
 
-def run_claim(
+def claim_of_run(
     shown: Iterable[tuple[str | None, Sequence[str]]],
     seen: Collection[str],
     *,
@@ -50,7 +54,7 @@ def run_claim(
     whole = {
         name
         for name in shipped_names()
-        if names.issuperset(profiles_of(name) or shipped_named(name).spoken_for)
+        if names.issuperset(profiles_in_name(name) or shipped_scenario(name).spoken_for)
     }
     played = whole.intersection(seen)
     if played == whole:
@@ -78,7 +82,7 @@ REACHED = re.compile(r"(L\d) ([a-z+]+)")
 
 
 def claim_in_words(claim: str) -> str:
-    """Reword a result of `run_claim` for people: `L2 core+plan` becomes `L2 in core, plan`.
+    """Reword a stored claim for people: `L2 core+plan` becomes `L2 in core, plan`.
 
     It takes a string because stored reports have only that. An unknown form is returned unchanged.
     """
@@ -210,7 +214,7 @@ class FailureGroup:
 
     @property
     def crashes(self) -> tuple[str, ...]:
-        """The distinct exception texts that the broker raised, the smallest run's first."""
+        """The first few distinct exception texts of the broker, then a count of the rest."""
         findings = (each.failure.finding for each in self.shown if each.failure is not None)
         texts = dict.fromkeys(each.text for each in findings if each.outcome == "fail/crash")
         more = len(texts) - CRASHES
@@ -247,7 +251,7 @@ def group_by_cause(
                 entry = None if each.known is None else each.known.key
                 key: object = entry
                 if failure is not None:
-                    cause = known_failures.key_of(failure.finding)
+                    cause = known_failures.cause_key(failure.finding)
                     key = mistakes.get(cause, cause)
                 said = "" if is_ordinary_failure(each) else each.complaint
                 found.setdefault((key, said), []).append(FailingScenario(each, failure))
@@ -314,10 +318,12 @@ class Summary:
 
     @cached_property
     def mistakes(self) -> Mistakes:
-        """Maps failure causes, known ones too, to a defect that explains several of them."""
+        """A map from each failure cause to the defect that explains it, where one is found."""
         level = next(each for each in LEVELS if each == self.level)
         findings = [failure.finding for each in self.weighed for failure in each.result.failures]
-        hashed = {e.key: hash_ for hash_ in self.hashes for e in findings if explains(hash_, e)}
+        hashed = {
+            e.key: hash_ for hash_ in self.hashes for e in findings if could_explain(hash_, e)
+        }
         return {**diagnose((each.result for each in self.weighed), level), **hashed}
 
     @cached_property
@@ -328,12 +334,12 @@ class Summary:
     @property
     def failed(self) -> tuple[CheckedResult, ...]:
         """The results that make the run fail."""
-        return tuple(each for each in self.weighed if exit_of(each) is Exit.BROKEN)
+        return tuple(each for each in self.weighed if exit_code_of(each) is Exit.BROKEN)
 
     @property
     def untested(self) -> tuple[CheckedResult, ...]:
         """The results that are undecided, because the adapter lacks what they need."""
-        return tuple(each for each in self.weighed if exit_of(each) is Exit.UNDETERMINED)
+        return tuple(each for each in self.weighed if exit_code_of(each) is Exit.UNDETERMINED)
 
     @property
     def interruption(self) -> str:
@@ -345,7 +351,7 @@ class Summary:
 
     @property
     def ending(self) -> str:
-        """The description of the interruption, with its cause if that is known."""
+        """A phrase that says where the run was interrupted and why; empty if it finished."""
         return ": ".join(filter(None, (self.interruption, self.unstarted)))
 
     @property
@@ -357,11 +363,11 @@ class Summary:
         results = [each.result for each in self.weighed]
         shown = ((each.level, each.lacks or each.scenario.spoken_for) for each in results)
         seen = {*self.left_out, *(each.scenario.id for each in results)}
-        return run_claim(shown, seen, is_whole=self.is_whole)
+        return claim_of_run(shown, seen, is_whole=self.is_whole)
 
     @property
     def reached(self) -> str:
-        """The claim in words. If no level is reached although scenarios pass, it says why."""
+        """The level reached in each profile, in words, with a hint if none is reached."""
         is_unclear = self.claim == "nothing" and "pass" in self.counts
         why = " (every scenario of a profile must pass to reach one)" if is_unclear else ""
         return claim_in_words(self.claim) + why
@@ -395,7 +401,7 @@ class Summary:
 
     @property
     def gaps(self) -> Mapping[str, Exit]:
-        """Maps a message about each thing that the run could not test to an exit code."""
+        """A message about each thing that the run could not test, mapped to its exit code."""
         found = {f"no scenario is selected by {each}": Exit.NOTHING for each in self.unmatched}
         for scope in self.exhausted:
             if scope.unsupported:
@@ -412,7 +418,7 @@ class Summary:
     @property
     def exit(self) -> Exit:
         """The exit code of the run."""
-        codes = [*map(exit_of, self.weighed), *self.gaps.values()]
+        codes = [*map(exit_code_of, self.weighed), *self.gaps.values()]
         if not self.weighed:
             codes.append(Exit.NOTHING)
         if not self.is_whole:
@@ -429,7 +435,7 @@ def causes_line(summary: Summary) -> str:
     return f"{said}, with the same cause" if failures > 1 else said
 
 
-def exit_of(weighed: CheckedResult) -> Exit:
+def exit_code_of(weighed: CheckedResult) -> Exit:
     """Return the exit code for the result of one scenario."""
     if weighed.is_expected:
         return Exit.OK
@@ -437,7 +443,7 @@ def exit_of(weighed: CheckedResult) -> Exit:
 
 
 def sanitise(text: str) -> str:
-    """Escape the unprintable characters in a string, which XML and HTML do not allow."""
+    """Escape unprintable characters, except newlines, so that XML and HTML accept the text."""
     return "\n".join(map(printable, text.split("\n")))
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from malachi_model.checker.conform.known_failures import CheckedResult, unscoped_warning
 from malachi_model.checker.conform.mismatches import CallMismatch
 from malachi_model.checker.conform.phrases import step_lines
-from malachi_model.checker.conform.reports.open_holes import demand_lines, hole_lines
+from malachi_model.checker.conform.reports.open_holes import hole_lines, required_repair_lines
 from malachi_model.checker.conform.reports.summary import (
     Rerun,
     Summary,
@@ -35,7 +35,7 @@ CHECKED = {
 """What each conformance level compares with the specification."""
 
 
-def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
+def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
     """Yield the terminal report: the failures by cause, the counts and the level reached.
 
     Failures are printed in full if `is_verbose` is set or there is only one. Scenarios that the
@@ -69,13 +69,13 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
         yield summary.interruption
     if summary.probed is not None:
         yield from hole_lines(summary.probed)
-    yield from demand_lines(summary.repairs)
+    yield from required_repair_lines(summary.repairs)
     yield from summary.gaps
     yield f"level reached: {summary.reached}"
 
 
 def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
-    """Yield the lines for each failure cause: its title, its clause and its smallest run."""
+    """Yield a title for each failure cause and, unless `is_short`, its clause and details."""
     if not summary.causes:
         return
     yield f"{causes_line(summary)}:"
@@ -109,7 +109,7 @@ def untested_lines(summary: Summary) -> tuple[str, ...]:
 
 
 def missing_calls_phrase(results: list[ScenarioResult]) -> str:
-    """Return a phrase that names the calls that the adapter lacks for these scenarios.
+    """Return a phrase for what the adapter lacks: certain calls, or room for more brokers.
 
     If there are many, it names their profiles (groups of calls).
     """
@@ -137,7 +137,8 @@ def failure_lines(weighed: CheckedResult) -> Iterator[str]:
     if result.finding is not None:
         yield from (f"  {line}" for line in result.finding.lines())
         yield from (
-            f"  {line}" for line in tested_clauses(result.scenario.clauses, result.finding.clause)
+            f"  {line}"
+            for line in tested_clause_lines(result.scenario.clauses, result.finding.clause)
         )
         yield from (f"  {line}" for line in failing_run_lines(result.finding, result.steps))
     for each in result.behind:
@@ -166,8 +167,8 @@ def last_lines(written: bytes) -> tuple[str, ...]:
     return tuple(line.rstrip("\r") for line in lines) if kept else ()
 
 
-def tested_clauses(clauses: Sequence[str], found: str) -> Iterator[str]:
-    """Yield the clauses that a scenario tests, if the violated clause is not among them."""
+def tested_clause_lines(clauses: Sequence[str], found: str) -> Iterator[str]:
+    """Yield a line for each of a scenario's clauses, unless the broken one is among them."""
     if found and found not in clauses:
         yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in clauses)
 

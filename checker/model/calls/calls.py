@@ -223,7 +223,7 @@ class Call:
 
     @cached_property
     def reached(self) -> tuple[tuple[str, Kind], ...]:
-        """Each callback parameter, such as `read_fun`, paired with the kind of request it sends."""
+        """The pairs of a callback parameter, such as `read_fun`, and its kind of request."""
         return tuple((each, EFFECTS[each]) for each in self._parameters if each in EFFECTS)
 
     @cached_property
@@ -243,7 +243,7 @@ class Call:
 
     @cached_property
     def unsort(self) -> Callable[[Frontend, Any], Any]:
-        """The inverse of `sort`: combines a frontend and a reply into the call's raw result."""
+        """A function that joins a frontend and a reply into the call's raw result."""
         answered = self._types["return"]
         if self.is_query:
             return lambda _, reply: reply

@@ -14,7 +14,13 @@ from typing import Any, Literal, NamedTuple, get_args
 from malachi_model.checker.model.calls.calls import Kind
 from malachi_model.checker.model.calls.repairs import decide_command
 from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.calls.wire_codecs import Codec, bare, record_of, single, union_of
+from malachi_model.checker.model.calls.wire_codecs import (
+    Codec,
+    constant_case,
+    one_field_case,
+    record_of,
+    union_of,
+)
 from malachi_model.checker.model.calls.wire_values import (
     BOOK,
     LoggedView,
@@ -132,7 +138,9 @@ ANSWERS: Mapping[Kind, Codec[Any]] = MappingProxyType(
             CommandAnswer,
             reply=codec_of(CommandReply),
             view=union_of(
-                bare("keep", "keep"), bare("apply", "apply"), single("set", Installed, "view", view)
+                constant_case("keep", "keep"),
+                constant_case("apply", "apply"),
+                one_field_case("set", Installed, "view", view),
             ),
         ),
         "replicate": codec_of(ReplicateReply),
@@ -202,7 +210,7 @@ class FaultSchedule:
         self._counts: dict[Kind, int] = {}
 
     def next(self, kind: Kind, effect: Effect) -> Injected | None:
-        """Return the fault to inject into the call's next request of this kind, or None."""
+        """Count one more request of this kind, and return the fault to inject into it, or None."""
         if not self._faults:
             return None
         number = self._counts.get(kind, 0)
@@ -262,7 +270,7 @@ def new_backend(
     return Backend(mode, view, policies=policies)
 
 
-def world_at(
+def with_plane_history(
     world: Backend, view: View, commands: Iterable[tuple[Command, Millis | None]]
 ) -> Backend:
     """Return the simulated environment with `view` as the state of its control plane.
@@ -284,7 +292,7 @@ class Performed(NamedTuple):
     """The caller's new view; None if the request is not a command."""
 
 
-def perform(
+def perform_request(
     world: Backend, effect: Effect, fault: Injected | None, view: View, now: Millis | None
 ) -> Performed:
     """Apply a frontend's request to the control plane or a store, and return the result.
@@ -294,17 +302,17 @@ def perform(
     match effect:
         case CommandEffect(command):
             if fault is None:
-                return _submit(world, command, view, now)
+                return _submit_command(world, command, view, now)
             # Whether the command took, and whether a view comes back, is the fault's to say.
             after = _apply_unanswered(world, command, now) if fault.is_applied else world
             if fault.authority is not None:
                 after = replace(after, authority=fault.authority)
             answer = CommandAnswer(injected_answer(fault), fault.view)
             return Performed(
-                after, answer, next_view(fault.view, view, command, now, world.repairs)
+                after, answer, view_after_reply(fault.view, view, command, now, world.repairs)
             )
         case ReplicateEffect():
-            return _replicate(world, effect, fault)
+            return _append_batch(world, effect, fault)
         case ReadEffect():
             log = log_at(world, effect.segment, effect.primary)
             found = Eof() if log is None else store.read(log, effect.offset, effect.max)
@@ -318,7 +326,7 @@ def injected_answer(fault: Injected) -> Any:  # noqa: ANN401 # a reply to an eff
     return fault.answer
 
 
-def next_view(
+def view_after_reply(
     coming: Coming, view: View, command: Command, now: Millis | None, repairs: Collection[str] = ()
 ) -> View:
     """Return the view of a command's sender after the reply has arrived."""
@@ -332,7 +340,8 @@ def next_view(
             return view
 
 
-def _submit(world: Backend, command: Command, view: View, now: Millis | None) -> Performed:
+def _submit_command(world: Backend, command: Command, view: View, now: Millis | None) -> Performed:
+    """Run a frontend's command as the mode requires; return the new state, answer and view."""
     if world.repairs:
         return _submit_repaired(world, command, view, now)
     match world.mode:
@@ -350,19 +359,21 @@ def _submit(world: Backend, command: Command, view: View, now: Millis | None) ->
 
 
 def _submit_repaired(world: Backend, command: Command, view: View, now: Millis | None) -> Performed:
-    own, reply = _decide(world, view, command, now)
+    """Run a frontend's command on a control plane that has repairs, as the mode requires."""
+    own, reply = _apply_to_view(world, view, command, now)
     if world.mode == "memory":
         return Performed(world, CommandAnswer(reply, "apply"), own)
-    authority, reply = _decide(world, world.authority, command, now)
+    authority, reply = _apply_to_view(world, world.authority, command, now)
     after = with_plane(world, authority, command, now)
     if world.mode == "raft":
         return Performed(after, CommandAnswer(reply, "apply"), own)
     return Performed(after, CommandAnswer(reply, Installed(authority)), authority)
 
 
-def _decide(
+def _apply_to_view(
     world: Backend, view: View, command: Command, now: Millis | None
 ) -> tuple[View, CommandReply]:
+    """Apply a command to `view` with the environment's repairs; return the new view and reply."""
     send = vnodes.submit if world.mode == "raft" else vnodes.command
     return decide_command(world.repairs, partial(send, now=now), view, command)
 
@@ -373,7 +384,7 @@ def _apply_unanswered(world: Backend, command: Command, now: Millis | None) -> B
     The shared control plane applies it even in the mode `memory`, in which a command otherwise
     changes only the sender's view.
     """
-    authority, _ = _decide(world, world.authority, command, now)
+    authority, _ = _apply_to_view(world, world.authority, command, now)
     return with_plane(world, authority, command, now)
 
 
@@ -390,7 +401,7 @@ def with_plane(world: Backend, authority: View, command: Command, now: Millis | 
     )
 
 
-def tell(
+def apply_outside_command(
     world: Backend, command: Command, now: Millis | None = None
 ) -> tuple[Backend, CommandReply]:
     """Apply a third party's command to the control plane; return the new state and reply.
@@ -408,11 +419,12 @@ def tell(
     return with_plane(world, authority, command, now), reply
 
 
-def _replicate(world: Backend, effect: ReplicateEffect, fault: Injected | None) -> Performed:
+def _append_batch(world: Backend, effect: ReplicateEffect, fault: Injected | None) -> Performed:
+    """Append a batch at the stores; `fault` may drop it, limit its reach or change the answer."""
     segment_id, base, records = effect.segment, effect.base_offset, effect.records
     reached = None if fault is None else fault.followers
     if reached is None and segment_id not in world.copies:
-        after, reply = append_at(world, segment_id, base, records)
+        after, reply = append_to_log(world, segment_id, base, records)
     else:
         after, reply = append_to_replicas(
             world, segment_id, effect.replica_set, base, records, reached
@@ -444,7 +456,7 @@ def with_log(world: Backend, segment_id: SegmentId, log: Log) -> Backend:
     )
 
 
-def append_at(
+def append_to_log(
     world: Backend,
     segment_id: SegmentId,
     base: Offset,
@@ -464,7 +476,7 @@ def append_at(
     return with_log(world, segment_id, longer), reply
 
 
-def fence_at(
+def fence_segment_log(
     world: Backend, segment_id: SegmentId, base: Offset
 ) -> tuple[Backend, Offset, ByteSize]:
     """Fence a segment's log; return the new environment, the end offset and the byte size."""
@@ -472,7 +484,7 @@ def fence_at(
     return with_log(world, segment_id, log), end, size
 
 
-def drop_at(world: Backend, segment_id: SegmentId) -> Backend:
+def drop_segment(world: Backend, segment_id: SegmentId) -> Backend:
     """Return the environment with all copies of a segment deleted, including their fences."""
     return replace(
         world, logs=without(world.logs, segment_id), copies=without(world.copies, segment_id)
@@ -525,7 +537,7 @@ def fence_replica(
 def change_replica(
     world: Backend, segment_id: SegmentId, broker: Broker, records: Count | tuple[Record, ...]
 ) -> Backend:
-    """Truncate one broker's copy to a number of records, or replace its records."""
+    """Return the environment with one broker's copy cut to a count, or given new records."""
     start = start_of(world, segment_id)
     held = copies_of(world, segment_id, (broker,), start)
     log = held.get(broker, Log(start))
@@ -566,7 +578,7 @@ def primary_of(world: Backend, segment_id: SegmentId, broker: Broker) -> Broker:
 
 
 def start_of(world: Backend, segment_id: SegmentId) -> Offset:
-    """Return a segment's start offset, from its log or else from the control plane."""
+    """Return a segment's start offset: from its log, else from the control plane, else 0."""
     segment, log = listed_segment(world, segment_id), world.logs.get(segment_id)
     if log is not None:
         return log.start
@@ -638,7 +650,7 @@ class Environment:
     def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
         """Carry out a request with any fault injected for it, and record it with its answer."""
         fault = self._script.next(kind, effect)
-        settled = perform(self.world, effect, fault, view, self.now)
+        settled = perform_request(self.world, effect, fault, view, self.now)
         self.world = settled.world
         answer = self.answer_for_caller(kind, effect, settled.answer)
         is_true = fault is None or fault.followers is not None

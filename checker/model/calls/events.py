@@ -92,7 +92,9 @@ Make = Callable[[Call, Frontend, Arguments, Callbacks], Answered]
 """A function that makes one call, and returns the new frontend and the reply."""
 
 
-def run(rules: Rules, made: Call, front: Frontend, args: Arguments, effects: Effects) -> Answered:
+def run_call(
+    rules: Rules, made: Call, front: Frontend, args: Arguments, effects: Effects
+) -> Answered:
     """Make a call using its function in `rules`, and return the new frontend and the reply."""
     if made.name not in RULE_OF:
         return made.run(front, args, effects)
@@ -117,18 +119,20 @@ def routed(rules: Rules, make: Make) -> Rules:
         args = {**plain_options(front.options), "view": view}
         return make(CALLS["open"], front, args, Callbacks({}))[0]
 
-    changed: dict[str, Any] = {rule: _as_rule(CALLS[name], make) for name, rule in RULE_OF.items()}
+    changed: dict[str, Any] = {
+        rule: _forwarding_rule(CALLS[name], make) for name, rule in RULE_OF.items()
+    }
     return replace(rules, reopen=reopen, **changed)
 
 
 def observed_rules(rules: Rules, listener: Callable[[Event], None]) -> Rules:
-    """Wrap rules so that each call also passes its `Event` to a listener.
+    """Return a copy of `rules` in which each frontend call passes its `Event` to `listener`.
 
     The rules do not know which frontend is called, so the events do not name it.
     """
 
     def plain(made: Call, front: Frontend, args: Arguments, effects: Callbacks) -> Answered:
-        return run(rules, made, front, args, effects)
+        return run_call(rules, made, front, args, effects)
 
     def make(made: Call, front: Frontend, args: Arguments, effects: Callbacks) -> Answered:
         event = call_as_event(plain, "", made, front, args, effects)
@@ -138,7 +142,7 @@ def observed_rules(rules: Rules, listener: Callable[[Event], None]) -> Rules:
     return routed(rules, make)
 
 
-def _as_rule(made: Call, make: Make) -> Function:
+def _forwarding_rule(made: Call, make: Make) -> Function:
     """Return a replacement for a call's reference function, which forwards to `make`."""
     names, kinds, none = tuple(made.arguments), [kind for _, kind in made.reached], Callbacks({})
     listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from malachi_model.checker.model.calls.wire_codecs import Schema
 
 
-def said(description: str, schema: Schema) -> Schema:
+def with_description(description: str, schema: Schema) -> Schema:
     """Return the schema with a description added."""
     return {"description": description, **schema}
 
@@ -35,7 +35,7 @@ def record(fields: Mapping[str, Schema], **optional: Schema) -> Schema:
     }
 
 
-def line(fields: Mapping[str, Schema], **optional: Schema) -> Schema:
+def open_record(fields: Mapping[str, Schema], **optional: Schema) -> Schema:
     """Return the schema of an object with these fields, which also allows any others."""
     return {**record(fields, **optional), "additionalProperties": True}
 
@@ -45,14 +45,14 @@ def string_map(value: Schema) -> Schema:
     return {"type": "object", "additionalProperties": value}
 
 
-def one_of(*schemas: Schema) -> Schema:
+def any_of(*schemas: Schema) -> Schema:
     """Return a schema that accepts a value if any of the given schemas accepts it."""
     return {"anyOf": list(schemas)}
 
 
 def or_null(schema: Schema) -> Schema:
     """Return a schema that accepts null, and every value that `schema` accepts."""
-    return one_of(schema, {"type": "null"})
+    return any_of(schema, {"type": "null"})
 
 
 WORD: Schema = {"type": "string"}

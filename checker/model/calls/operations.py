@@ -103,7 +103,7 @@ def plan_groups(front: Frontend, groups: Groups, effects: Effects) -> Answered:
 
 
 def in_range_order(reply: object) -> object:
-    """Return the reply of a produce with its lists sorted by range, so order is ignored."""
+    """Return a produce's reply with its lists sorted by range; any other reply unchanged."""
     match reply:
         case Produced((_,)) | Planned((_,), (_,)):
             return reply
@@ -129,7 +129,7 @@ def group_by_segment(_front: Frontend, args: Arguments) -> list[tuple[Command, .
     return list(groups.values())
 
 
-def heal_in_order(name: str) -> GroupsRun:
+def heal_runner(name: str) -> GroupsRun:
     """Return a function that runs the named heal call on groups of commands, in the given order.
 
     Each group holds the commands for one segment.
@@ -146,7 +146,7 @@ GROUPED: Mapping[str, CallGroups] = {
     "produce": CallGroups(group_by_range, produce_groups, (produce_after_opening,)),
     "produce_plan": CallGroups(group_by_range, plan_groups),
     **{
-        name: CallGroups(group_by_segment, heal_in_order(name), is_hashed=False)
+        name: CallGroups(group_by_segment, heal_runner(name), is_hashed=False)
         for name in ("apply_heal", "apply_heal_reply")
     },
 }
@@ -247,7 +247,7 @@ OPERATIONS: Mapping[str, Operation] = MappingProxyType(
 
 
 def operation_with(name: str, other: Callable[..., Any]) -> Operation:
-    """Return the named operation with a defect or a remedy in place of its function."""
+    """Return the named operation with `other`, such as a defect, in place of its function."""
     made = operation_of(CALLS[ALIKE.get(name, name)], other).run
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
@@ -262,7 +262,7 @@ def operations_of(rules: Rules) -> Mapping[str, Operation]:
 
     def make(call: Call, front: Frontend, args: Arguments, effects: Effects) -> Answered:
         viewed = {**args, "view": as_view(args["view"])} if "view" in args else args
-        after, reply = events.run(rules, call, front, viewed, effects)
+        after, reply = events.run_call(rules, call, front, viewed, effects)
         return after, on_the_wire(reply)
 
     changed = (

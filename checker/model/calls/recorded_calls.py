@@ -26,10 +26,10 @@ from malachi_model.checker.model.calls.recording_codecs import (
     RANGE,
     STATE,
     STORE,
-    field_forms,
+    field_codecs,
     form_of,
 )
-from malachi_model.checker.model.calls.terms import MalformedError, Term, field, whole, wrong
+from malachi_model.checker.model.calls.terms import MalformedError, Term, field, whole, wrong_value
 from malachi_model.checker.model.calls.wire_codecs import Codec, Reader, fields_writer
 from malachi_model.checker.model.calls.wire_values import field_names, is_refusal_type
 from malachi_model.reference.controlplane import Metadata
@@ -60,7 +60,7 @@ def as_text(term: Term) -> str:
 
 
 def as_term(said: str) -> Term:
-    """Invert `as_text`: parse a JSON list or object, and return any other string unchanged."""
+    """Parse a string that holds a JSON list or object; return any other string unchanged."""
     try:
         found: Term = json.loads(said) if said[:1] in {"[", "{"} else said
     except ValueError:
@@ -69,12 +69,12 @@ def as_term(said: str) -> Term:
 
 
 @cache
-def reply_fields(kind: Any) -> Mapping[str, Codec[Any]]:  # noqa: ANN401 # a class
+def reply_field_codecs(kind: Any) -> Mapping[str, Codec[Any]]:  # noqa: ANN401 # a class
     """Return the codec of each field of a reply class."""
-    return field_forms(kind, *field_names(kind))
+    return field_codecs(kind, *field_names(kind))
 
 
-def answer(one: object) -> Term:  # noqa: PLR0911 # one case for each kind of reply
+def write_reply(one: object) -> Term:  # noqa: PLR0911 # one case for each kind of reply
     """Encode a reply for a recording, such as `"ok"`, `{"ok": 4}` or `{"error": "timeout"}`."""
     match one:
         case replies.Ok():
@@ -95,7 +95,9 @@ def answer(one: object) -> Term:  # noqa: PLR0911 # one case for each kind of re
             return {"ok": one}
         case _:
             kind: Any = type(one)
-            facts = [form.encode(getattr(one, name)) for name, form in reply_fields(kind).items()]
+            facts = [
+                form.encode(getattr(one, name)) for name, form in reply_field_codecs(kind).items()
+            ]
             if isinstance(one, Refusal):
                 return {"error": [one.name, *facts] if facts else one.name}
             return {"ok": facts[0] if len(facts) == 1 else facts}
@@ -107,7 +109,7 @@ def reply_writer(kind: Any) -> Callable[[Any], Term]:  # noqa: ANN401 # the type
         return lambda roll: "none" if roll is None else form_of(Roll).encode(roll)
     kinds = get_args(kind) if get_origin(kind) in {Union, UnionType} else (kind,)
     is_told = any(is_refusal_type(each) or each is replies.Ok for each in kinds)
-    return answer if is_told else form_of(kind).encode
+    return write_reply if is_told else form_of(kind).encode
 
 
 REFUSALS: Mapping[str, Callable[..., Refusal]] = {
@@ -128,7 +130,7 @@ def read_refusal(term: Term, name: str) -> Refusal:
             return replies.RangeSealed()
         case str(word) | [str(word), *_] if word in REFUSALS:
             facts = term[1:] if isinstance(term, list) else []
-            forms = reply_fields(REFUSALS[word])
+            forms = reply_field_codecs(REFUSALS[word])
             if len(facts) == len(forms):
                 found = zip(forms.values(), facts, strict=True)
                 return REFUSALS[word](*[form.decode(fact, name) for form, fact in found])
@@ -159,10 +161,11 @@ def _read_replicate_reply(term: Term, name: str) -> replies.ReplicateReply:
         case {"ok": last, **rest} if not rest:
             return replies.Appended(vocabulary.Offset(whole(last, name)))
         case _:
-            raise wrong(name, "the answer to a batch", term)
+            raise wrong_value(name, "the answer to a batch", term)
 
 
-def _read_reply(term: Term, name: str) -> replies.ReadReply:
+def _read_store_reply(term: Term, name: str) -> replies.ReadReply:
+    """Decode a store's recorded reply to a read. Raises MalformedError if it is invalid."""
     match term:
         case "eof":
             return replies.Eof()
@@ -171,13 +174,13 @@ def _read_reply(term: Term, name: str) -> replies.ReadReply:
         case {"ok": found, **rest} if not rest:
             return replies.Records(form_of(tuple[Record, ...]).decode(found, name))
         case _:
-            raise wrong(name, "the answer to a read", term)
+            raise wrong_value(name, "the answer to a read", term)
 
 
 ANSWERS: Mapping[Kind, Reader[Any]] = {
     "command": _read_command_reply,
     "replicate": _read_replicate_reply,
-    "read": _read_reply,
+    "read": _read_store_reply,
 }
 """For each kind of request (command, append, read), the decoder of its recorded answer."""
 REQUESTS: Mapping[type, Callable[[Any], Term]] = {
@@ -194,7 +197,7 @@ REQUESTS: Mapping[type, Callable[[Any], Term]] = {
 
 def write_effect(kind: Kind, effect: Effect, reply: object) -> dict[str, Term]:
     """Encode a call's request, such as a read, together with its answer for a recording."""
-    return {"kind": kind, "request": REQUESTS[type(effect)](effect), "reply": answer(reply)}
+    return {"kind": kind, "request": REQUESTS[type(effect)](effect), "reply": write_reply(reply)}
 
 
 class Argument(NamedTuple):
@@ -298,7 +301,7 @@ def view_from_metadata(whole: Metadata, running: View) -> View:
         ),
     )
     vnodes = {
-        vnode: owned_by(found, vnode, running, known.migrating)
+        vnode: metadata_of_vnode(found, vnode, running, known.migrating)
         for vnode, known in running.vnodes.items()
     }
     return replace(running, vnodes=Map(vnodes))
@@ -327,7 +330,7 @@ def fill_segment(one: SegmentId, shown: Segment, running: Segment | None) -> Seg
     return replace(shown, range_id=running.range_id, opened_at=running.opened_at)
 
 
-def owned_by(
+def metadata_of_vnode(
     whole_view: Metadata, vnode: VnodeId, running: View, migrating: frozenset[TopicName]
 ) -> Metadata:
     """Return the part of the whole control plane's metadata that one vnode owns.

@@ -15,26 +15,26 @@ from malachi_model.checker.model.calls.json_schemas import (
     FLAG,
     WHOLE,
     WORD,
+    any_of,
     array,
     fixed_array,
-    one_of,
     or_null,
     record,
-    said,
     string_map,
+    with_description,
 )
 from malachi_model.checker.model.calls.terms import (
     MalformedError,
     Term,
     as_boolean,
+    check_known_fields,
     count,
     field,
     fields,
     items,
-    only,
     text,
     whole,
-    wrong,
+    wrong_value,
 )
 from malachi_model.checker.model.calls.wire_codecs import Codec, Schema, fields_writer, memoize
 from malachi_model.checker.model.calls.wire_values import field_names
@@ -114,23 +114,24 @@ KEPT = 20_000
 @cache
 def form_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
     """Return the codec that recordings use for a type."""
-    codec = OWN[kind]() if kind in OWN else _derive_form(kind)
+    codec = OWN[kind]() if kind in OWN else _derive_codec(kind)
     if kind not in DEFINED:
         return codec
     name, description = DEFINED[kind]
-    NOUNS[name] = said(description, codec.schema) if description else codec.schema
+    NOUNS[name] = with_description(description, codec.schema) if description else codec.schema
     return Codec(codec.encode, codec.decode, codec.schema, name)
 
 
-def _derive_form(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for each kind of type
+def _derive_codec(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for each kind of type
+    """Build a type's recording codec from its annotation, or from its fields if it is a class."""
     origin, args = get_origin(kind), get_args(kind)
     if isinstance(kind, NewType):
         return form_of(kind.__supertype__)
     if origin in {Union, UnionType}:
         (other,) = (each for each in args if each is not NoneType)
-        return _or_none(form_of(other))
+        return _nullable_codec(form_of(other))
     if origin is tuple and args[-1] is not ...:
-        return _fixed_list(lambda *parts: parts, *map(form_of, args))
+        return _fixed_list_codec(lambda *parts: parts, *map(form_of, args))
     if origin in LISTS:
         return _list_codec(form_of(args[0]))
     if origin is frozenset:
@@ -145,12 +146,12 @@ def _derive_form(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case f
         values = NATURAL if args[1] in FROM_0 - {vocabulary.Offset} else form_of(args[1])
         return _pairs_codec(form_of(args[0]), values) if of_ids else _by_name_codec(values)
     if issubclass(kind, tuple):
-        ids = _fixed_list(kind, *field_forms(kind, *field_names(kind)).values())
+        ids = _fixed_list_codec(kind, *field_codecs(kind, *field_names(kind)).values())
         return replace(ids, encode=lru_cache(IDS)(ids.encode))
-    return object_form(kind, *field_names(kind))
+    return object_codec(kind, *field_names(kind))
 
 
-def field_forms(kind: type, *names: str) -> dict[str, Codec[Any]]:
+def field_codecs(kind: type, *names: str) -> dict[str, Codec[Any]]:
     """Return the recording codec of each named field of a class."""
     types = get_type_hints(kind)
     return {
@@ -159,20 +160,20 @@ def field_forms(kind: type, *names: str) -> dict[str, Codec[Any]]:
     }
 
 
-def object_form(
+def object_codec(
     kind: type, *names: str, make: Callable[..., Any] | None = None, is_open: bool = False
 ) -> Codec[Any]:
     """Return the codec that writes the named fields of a class as a JSON object.
 
     With `is_open`, decoding ignores other fields.
     """
-    parts, maker = field_forms(kind, *names), make or kind
+    parts, maker = field_codecs(kind, *names), make or kind
     known = frozenset(parts)
 
     def decode(term: Term, name: str) -> object:
         found = fields(term, name)
         if not is_open:
-            only(found, known, name)
+            check_known_fields(found, known, name)
         return maker(
             **{
                 each: part.decode(field(found, each, name), f"{name}.{each}")
@@ -191,7 +192,7 @@ def state_codec(kind: type, *names: str, **unshown: object) -> Codec[Any]:
     (`unshown`). Unknown JSON fields are ignored.
     """
     shown = names or tuple(name for name in field_names(kind) if name not in unshown)
-    return id_cached(object_form(kind, *shown, make=partial(kind, **unshown), is_open=True))
+    return id_cached(object_codec(kind, *shown, make=partial(kind, **unshown), is_open=True))
 
 
 def id_cached(form: Codec[Any]) -> Codec[Any]:
@@ -220,13 +221,13 @@ def _renamed_keys_codec(kind: type, told: Mapping[str, tuple[str, str]]) -> Code
         }
 
     schema = {
-        word: said(told[word][1], form.schema) if told[word][1] else form.used()
+        word: with_description(told[word][1], form.schema) if told[word][1] else form.used()
         for word, form in forms.items()
     }
     return Codec(encode, decode, record(schema))
 
 
-def _or_none(form: Codec[Any]) -> Codec[Any]:
+def _nullable_codec(form: Codec[Any]) -> Codec[Any]:
     write, read = form.encode, form.decode
     return Codec(
         lambda value: None if value is None else write(value),
@@ -244,7 +245,7 @@ def _list_codec(form: Codec[Any]) -> Codec[Any]:
     )
 
 
-def _fixed_list(make: Callable[..., Any], *parts: Codec[Any]) -> Codec[Any]:
+def _fixed_list_codec(make: Callable[..., Any], *parts: Codec[Any]) -> Codec[Any]:
     """Return the codec of a list of fixed length, with one item for each codec in `parts`."""
     writes, reads = [part.encode for part in parts], [part.decode for part in parts]
 
@@ -305,7 +306,7 @@ def _record_codec() -> Codec[Record]:
 
     def decode(term: Term, name: str) -> Record:
         found = fields(term, name)
-        only(found, known, name)
+        check_known_fields(found, known, name)
         return Record(
             key=key.decode(field(found, "key", name), name),
             value=value.decode(field(found, "value", name), name),
@@ -333,7 +334,7 @@ def _read_consume_cursor(term: Term, name: str) -> ConsumeCursor:
     """Decode a consumer's cursor, which is any history cursor except `"done"`."""
     found = _read_cursor(term, name)
     if found == DONE:
-        raise wrong(name, "a position", term)
+        raise wrong_value(name, "a position", term)
     return found
 
 
@@ -341,17 +342,17 @@ def _write_cursor(value: HistoryCursor) -> Term:
     return value if isinstance(value, str) else list(value)
 
 
-def _read_state(term: Term, name: str) -> State:
+def _read_state_enum(term: Term, name: str) -> State:
     for each in State:
         if term == each.value:
             return each
-    raise wrong(name, '"active" or "sealed"', term)
+    raise wrong_value(name, '"active" or "sealed"', term)
 
 
 def _segment_pair_codec() -> Codec[tuple[SegmentId, Segment]]:
     """Return the codec of a pair (segment id, segment), as `request_rolls` receives it."""
     one = form_of(SegmentId)
-    rest = object_form(Segment, "range_id", "replica_set", "start_offset", "state")
+    rest = object_codec(Segment, "range_id", "replica_set", "start_offset", "state")
 
     def decode(term: Term, name: str) -> tuple[SegmentId, Segment]:
         found = dict(fields(term, name))
@@ -378,7 +379,7 @@ MOVES = (commands.ExtractTopic, commands.InsertTopic)
 def _command_codec() -> Codec[Command]:
     """Return the codec that writes a command as an array: its tag, then its arguments."""
     shown = {tag: kind for tag, kind in COMMANDS.items() if kind not in MOVES}
-    parts = {tag: field_forms(kind, *field_names(kind)) for tag, kind in shown.items()}
+    parts = {tag: field_codecs(kind, *field_names(kind)) for tag, kind in shown.items()}
     tags = {kind: tag for tag, kind in shown.items()}
 
     def encode(one: Command) -> Term:
@@ -405,10 +406,10 @@ def _command_codec() -> Codec[Command]:
             case [str(tag), _, *_]:
                 raise MalformedError(f"{name} gives {tag} the wrong arguments")
             case _:
-                raise wrong(name, "a command", term)
+                raise wrong_value(name, "a command", term)
 
     unknown = {"type": "string", "not": {"enum": list(COMMANDS)}}
-    schema = one_of(
+    schema = any_of(
         *(
             fixed_array({"const": tag}, *(part.used() for part in found.values()))
             for tag, found in parts.items()
@@ -420,11 +421,11 @@ def _command_codec() -> Codec[Command]:
 
 def _retention_codec() -> Codec[RetentionPolicy]:
     """Return the codec of a retention policy, whose age and size limits are both optional."""
-    limits = dict.fromkeys(field_names(RetentionPolicy), _or_none(NATURAL))
+    limits = dict.fromkeys(field_names(RetentionPolicy), _nullable_codec(NATURAL))
 
     def decode(term: Term, name: str) -> RetentionPolicy:
         given = fields(term, name)
-        only(given, frozenset(limits), name)
+        check_known_fields(given, frozenset(limits), name)
         return RetentionPolicy(
             **{key: limits[key].decode(value, f"{name}.{key}") for key, value in given.items()}
         )
@@ -435,13 +436,14 @@ def _retention_codec() -> Codec[RetentionPolicy]:
 
 def _fence_answer_codec() -> Codec[FenceAnswer]:
     """Return the codec that writes a replica's answer to a fence as a list."""
-    form = _fixed_list(FenceAnswer, *map(form_of, get_type_hints(FenceAnswer).values()))
+    form = _fixed_list_codec(FenceAnswer, *map(form_of, get_type_hints(FenceAnswer).values()))
     return replace(form, encode=lambda one: [one.broker, one.end_offset, one.byte_size])
 
 
-def _over(term: Term, name: str) -> Term:
+def _read_authority(term: Term, name: str) -> Term:
+    """Return the string `"authority"`, or raise MalformedError for any other value."""
     if term != AUTHORITY:
-        raise wrong(name, f'"{AUTHORITY}"', term)
+        raise wrong_value(name, f'"{AUTHORITY}"', term)
     return term
 
 
@@ -451,11 +453,11 @@ def unchanged(value: Any) -> Term:  # noqa: ANN401 # a number, a word or a flag
     return found
 
 
-def write_only(encode: Callable[[Any], Term]) -> Codec[Any]:
+def write_only_codec(encode: Callable[[Any], Term]) -> Codec[Any]:
     """Return a write-only codec, whose decoder always raises MalformedError."""
 
     def decode(term: Term, name: str) -> object:
-        raise wrong(name, "read from a recording", term)
+        raise wrong_value(name, "read from a recording", term)
 
     return Codec(encode, decode, {})
 
@@ -480,7 +482,7 @@ AUTHORITY: Literal["authority"] = "authority"
 
 def _commits_codec() -> Codec[Map[tuple[Group, TopicName], Positions]]:
     """Return the codec of committed offsets, written as `[group, topic, positions]` items."""
-    one = _fixed_list(lambda *parts: parts, *map(form_of, (Group, TopicName, Positions)))
+    one = _fixed_list_codec(lambda *parts: parts, *map(form_of, (Group, TopicName, Positions)))
 
     def decode(term: Term, name: str) -> Map[tuple[Group, TopicName], Positions]:
         rows = [one.decode(each, name) for each in items(term, name)]
@@ -495,7 +497,10 @@ def _commits_codec() -> Codec[Map[tuple[Group, TopicName], Positions]]:
 
 def _log_codec() -> Codec[Log]:
     """Return the codec of a log, which writes only the key of each record."""
-    keys, ends = form_of(tuple[bytes | None, ...]), _or_none(_fixed_list(Latch, NATURAL, NATURAL))
+    keys, ends = (
+        form_of(tuple[bytes | None, ...]),
+        _nullable_codec(_fixed_list_codec(Latch, NATURAL, NATURAL)),
+    )
 
     def encode(one: Log) -> Term:
         latch = one.latch
@@ -517,8 +522,8 @@ def _log_codec() -> Codec[Log]:
     schema = {
         "start": COUNT,
         "end": COUNT,
-        "fence": said("End and bytes that the fence answered.", ends.schema),
-        "keys": said("The keys of its records, in order.", keys.schema),
+        "fence": with_description("End and bytes that the fence answered.", ends.schema),
+        "keys": with_description("The keys of its records, in order.", keys.schema),
     }
     return Codec(encode, decode, record(schema))
 
@@ -555,14 +560,16 @@ OWN: dict[Any, Callable[[], Codec[Any]]] = {
     bytes: lambda: Codec(bytes.decode, lambda term, name: text(term, name).encode(), WORD),
     Any: lambda: Codec(unchanged, lambda term, _: term, {}),
     Literal["hard", "soft"]: lambda: form_of(str),
-    Literal["authority"]: lambda: Codec(unchanged, _over, {"const": AUTHORITY}),
-    State: lambda: Codec(lambda value: value.value, _read_state, {"enum": ["active", "sealed"]}),
+    Literal["authority"]: lambda: Codec(unchanged, _read_authority, {"const": AUTHORITY}),
+    State: lambda: Codec(
+        lambda value: value.value, _read_state_enum, {"enum": ["active", "sealed"]}
+    ),
     Record: _record_codec,
     ConsumeCursor: lambda: Codec(
-        _write_cursor, _read_consume_cursor, one_of({"const": START}, fixed_array(COUNT, COUNT))
+        _write_cursor, _read_consume_cursor, any_of({"const": START}, fixed_array(COUNT, COUNT))
     ),
     HistoryCursor: lambda: Codec(
-        _write_cursor, _read_cursor, one_of({"const": DONE}, form_of(ConsumeCursor).used())
+        _write_cursor, _read_cursor, any_of({"const": DONE}, form_of(ConsumeCursor).used())
     ),
     tuple[SegmentId, Segment]: _segment_pair_codec,
     Command: _command_codec,
@@ -582,8 +589,10 @@ OWN: dict[Any, Callable[[], Codec[Any]]] = {
     View: _view_codec,
     Frontend: lambda: id_cached(_renamed_keys_codec(Frontend, HELD)),
     Log: lambda: id_cached(_log_codec()),
-    Placement: lambda: write_only(lambda one: [RANGE.encode(one.range_id), [one.first, one.last]]),
-    Skip: lambda: write_only(_write_skip),
+    Placement: lambda: write_only_codec(
+        lambda one: [RANGE.encode(one.range_id), [one.first, one.last]]
+    ),
+    Skip: lambda: write_only_codec(_write_skip),
 }
 """Custom codecs, for the types whose codec cannot be derived from their annotations."""
 RANGE: Codec[RangeId] = form_of(RangeId)

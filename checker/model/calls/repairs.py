@@ -50,7 +50,7 @@ class Repair:
     """The other repairs that this repair needs in order to be safe or to have an effect."""
 
 
-def as_change(function: Function) -> Function:
+def ignoring_original(function: Function) -> Function:
     """Wrap `function` so that it replaces a rule completely, without calling the original.
 
     Every replacement is passed the original rule as its first argument; the wrapper drops it.
@@ -63,7 +63,7 @@ def as_change(function: Function) -> Function:
     return change
 
 
-def _at(place: int, function: Function) -> Function:
+def _bind_command_index(place: int, function: Function) -> Function:
     """Return a repair's function with its first argument bound to `place`.
 
     `place` is the index of `command_fun` among the arguments of the repaired call.
@@ -71,8 +71,10 @@ def _at(place: int, function: Function) -> Function:
     return wraps(function)(partial(function, place))
 
 
-def _install(install: Function, front: Frontend, read: View | PendingRead, *tell: object) -> object:
-    """Run the repaired `install` rule, `install_keeping_newer`.
+def _repaired_install(
+    install: Function, front: Frontend, read: View | PendingRead, *tell: object
+) -> object:
+    """Install a snapshot, but keep each topic that a reply has updated since it was read.
 
     Like the original rule, this accepts a plain `View` as well as a `PendingRead`.
     """
@@ -80,8 +82,8 @@ def _install(install: Function, front: Frontend, read: View | PendingRead, *tell
     return repairs.install_keeping_newer(lambda *given: install(*given, *tell), front, pending)
 
 
-def _journal_a_heal(heal: Function, front: Frontend, *given: object) -> Frontend:
-    """Run `journal_each_success` on `apply_heal`, which returns no reply."""
+def _journaled_heal(heal: Function, front: Frontend, *given: object) -> Frontend:
+    """Run `apply_heal`, also journaling successful commands that leave the view unchanged."""
     at = COMMANDING["apply_heal_reply"]
     return repairs.journal_each_success(at, lambda *it: (heal(*it), None), front, *given)[0]
 
@@ -93,9 +95,10 @@ REPAIRS: Mapping[str, Repair] = {
             "fetch-topic",
             "REP-1",
             {
-                "bring": as_change(repairs.fetch_topic),
+                "bring": ignoring_original(repairs.fetch_topic),
                 **{
-                    name: _at(place, repairs.keep_what_came) for name, place in COMMAND_FUNS.items()
+                    name: _bind_command_index(place, repairs.keep_what_came)
+                    for name, place in COMMAND_FUNS.items()
                 },
             },
         ),
@@ -103,10 +106,13 @@ REPAIRS: Mapping[str, Repair] = {
             "no-replay",
             "REP-2",
             {
-                "install": _install,
-                "replay_journal": as_change(repairs.replay_nothing),
-                **{name: _at(at, repairs.journal_each_success) for name, at in COMMANDING.items()},
-                "apply_heal": _journal_a_heal,
+                "install": _repaired_install,
+                "replay_journal": ignoring_original(repairs.replay_nothing),
+                **{
+                    name: _bind_command_index(at, repairs.journal_each_success)
+                    for name, at in COMMANDING.items()
+                },
+                "apply_heal": _journaled_heal,
             },
             needs=("fetch-topic",),
         ),
@@ -135,7 +141,7 @@ REPAIRS: Mapping[str, Repair] = {
                 "produce": repairs.produce_and_mark,
                 "seed_range_state": repairs.seed_and_mark,
                 "seed_unrecovered_range": repairs.await_the_mark,
-                "recovered_end": as_change(repairs.durable_end),
+                "recovered_end": ignoring_original(repairs.durable_end),
                 **dict.fromkeys(READS, repairs.read_to_the_horizon),
             },
         ),
@@ -177,38 +183,42 @@ REPAIRS: Mapping[str, Repair] = {
             {
                 "apply_heal_reply": repairs.heal_naming_the_old_set,
                 "command": repairs.replace_only_the_expected,
-                "is_as_planned": as_change(repairs.is_as_planned),
+                "is_as_planned": ignoring_original(repairs.is_as_planned),
             },
             needs=("fetch-topic",),
         ),
-        Repair("fence-primary", "REP-16", {"is_shut": as_change(repairs.is_follower_fenced)}),
+        Repair(
+            "fence-primary", "REP-16", {"is_shut": ignoring_original(repairs.is_follower_fenced)}
+        ),
         Repair(
             "enough-fences",
             "REP-17",
             {
-                "may_fence": as_change(repairs.are_enough),
+                "may_fence": ignoring_original(repairs.are_enough),
                 "failover_candidates": repairs.failover_without_a_majority,
-                "failover_plan": as_change(repairs.failover_with_enough),
+                "failover_plan": ignoring_original(repairs.failover_with_enough),
             },
         ),
-        Repair("keep-latch", "REP-18", {"remove": as_change(repairs.remove_but_keep_the_latch)}),
-        Repair("orphan-sweep", "REP-19", {"orphans": as_change(repairs.orphans)}),
+        Repair(
+            "keep-latch", "REP-18", {"remove": ignoring_original(repairs.remove_but_keep_the_latch)}
+        ),
+        Repair("orphan-sweep", "REP-19", {"orphans": ignoring_original(repairs.orphans)}),
         Repair(
             "write-back",
             "REP-20",
             {
-                "may_seal": as_change(repairs.may_seal),
-                "confirmed_end": as_change(repairs.confirmed_end),
+                "may_seal": ignoring_original(repairs.may_seal),
+                "confirmed_end": ignoring_original(repairs.confirmed_end),
             },
         ),
         Repair(
             "confirm-end",
             "REP-21",
             {
-                "confirmed_end": as_change(repairs.confirmed_end),
-                "durable_mark": as_change(repairs.durable_end),
-                "followers_behind": as_change(repairs.followers_behind),
-                "is_in_doubt": as_change(repairs.is_in_doubt),
+                "confirmed_end": ignoring_original(repairs.confirmed_end),
+                "durable_mark": ignoring_original(repairs.durable_end),
+                "followers_behind": ignoring_original(repairs.followers_behind),
+                "is_in_doubt": ignoring_original(repairs.is_in_doubt),
             },
             needs=("read-horizon",),
         ),
@@ -216,20 +226,23 @@ REPAIRS: Mapping[str, Repair] = {
             "topic-versions",
             "REP-22",
             {
-                "count_version": as_change(repairs.count_version),
-                "is_outdated": as_change(repairs.is_outdated),
+                "count_version": ignoring_original(repairs.count_version),
+                "is_outdated": ignoring_original(repairs.is_outdated),
             },
         ),
         Repair(
             "numbered-removals",
             "REP-23",
-            {"with_move": as_change(repairs.with_move), "may_clear": as_change(repairs.may_clear)},
+            {
+                "with_move": ignoring_original(repairs.with_move),
+                "may_clear": ignoring_original(repairs.may_clear),
+            },
             needs=("expected-replicas",),
         ),
         Repair(
             "wipe-first",
             "REP-24",
-            {"is_name_free": as_change(repairs.is_name_free)},
+            {"is_name_free": ignoring_original(repairs.is_name_free)},
             needs=("keep-latch", "topic-versions"),
         ),
     )
@@ -268,15 +281,15 @@ def rules_with(names: frozenset[str]) -> Rules:
 
 
 def repairs_in(header: Mapping[str, Term]) -> frozenset[str]:
-    """Return the repairs that a file's header names, and those that they depend on."""
+    """Return the repairs that a header names, and their dependencies. Raises MalformedError."""
     names = [text(each, "repairs") for each in items(header.get("repairs", []), "repairs")]
     try:
-        return frozenset(with_needs(names))
+        return frozenset(with_dependencies(names))
     except DataFileError as error:
         raise MalformedError(str(error)) from None
 
 
-def with_needs(names: Iterable[str]) -> tuple[str, ...]:
+def with_dependencies(names: Iterable[str]) -> tuple[str, ...]:
     """Return the named repairs and all that they depend on, in the order of `REPAIRS`.
 
     Raises DataFileError for an unknown name.

@@ -115,7 +115,9 @@ def bring(newest: View, _held: View, _request: Command, _reply: CommandReply) ->
     return newest
 
 
-def bring_own(_newest: View, held: View, request: Command, _reply: CommandReply) -> View:
+def view_with_own_command(
+    _newest: View, held: View, request: Command, _reply: CommandReply
+) -> View:
     """[RNG-43] Return a frontend's view after a command's reply, in the mode `raft`.
 
     It is the frontend's previous view with the command applied.
@@ -130,7 +132,7 @@ def serve(
     return store.serve(held.get(broker), offset, at_most)
 
 
-def is_not_looked_at(_replica_set: tuple[Broker, ...], _held: Copies) -> bool:
+def ignore_fenced_followers(_replica_set: tuple[Broker, ...], _held: Copies) -> bool:
     """[HEA-14] Return False: by default a fenced follower does not start a failover."""
     return False
 
@@ -149,7 +151,7 @@ def forget_the_latch(_copies: object) -> None:
     """[HEA-22] Return None: by default, deleting a segment's copies also deletes their fence."""
 
 
-def as_listed_here(front: Frontend, _newest: View) -> Metadata:
+def own_view_metadata(front: Frontend, _newest: View) -> Metadata:
     """Return the metadata in which the coordinator looks up sealed ends: its frontend's view."""
     return ranges.metadata(front)
 
@@ -262,7 +264,7 @@ class Rules(Calls):
         [Metadata, Collection[Broker], Collection[Copy]],
         tuple[tuple[SegmentId, tuple[Broker, ...]], ...],
     ] = coordinating.failover_candidates
-    is_shut: Callable[[tuple[Broker, ...], Copies], bool] = is_not_looked_at
+    is_shut: Callable[[tuple[Broker, ...], Copies], bool] = ignore_fenced_followers
     may_fence: Callable[[tuple[Broker, ...], tuple[Broker, ...]], bool] = calling.may_fence
     failover_plan: Callable[
         [
@@ -280,7 +282,7 @@ class Rules(Calls):
     sealed_overrun: Callable[
         [Metadata, Iterable[tuple[SegmentId, Broker, Offset]]], tuple[Overrun, ...]
     ] = coordinating.sealed_overrun
-    edges: Callable[[Frontend, View], Metadata] = as_listed_here
+    edges: Callable[[Frontend, View], Metadata] = own_view_metadata
     whole_copies: Callable[[Healing, Mapping[Broker, Log]], tuple[Broker, ...]] = (
         calling.whole_copies
     )
@@ -354,7 +356,7 @@ class Rules(Calls):
 
     def install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
         """[RFR-3] Install a snapshot that was read from the control plane into the frontend."""
-        installed: Frontend = self._wrapped("install", self._install)(front, read, *tell)
+        installed: Frontend = self._with_wrappers("install", self._install)(front, read, *tell)
         return installed
 
     def adopt_answer(self, front: Frontend, sent: Dispatch, last: Offset) -> tuple[Frontend, bool]:
@@ -362,36 +364,38 @@ class Rules(Calls):
 
         Returns the new frontend, and whether to acknowledge the batch.
         """
-        adopt = self._wrapped("adopt_answer", partial(calling.adopt_answer, calls=self))
+        adopt = self._with_wrappers("adopt_answer", partial(calling.adopt_answer, calls=self))
         adopted: tuple[Frontend, bool] = adopt(front, sent, last)
         return adopted
 
     def reshape(self, front: Frontend, parents: RangeIds, tell: CommandFun) -> Commanded:
         """[RNG-14] Split one parent range, or merge two."""
-        reshape = self._wrapped("reshape", partial(calling.reshape, calls=self))
+        reshape = self._with_wrappers("reshape", partial(calling.reshape, calls=self))
         reshaped: Commanded = reshape(front, parents, tell)
         return reshaped
 
     def restart(self, front: Frontend, view: View) -> Frontend:
         """[RFR-28] Return a frontend restarted with `view` as its view of the control plane."""
-        restart = self._wrapped("restart", partial(calling.restart, calls=self))
+        restart = self._with_wrappers("restart", partial(calling.restart, calls=self))
         restarted: Frontend = restart(front, view)
         return restarted
 
     def recover(self, front: Frontend, ends: Ends) -> Frontend:
         """[RFR-29] Initialize each range's state from the end offset that its primary reported."""
-        recover = self._wrapped("recover", partial(calling.recover, calls=self))
+        recover = self._with_wrappers("recover", partial(calling.recover, calls=self))
         recovered: Frontend = recover(front, ends)
         return recovered
 
     def _install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
+        """Install a snapshot without wrappers; if `is_told_again`, resend replayed commands."""
         calls: Calls = self
         if self.is_told_again:
             replay: Function = self.replay_journal
             calls = replace(self, replay_journal=lambda *given: replay(*given, *tell))
         return calling.install(front, PendingRead(read) if isinstance(read, View) else read, calls)
 
-    def _wrapped(self, name: str, function: Function) -> Function:
+    def _with_wrappers(self, name: str, function: Function) -> Function:
+        """Return `function` wrapped in the defects and repairs that apply to the rule `name`."""
         for each, change in self.around:
             if each == name:
                 function = partial(change, function)
@@ -410,7 +414,7 @@ def with_changes(rules: Rules, changes: Changes) -> Rules:
 
 
 def wrap_rule(change: Function, original: Function | None) -> Function:
-    """Return a function that is called like `original`, and runs `change` in its place."""
+    """Return a function that calls `change` with `original` followed by its own arguments."""
 
     @wraps(change)
     def function(*given: object) -> Any:  # noqa: ANN401 # whatever the original returns
@@ -419,15 +423,15 @@ def wrap_rule(change: Function, original: Function | None) -> Function:
     return function
 
 
-def in_raft(rules: Rules) -> Rules:
+def in_raft_mode(rules: Rules) -> Rules:
     """Return the same rules in the mode `raft`."""
     decide = command_in_raft if rules.command is command else rules.command
-    return replace(rules, command=decide, bring=bring_own, is_raft=True)
+    return replace(rules, command=decide, bring=view_with_own_command, is_raft=True)
 
 
 REFERENCE = Rules()
 """The documented protocol in the mode `authoritative`."""
-RAFT = in_raft(REFERENCE)
+RAFT = in_raft_mode(REFERENCE)
 """The documented protocol in the mode `raft`, which production runs."""
 
 

@@ -30,21 +30,21 @@ def whole(term: Term, name: str) -> int:
     if isinstance(term, int) and not isinstance(term, bool):
         if term.bit_length() <= BITS:
             return term
-        raise wrong(name, f"an integer of at most {BITS} bits", term)
-    raise wrong(name, "an integer", term)
+        raise wrong_value(name, f"an integer of at most {BITS} bits", term)
+    raise wrong_value(name, "an integer", term)
 
 
 def count(term: Term, name: str) -> int:
     """Return a JSON value if it is a non-negative integer; else raise MalformedError."""
     if isinstance(term, int) and whole(term, name) >= 0:
         return term
-    raise wrong(name, "an integer of 0 or more", term)
+    raise wrong_value(name, "an integer of 0 or more", term)
 
 
 def text(term: Term, name: str) -> str:
     """Return a JSON value if it is a string that UTF-8 can encode; else raise an error."""
     if not isinstance(term, str):
-        raise wrong(name, "a string", term)
+        raise wrong_value(name, "a string", term)
     if term.isascii():
         return term
     try:
@@ -58,21 +58,21 @@ def as_boolean(term: Term, name: str) -> bool:
     """Return a JSON value if it is a boolean; else raise MalformedError."""
     if isinstance(term, bool):
         return term
-    raise wrong(name, "true or false", term)
+    raise wrong_value(name, "true or false", term)
 
 
 def items(term: Term, name: str, size: int | None = None) -> list[Term]:
     """Return a JSON value if it is a list (of length `size`, if given); else raise an error."""
     if isinstance(term, list) and (size is None or size == len(term)):
         return term
-    raise wrong(name, "a list" if size is None else f"a list of {size}", term)
+    raise wrong_value(name, "a list" if size is None else f"a list of {size}", term)
 
 
 def fields(term: Term, name: str) -> dict[str, Term]:
     """Return a JSON value if it is an object; else raise MalformedError."""
     if isinstance(term, dict):
         return term
-    raise wrong(name, "an object", term)
+    raise wrong_value(name, "an object", term)
 
 
 def field(term: dict[str, Term], key: str, name: str) -> Term:
@@ -82,14 +82,14 @@ def field(term: dict[str, Term], key: str, name: str) -> Term:
     return term[key]
 
 
-def only(term: dict[str, Term], names: frozenset[str], name: str) -> None:
+def check_known_fields(term: dict[str, Term], names: frozenset[str], name: str) -> None:
     """Raise MalformedError if the object has a field that is not in `names`."""
     unknown = term.keys() - names
     if unknown:
         raise MalformedError(f"{name} has the unknown field {describe(min(unknown))}")
 
 
-def wrong(name: str, wanted: str, term: Term) -> MalformedError:
+def wrong_value(name: str, wanted: str, term: Term) -> MalformedError:
     """Return the error for a field whose value is not the `wanted` kind of value."""
     return MalformedError(f"{name} is {describe(term)}, not {wanted}")
 

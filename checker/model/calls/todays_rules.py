@@ -29,7 +29,7 @@ SEATING = ("forget_sealed", "record_fence", "record_seal", "apply_heal", "apply_
 """
 
 
-def leave_out_refusals(
+def keep_view_if_refused(
     bring: Function, newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
     """Return a frontend's view after a command's reply, as today's Malachi updates it.
@@ -43,10 +43,10 @@ def leave_out_refusals(
     return came
 
 
-def mark_what_answered(
+def majority_end(
     _durable_end: Function, segment: Segment, answers: Mapping[Broker, Offset]
 ) -> Offset | None:
-    """Return a range's horizon as today's Malachi recovers it, or None if too few have answered.
+    """Return the offset that a majority of replicas reports to hold; None if too few answered.
 
     With a majority of q, it is the q-th highest answer, whatever the silent replicas hold.
     """
@@ -55,7 +55,7 @@ def mark_what_answered(
     return ends[majority - 1] if len(ends) >= majority else None
 
 
-def follow_the_listed_replicas(drop_stale: Function, front: Frontend) -> Frontend:
+def update_heads_from_view(drop_stale: Function, front: Frontend) -> Frontend:
     """Drop a frontend's stale head segments, and update the replicas of the remaining heads.
 
     Each gets the replicas that the frontend's view lists for it.
@@ -63,7 +63,7 @@ def follow_the_listed_replicas(drop_stale: Function, front: Frontend) -> Fronten
     return repairs.heal_to_the_listed_replicas(lambda one: (drop_stale(one), None), front)[0]
 
 
-def mark_the_edge(call: Function, front: Frontend, *given: object) -> Any:  # noqa: ANN401 - as `call`
+def copy_counters_to_durable(call: Function, front: Frontend, *given: object) -> Any:  # noqa: ANN401 - as `call`
     """Make a call, and copy each offset counter that it changed to the range's durable offset.
 
     The durable offset is how far the frontend knows a majority to hold the range. Here it follows
@@ -83,7 +83,7 @@ HORIZON: Changes = {
         name: REPAIRS["read-horizon"].changes[name]
         for name in ("adopt_offsets", "produce", "seed_unrecovered_range", "read_consume")
     },
-    **dict.fromkeys((*SEATING, "drop_stale_active_segments"), mark_the_edge),
+    **dict.fromkeys((*SEATING, "drop_stale_active_segments"), copy_counters_to_durable),
 }
 """Malachi's own version of the repair `read-horizon`, which serves only durable records.
 
@@ -91,9 +91,9 @@ It differs from the repair in three ways. A recovery raises the offset counter t
 without asking a majority. A seal sets the range's durable offset. Only `read_consume` is bounded.
 """
 FIXES: Changes = {
-    "bring": leave_out_refusals,
-    "durable_mark": mark_what_answered,
-    "drop_stale_active_segments": follow_the_listed_replicas,
+    "bring": keep_view_if_refused,
+    "durable_mark": majority_end,
+    "drop_stale_active_segments": update_heads_from_view,
 }
 
 

@@ -22,7 +22,7 @@ from malachi_model.checker.model.calls.terms import (
     fields,
     items,
     text,
-    wrong,
+    wrong_value,
 )
 from malachi_model.spec.maps import Map
 
@@ -89,7 +89,7 @@ class Codec(Generic[Value]):
 
 
 def named_codec(name: str, codec: Codec[Value], book: dict[str, Schema]) -> Codec[Value]:
-    """Register a codec's schema in `book` under `name`, and return the codec with that name."""
+    """Store a codec's schema in `book` under `name`, and return a copy that has this name."""
     book[name] = codec.schema
     return Codec(codec.encode, codec.decode, codec.schema, name)
 
@@ -191,11 +191,11 @@ def encode_bigint(number: int) -> Term:
 def decode_bigint(term: Term, path: str) -> int:
     """Decode an integer from a `#bigint` object."""
     if not isinstance(term, dict) or term.keys() != {"#bigint"}:
-        raise wrong(path, f"an integer below 2^53 or a {'#bigint'}", term)
+        raise wrong_value(path, f"an integer below 2^53 or a {'#bigint'}", term)
     digits = text(term["#bigint"], path)
     bare = digits.removeprefix("-")
     if not (bare.isascii() and bare.isdigit()) or len(bare) > BITS // 3:
-        raise wrong(path, f"an integer of at most {BITS} bits", digits)
+        raise wrong_value(path, f"an integer of at most {BITS} bits", digits)
     return int(digits)
 
 
@@ -228,7 +228,7 @@ def enum_codec(*values: Any) -> Codec[Any]:  # noqa: ANN401 # members of any one
     def decode(term: Term, path: str) -> object:
         if isinstance(term, str) and term in words:
             return words[term]
-        raise wrong(path, " or ".join(words), term)
+        raise wrong_value(path, " or ".join(words), term)
 
     return Codec(attrgetter("_value_"), decode, {"enum": list(words)}, inline="{}._value_")
 
@@ -236,7 +236,7 @@ def enum_codec(*values: Any) -> Codec[Any]:  # noqa: ANN401 # members of any one
 def _decode_boolean(term: Term, path: str) -> bool:
     if isinstance(term, bool):
         return term
-    raise wrong(path, "true or false", term)
+    raise wrong_value(path, "true or false", term)
 
 
 boolean: Codec[bool] = Codec(lambda value: value, _decode_boolean, {"type": "boolean"}, inline="{}")
@@ -248,11 +248,11 @@ def _encode_blob(value: bytes) -> Term:
 
 def _decode_blob(term: Term, path: str) -> bytes:
     if not isinstance(term, dict) or term.keys() != {"#bytes"}:
-        raise wrong(path, "bytes", term)
+        raise wrong_value(path, "bytes", term)
     try:
         return base64.b64decode(text(term["#bytes"], path), validate=True)
     except (binascii.Error, ValueError):
-        raise wrong(path, "base64", term["#bytes"]) from None
+        raise wrong_value(path, "base64", term["#bytes"]) from None
 
 
 blob: Codec[bytes] = Codec(
@@ -284,9 +284,9 @@ def list_of(codec: Codec[Value]) -> Codec[tuple[Value, ...]]:
 
 
 def tagged_list(term: Term, key: str, path: str) -> list[Term]:
-    """Return the list under an object's only key, which is `#tup`, `#map` or `#set`."""
+    """Return the list under `key`, such as `#set`. Raises MalformedError if it has other keys."""
     if not isinstance(term, dict) or term.keys() != {key}:
-        raise wrong(path, f'an object with the one key "{key}"', term)
+        raise wrong_value(path, f'an object with the one key "{key}"', term)
     return items(term[key], path)
 
 
@@ -312,7 +312,7 @@ def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
     def decode(term: Term, path: str) -> Value:
         parts = tagged_list(term, "#tup", path)
         if len(parts) != len(decodes):
-            raise wrong(path, f"a tuple of {len(decodes)}", term)
+            raise wrong_value(path, f"a tuple of {len(decodes)}", term)
         return make(*[read(part, path) for read, part in zip(decodes, parts, strict=True)])
 
     inside: Schema = {
@@ -455,24 +455,24 @@ class UnionCase:
     """The class of all values of this alternative; None if they have different classes."""
 
 
-def bare(tag: str, value: object) -> UnionCase:
-    """Describe a tag of a union that carries no data and means one constant `value`."""
+def constant_case(tag: str, value: object) -> UnionCase:
+    """Return the union alternative that carries no data and stands for the constant `value`."""
     return UnionCase(tag, lambda other: other == value, None, None, lambda _: value, type(value))
 
 
-def single(tag: str, kind: type, name: str, codec: Codec[Any]) -> UnionCase:
-    """Describe a tag of a union that encodes a class by the value of its only field."""
+def one_field_case(tag: str, kind: type, name: str, codec: Codec[Any]) -> UnionCase:
+    """Return the union alternative that encodes a class as the value of its only field."""
     return UnionCase(tag, lambda _: True, codec, attrgetter(name), kind, kind)
 
 
 def record_case(tag: str, kind: type, **codecs: Codec[Any]) -> UnionCase:
-    """Describe a tag of a union that encodes a class as a JSON object of its fields."""
+    """Return the union alternative that encodes a class as a JSON object of its fields."""
     codec: Codec[Any] = record_of(kind, **codecs)
     return UnionCase(tag, lambda _: True, codec, None, lambda value: value, kind)
 
 
-def direct(tag: str, is_mine: Callable[[Any], bool], codec: Codec[Any]) -> UnionCase:
-    """Describe a tag of a union that encodes the value itself with `codec`."""
+def whole_value_case(tag: str, is_mine: Callable[[Any], bool], codec: Codec[Any]) -> UnionCase:
+    """Return the union alternative that encodes the whole value with `codec`."""
     return UnionCase(tag, is_mine, codec, None, lambda value: value)
 
 
@@ -486,11 +486,11 @@ def union_of(*cases: UnionCase) -> Codec[Any]:
             raise wrong_fields_error(found, frozenset({"tag", "value"}), path)
         tag = text(field(found, "tag", path), f"{path}.tag")
         if tag not in by_tag:
-            raise wrong(f"{path}.tag", " or ".join(sorted(by_tag)), tag)
+            raise wrong_value(f"{path}.tag", " or ".join(sorted(by_tag)), tag)
         case = by_tag[tag]
         if case.codec is None:
             if found["value"] != UNIT:
-                raise wrong(f"{path}.value", "the empty tuple", found["value"])
+                raise wrong_value(f"{path}.value", "the empty tuple", found["value"])
             return case.make(None)
         return case.make(case.codec.decode(found["value"], f"{path}.{tag}"))
 
@@ -543,7 +543,10 @@ def optional_of(codec: Codec[Value]) -> Codec[Value | None]:
 
     It writes `{"tag": "some", "value": x}` or `{"tag": "none", "value": {"#tup": []}}`.
     """
-    either = union_of(bare("none", None), direct("some", lambda value: value is not None, codec))
+    either = union_of(
+        constant_case("none", None),
+        whole_value_case("some", lambda value: value is not None, codec),
+    )
     write, nothing = codec.encode, either.encode(None)
 
     def encode(value: Value | None) -> Term:

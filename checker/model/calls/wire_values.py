@@ -18,26 +18,26 @@ from malachi_model.checker.model.calls.wire_codecs import (
     Codec,
     Schema,
     UnionCase,
-    bare,
     blob,
     boolean,
     cached_by_identity,
     cached_by_value,
-    direct,
+    constant_case,
     enum_codec,
     integer_codec,
     list_of,
     map_of,
     named_codec,
+    one_field_case,
     optional_of,
     record_case,
     record_of,
     record_schema,
     set_of,
-    single,
     string_codec,
     tuple_of,
     union_of,
+    whole_value_case,
 )
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
@@ -105,11 +105,11 @@ def on_the_wire(reply: object) -> object:
     These are the fields of `InvalidArgument`, and the ids that metadata keeps of deleted topics.
     """
     if isinstance(reply, RememberingMetadata):
-        return as_listed(reply)
+        return without_deleted_ids(reply)
     return INVALID_ARGUMENT if isinstance(reply, InvalidArgument) else reply
 
 
-def as_listed(found: Metadata) -> Metadata:
+def without_deleted_ids(found: Metadata) -> Metadata:
     """Return a vnode's metadata without the ids of deleted topics that the repair REP-11 keeps."""
     if type(found) is Metadata:
         return found
@@ -119,7 +119,7 @@ def as_listed(found: Metadata) -> Metadata:
 @cache
 def codec_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
     """Return the codec that the conformance protocol uses for a type."""
-    codec = OWN[kind]() if kind in OWN else _make_codec(kind)
+    codec = OWN[kind]() if kind in OWN else _derive_codec(kind)
     if kind in NAMES:
         return cached_by_identity(named_codec(NAMES[kind], codec, BOOK))
     if kind in OWN or not is_record_class(kind):
@@ -151,7 +151,8 @@ def is_record_class(kind: object) -> TypeGuard[type]:
     return isinstance(kind, type) and (is_dataclass(kind) or hasattr(kind, "_fields"))
 
 
-def _make_codec(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for each kind of type
+def _derive_codec(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for each kind of type
+    """Build a type's message codec from its annotation, or from its fields if it is a class."""
     origin, args = get_origin(kind), get_args(kind)
     if isinstance(kind, NewType):
         return integer_codec(kind) if kind.__supertype__ is int else string_codec(kind)
@@ -191,7 +192,9 @@ def _union_codec(kinds: Collection[Any]) -> Codec[Any]:
     """Return the codec of a union type: a reply that may be an error, or an optional value."""
     others = [each for each in kinds if not is_refusal_type(each) and each not in NOT_SENT]
     if len(others) < len(kinds):
-        error = direct("error", lambda value: isinstance(value, Refusal), codec_of(Refusal))
+        error = whole_value_case(
+            "error", lambda value: isinstance(value, Refusal), codec_of(Refusal)
+        )
         return union_of(*_success_cases(others), error)
     if NoneType not in kinds:
         raise TypeError(f"protocol 1 has no encoding for the union of {kinds}")
@@ -199,21 +202,21 @@ def _union_codec(kinds: Collection[Any]) -> Codec[Any]:
 
 
 def _success_cases(kinds: Collection[Any]) -> Iterable[UnionCase]:
-    """Describe how each successful reply of a call is encoded as a tag with its data."""
+    """Return the union alternatives that encode the successful replies of a call."""
     if all(getattr(each, "__module__", "") == replies.__name__ for each in kinds):
         return [reply_case(each) for each in kinds]
     answer = codec_of(reduce(or_, kinds))
-    return [direct("ok", lambda value: not isinstance(value, Refusal), answer)]
+    return [whole_value_case("ok", lambda value: not isinstance(value, Refusal), answer)]
 
 
 def reply_case(kind: type) -> UnionCase:
-    """Describe how a class of `spec.replies` is encoded: as a tag with the class's fields."""
+    """Return the union alternative that encodes a reply class as a tag with its fields."""
     tag = TAGS.get(kind) or (kind.name if issubclass(kind, Refusal) else "ok")
     match field_names(kind):
         case ():
-            return bare(tag, kind())
+            return constant_case(tag, kind())
         case (name,):
-            return single(tag, kind, name, codecs_of(kind)[name])
+            return one_field_case(tag, kind, name, codecs_of(kind)[name])
         case _:
             return record_case(tag, kind, **codecs_of(kind))
 
@@ -230,7 +233,7 @@ def _refusal_codec() -> Codec[Refusal]:
             for each in vars(replies).values()
             if is_refusal_type(each) and each not in {Refusal, InvalidArgument}
         ),
-        replace(bare(InvalidArgument.name, INVALID_ARGUMENT), is_mine=lambda _: True),
+        replace(constant_case(InvalidArgument.name, INVALID_ARGUMENT), is_mine=lambda _: True),
     )
 
 
@@ -242,9 +245,10 @@ def _command_codec() -> Codec[Command]:
 
 
 def _cursor_codec(*words: str) -> Codec[Any]:
+    """Return the codec of a cursor, which is a position or one of the constants in `words`."""
     place = tuple_of(Cursor, *codecs_of(Cursor).values())
-    at = direct("at", lambda value: isinstance(value, Cursor), place)
-    start, *others = (bare(word, word) for word in words)
+    at = whole_value_case("at", lambda value: isinstance(value, Cursor), place)
+    start, *others = (constant_case(word, word) for word in words)
     return union_of(start, at, *others)
 
 
@@ -304,7 +308,7 @@ def as_view(told: View | LoggedView) -> View:
     return view
 
 
-def blank_unread(
+def empty_unread_vnodes(
     view: View, log: LoggedView, unread: Collection[VnodeId]
 ) -> tuple[View, LoggedView]:
     """Return a view and its command log with the vnodes in `unread` emptied."""

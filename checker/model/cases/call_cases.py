@@ -7,7 +7,7 @@ from typing import Any, Literal
 
 from malachi_model.checker.model.calls import environment, recording_codecs
 from malachi_model.checker.model.calls.environment import as_effect, change_replica, fence_replica
-from malachi_model.checker.model.calls.recorded_calls import answer
+from malachi_model.checker.model.calls.recorded_calls import write_reply
 from malachi_model.checker.model.calls.recording_codecs import HELD, NATURAL, STATE, STORE, form_of
 from malachi_model.checker.model.calls.terms import MalformedError, Term, fields, items, text
 from malachi_model.checker.model.cases import case_types
@@ -18,7 +18,7 @@ from malachi_model.checker.model.cases.case_types import AnyStep, CallStep, Case
 from malachi_model.checker.model.cases.machine import IMPLEMENTATION, CaseCaller, MadeCall
 from malachi_model.checker.model.cases.recordings import CallLine, Preamble
 from malachi_model.checker.model.cases.replaying import abridged
-from malachi_model.checker.model.cases.request_faults import faults_of
+from malachi_model.checker.model.cases.request_faults import decode_answers
 from malachi_model.checker.model.cases.scope_cases import possible_steps_text, run_scope_case
 from malachi_model.checker.model.cases.value_paths import Divergence, differences, term_at
 from malachi_model.checker.model.cases.write_summary import Write, summarize_writes, writes_in
@@ -35,7 +35,7 @@ def expected_differences(expected: Mapping[str, Term], made: MadeCall) -> Iterat
     if "reply" in expected:
         yield from differences("reply", expected["reply"], made.shown)
     for path, value in fields(expected.get("reply_at", {}), "reply_at").items():
-        yield from differences_under(made.shown, path, value, f"reply.{path}")
+        yield from path_differences(made.shown, path, value, f"reply.{path}")
     if "effects" in expected:
         yield from effect_differences(items(expected["effects"], "effects"), made.effects)
     for key, there, known in (
@@ -44,10 +44,10 @@ def expected_differences(expected: Mapping[str, Term], made: MadeCall) -> Iterat
         ("store", {"store": made.store}, ["store"]),
     ):
         for path, value in fields(expected.get(key, {}), key).items():
-            yield from differences_at(key, path, value, there, known)
+            yield from state_differences(key, path, value, there, known)
 
 
-def differences_at(
+def state_differences(
     key: str, path: str, value: Term, there: Term, known: list[str]
 ) -> Iterator[Divergence]:
     """Yield the differences between the expected and the actual value at a state's path.
@@ -60,10 +60,10 @@ def differences_at(
     if root not in known:
         raise MalformedError(unknown(f"part of {key} called", root, known))
     under = {"state": f"state.{path}", "plane": f"authority.{path}", "store": at}[key]
-    yield from differences_under(there, at, value, under)
+    yield from path_differences(there, at, value, under)
 
 
-def differences_under(there: Term, at: str, value: Term, under: str) -> Iterator[Divergence]:
+def path_differences(there: Term, at: str, value: Term, under: str) -> Iterator[Divergence]:
     """Yield the differences between the expected `value` and the value at path `at` in `there`.
 
     If None is expected for a path that ends in `[key]`, a missing entry matches too.
@@ -178,7 +178,7 @@ class SavedMessages:
         return self.deliver_answer(message, step)
 
     def wrong_stage_text(self, step: MessageStep, message: SavedMessage) -> str:
-        """Return the error for a step that a message's stage does not allow.
+        """Return the error text for a step that comes too early or too late for its message.
 
         The error lists the steps that are possible instead.
         """
@@ -202,7 +202,7 @@ class SavedMessages:
 
     def deliver(self, message: SavedMessage, step: MessageStep) -> MadeCall:
         """Deliver a batch or a fence to its store."""
-        body, running, faults = message.body, self.caller.machine, faults_of(step.answers)
+        body, running, faults = message.body, self.caller.machine, decode_answers(step.answers)
         segment_id, is_apart = body.segment_id, body.segment_id in running.world.copies
         if isinstance(body, Roll):
             if faults:
@@ -223,7 +223,7 @@ class SavedMessages:
         if not faults and not is_apart:
             return self.caller.call_with(message.frontend, "store_append", args)
         fault = next((one for one in faults if one.hits(0, "")), None)
-        settled = environment.perform(
+        settled = environment.perform_request(
             running.world, as_effect(body), fault, running.world.authority, None
         )
         running.world = settled.world
@@ -231,8 +231,8 @@ class SavedMessages:
         return self.caller.note(message.frontend, "store_append", args, settled.answer)
 
     def deliver_answer(self, message: SavedMessage, step: MessageStep) -> MadeCall | None:
-        """Deliver the store's answer to the frontend that sent the message."""
-        body, faults = message.body, faults_of(step.answers)
+        """Give the store's answer to the sender; return the call made, or None for a failure."""
+        body, faults = message.body, decode_answers(step.answers)
         names: dict[str, Any] = {"range": body.range_id, "segment": body.segment_id}
         match message.answer:
             case Latch(end, size):
@@ -256,7 +256,7 @@ ERRORS = (
 """The error names that a call may return, apart from those that a case injects."""
 
 
-def run_calls(case: case_types.CallCase) -> CaseResult:
+def run_call_case(case: case_types.CallCase) -> CaseResult:
     """Run a case whose steps are calls, check the invariants after each, and return the result.
 
     Raises MalformedError for a call that cannot be made.
@@ -347,7 +347,7 @@ class CallCaseRun:
         return self.caller.called
 
     def run_step(self, step: AnyStep) -> MadeCall | None:
-        """Run one step, and return its call, or None if it made no call."""
+        """Run one step and return its call, or None; save the call if the step has `keep`."""
         match step:
             case MessageStep():
                 made = self.messages.run_step(step)
@@ -355,7 +355,9 @@ class CallCaseRun:
                 made = self.change_replica(step)
             case CallStep():
                 args = {key: self.resolve_references(value) for key, value in step.args.items()}
-                made = self.caller.call(step.frontend, step.call, args, faults_of(step.answers))
+                made = self.caller.call(
+                    step.frontend, step.call, args, decode_answers(step.answers)
+                )
         if step.keep is not None:
             if step.keep in self.kept:
                 raise MalformedError(f"keep is {step.keep!r}, and an earlier step has that name")
@@ -457,7 +459,10 @@ class CallCaseRun:
         """
         match expected:
             case {"error": str(name)} | {"error": [str(name), *_]} if expected != made.shown:
-                known = {*ERRORS, *(each for step in self.case.steps for each in errors_in(step))}
+                known = {
+                    *ERRORS,
+                    *(each for step in self.case.steps for each in injected_errors(step)),
+                }
                 if name not in known:
                     raise MalformedError(unknown("error called", name, sorted(known)))
             case _:
@@ -465,7 +470,7 @@ class CallCaseRun:
 
 
 def is_redelivery(step: AnyStep) -> bool:
-    """Return whether a step delivers to a store a batch that a client has already sent."""
+    """Return whether a step handles a saved message, or appends the records of a saved reply."""
     match step:
         case MessageStep():
             return True
@@ -475,10 +480,10 @@ def is_redelivery(step: AnyStep) -> bool:
             return False
 
 
-def errors_in(step: AnyStep) -> Iterator[str]:
+def injected_errors(step: AnyStep) -> Iterator[str]:
     """Yield the name of each error that a step injects into a command, append or read."""
-    for one in () if isinstance(step, case_types.ReplicaStep) else faults_of(step.answers):
-        match answer(one.answer):
+    for one in () if isinstance(step, case_types.ReplicaStep) else decode_answers(step.answers):
+        match write_reply(one.answer):
             case {"error": str(name)} | {"error": [str(name), *_]}:
                 yield name
             case _:
@@ -494,4 +499,4 @@ def run_case(case: case_types.Case) -> CaseResult:
         case case_types.ScopeCase():
             return run_scope_case(case)
         case case_types.CallCase():
-            return run_calls(case)
+            return run_call_case(case)

@@ -10,7 +10,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from malachi_model.checker.model.calls import terms
-from malachi_model.checker.model.calls.terms import count, field, fields, items, text, whole, wrong
+from malachi_model.checker.model.calls.terms import (
+    count,
+    field,
+    fields,
+    items,
+    text,
+    whole,
+    wrong_value,
+)
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases import recordings as trace
 from malachi_model.checker.model.cases.case_types import Case, MessageStep, ReplicaStep, ScopeCase
@@ -61,14 +69,14 @@ def load_case(path: Path) -> Case:
     try:
         written = read(path)
     except terms.MalformedError as error:
-        raise CaseError(locate_error(path, "", error)) from None
+        raise CaseError(error_with_location(path, "", error)) from None
     try:
         return parse(written)
     except terms.MalformedError as error:
-        raise CaseError(locate_error(path, written, error)) from None
+        raise CaseError(error_with_location(path, written, error)) from None
 
 
-def locate_error(path: Path, written: str, error: terms.MalformedError) -> str:
+def error_with_location(path: Path, written: str, error: terms.MalformedError) -> str:
     """Format an error with the file's path and, if it is known, the line number."""
     if isinstance(error, LineError) and error.line is not None:
         return f"{path}:{error.line}: {error}"
@@ -134,7 +142,7 @@ def case_of(term: dict[str, terms.Term]) -> Case:
     """Validate the parsed TOML of a case file, and return the case."""
     reject_unknown_keys(term, CASE, "the case")
     if field(term, "format", "") != case_types.FORMAT:
-        raise wrong("format", f'"{case_types.FORMAT}"', term["format"])
+        raise wrong_value("format", f'"{case_types.FORMAT}"', term["format"])
     if ("world" in term) == ("plane" in term):
         raise terms.MalformedError(
             "a case has either a [plane], for calls, or a [world], for the steps of a scope:"
@@ -144,7 +152,9 @@ def case_of(term: dict[str, terms.Term]) -> Case:
     steps = [fields(each, "a step") for each in items(field(term, "steps", ""), "steps")]
     if not steps:
         raise terms.MalformedError("steps is empty: a case needs at least one step")
-    breaks = breaks_of(fields(term["breaks"], "breaks"), len(steps)) if "breaks" in term else None
+    breaks = (
+        parse_breaks(fields(term["breaks"], "breaks"), len(steps)) if "breaks" in term else None
+    )
     if "world" in term:
         world = parse_scope_table(fields(term["world"], "world"))
         taken = tuple(parse_scope_step(number, step) for number, step in enumerate(steps, 1))
@@ -183,7 +193,7 @@ def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
     return case_types.Setup(**named)
 
 
-def breaks_of(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
+def parse_breaks(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
     """Parse a case's `[breaks]` table: which invariant must break, and at which step."""
     reject_unknown_keys(term, BREAKS, "breaks")
     at = count(field(term, "step", "breaks"), "breaks.step")
@@ -245,8 +255,8 @@ def parse_message_step(term: dict[str, terms.Term], verb: case_types.Verb) -> Me
         now=whole(term.get("now", 0), "now"),
         again=again,
         keep=text(term["keep"], "keep") if "keep" in term else None,
-        answers=answers_of(term),
-        expected=expected_of(term),
+        answers=parse_answers(term),
+        expected=parse_expectations(term),
     )
 
 
@@ -267,9 +277,9 @@ def parse_replica_step(term: dict[str, terms.Term]) -> ReplicaStep:
         replica=text(term["replica"], "replica"),
         segment=field(term, "segment", ""),
         fenced=fenced,
-        holds=with_keys("records", holds),
+        holds=with_default_keys("records", holds),
         keep=text(term["keep"], "keep") if "keep" in term else None,
-        expected=expected_of(term),
+        expected=parse_expectations(term),
     )
 
 
@@ -291,34 +301,34 @@ def parse_frontend_call(term: dict[str, terms.Term]) -> case_types.CallStep:
         said = (
             'a list; where that is meant, say what comes of it: reply = {raise = "ArgumentError"}'
         )
-        raise wrong("args.brokers", said, args["brokers"])
+        raise wrong_value("args.brokers", said, args["brokers"])
     frontend = text(field(term, "frontend", ""), "frontend")
     if frontend in SHARED:
         raise terms.MalformedError(f"a frontend cannot be called {frontend}: the name is reserved")
     return case_types.CallStep(
         frontend=frontend,
         call=name,
-        args={key: with_keys(key, value) for key, value in args.items()},
-        answers=answers_of(term),
+        args={key: with_default_keys(key, value) for key, value in args.items()},
+        answers=parse_answers(term),
         keep=text(term["keep"], "keep") if "keep" in term else None,
-        expected=expected_of(term),
+        expected=parse_expectations(term),
     )
 
 
-def with_keys(name: str, term: terms.Term) -> terms.Term:
+def with_default_keys(name: str, term: terms.Term) -> terms.Term:
     """Return an argument, adding `key: None` to each record in `records` that has no key."""
     if name != "records" or not isinstance(term, list):
         return term
     return [{"key": None, **each} if isinstance(each, dict) else each for each in term]
 
 
-def answers_of(term: dict[str, terms.Term]) -> dict[str, terms.Term]:
+def parse_answers(term: dict[str, terms.Term]) -> dict[str, terms.Term]:
     """Return a step's `answers` table, which overrides the answers to the call's requests."""
     return fields(restore_none(term.get("answers", {})), "answers")
 
 
-def expected_of(term: dict[str, terms.Term]) -> dict[str, terms.Term]:
-    """Return what a step expects: the call's reply, its requests and the state after it."""
+def parse_expectations(term: dict[str, terms.Term]) -> dict[str, terms.Term]:
+    """Parse and validate what a step expects: the reply, the requests and the state after it."""
     found = {key: restore_none(term[key]) for key in EXPECTED if key in term}
     for key in BY_PATH:
         if key in found:
@@ -369,6 +379,7 @@ def _case_lines(case: Case) -> Iterator[str]:
 
 
 def _setup_table(case: Case) -> dict[str, terms.Term]:
+    """Return the content of a case's `[world]` or `[plane]` table."""
     if isinstance(case, ScopeCase):
         world = case.world
         named: dict[str, terms.Term] = {
@@ -405,6 +416,7 @@ def _step_lines(step: case_types.ScopeStep | case_types.AnyStep) -> Iterator[str
 
 
 def _action_lines(step: case_types.AnyStep) -> Iterator[str]:
+    """Yield the TOML lines that say what a step does, without what it expects."""
     match step:
         case case_types.CallStep():
             yield f"frontend = {toml_value(step.frontend)}"

@@ -170,6 +170,7 @@ class CaseJudge:
         )
 
     def _replica_event(self, made: MadeCall) -> OuterEvent:
+        """Return the event for a step that changes one replica; remember a fenced copy's end."""
         segment_id, broker = made.args["segment"], Broker(made.frontend)
         args = {"segment": segment_id, "broker": broker}
         if not isinstance(made.reply, Latch):

@@ -177,7 +177,7 @@ class CaseMismatch:
     """The clause that specifies the value, if it is known."""
 
     def text(self) -> str:
-        """Return the message to print for this failure, quoting its clause if there is one."""
+        """Return the message for this mismatch, quoting its clause if there is one."""
         said = f"step {self.step}, {self.taken}: {self.path} is {self.got}, not {self.expected}"
         return said if self.clause is None else f"{said}\n  {quote_clause(self.clause)}"
 
@@ -194,7 +194,7 @@ class Violated:
     """The known finding of the documented protocol that this violation shows, if any."""
 
     def text(self) -> str:
-        """Return the message to print for this failure, quoting its clause if there is one."""
+        """Return the message for this violation, with its clause and any known finding."""
         where = f"step {self.step} breaks" if self.step else "the initial state breaks"
         said = f"{where} {self.law} [{self.clause}]: {self.sentence}\n  {quote_clause(self.clause)}"
         if self.finding is None:

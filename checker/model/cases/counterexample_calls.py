@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from malachi_model.checker.model.calls.environment import Mode
 from malachi_model.checker.model.cases.case_types import Plane
-from malachi_model.checker.model.cases.renaming import real_brokers, renamer
+from malachi_model.checker.model.cases.renaming import make_renamer, real_broker_names
 from malachi_model.checker.model.cases.transcripts import RecordingError, RunStep, Transcript
 from malachi_model.checker.model.cluster import model as system
 from malachi_model.checker.model.invariants.subjects import commands_in
@@ -28,7 +28,7 @@ MODES: tuple[Mode, ...] = ("authoritative", "raft")
 def transcript_of(
     model: Model, trace: Trace, name: str, *, has_replicas: bool = False
 ) -> Transcript:
-    """Convert a model's trace into a case that lists the calls of frontends.
+    """Replay a model's trace on the reference, and return a transcript of the frontends' calls.
 
     Two modes of the control plane are tried. The result uses the mode in which the reference
     reproduces more of the trace. Raises RecordingError if no calls can reach the trace's initial
@@ -59,7 +59,7 @@ def transcript_of(
 
 
 def has_new_vnode(trace: Trace, steps: int) -> bool:
-    """Return whether the control plane's ring of vnodes changed in the first `steps` steps.
+    """Return whether the ring of vnodes after `steps` steps differs from the initial one.
 
     A case cannot express such a change.
     """
@@ -99,6 +99,8 @@ def _with_real_names(played: list[RunStep]) -> list[RunStep]:
         if isinstance(command, RegisterSegment)
     }
     fronts = (front for step in played for front in step.fronts.values())
-    names = real_brokers(options, {it for front in fronts for it in front.options.brokers}, placed)
+    names = real_broker_names(
+        options, {it for front in fronts for it in front.options.brokers}, placed
+    )
     keyspace_size = min((each.keyspace_size for each in topics), default=1)
-    return [*map(renamer(options, keyspace_size, names), played)]
+    return [*map(make_renamer(options, keyspace_size, names), played)]

@@ -14,9 +14,17 @@ from importlib.resources import files
 from typing import Any
 
 from malachi_model.checker.model.calls import terms
-from malachi_model.checker.model.calls.terms import count, field, fields, items, only, text, wrong
+from malachi_model.checker.model.calls.terms import (
+    check_known_fields,
+    count,
+    field,
+    fields,
+    items,
+    text,
+    wrong_value,
+)
 from malachi_model.checker.model.calls.wire_values import INVALID_ARGUMENT
-from malachi_model.checker.model.cases.machine import CALLS, CallContext, Run, run_with
+from malachi_model.checker.model.cases.machine import CALLS, CallContext, Run, runner_with
 from malachi_model.checker.model.defects.reading import empty_seal_hides_a_loss
 from malachi_model.checker.support.inputs import STRICT, UnreadableError, parse_line
 from malachi_model.checker.support.wording import printable
@@ -35,12 +43,12 @@ class Undiminished(int):
         return self
 
 
-def whole_budget(turn: CallContext, args: Mapping[str, Any]) -> object:
+def read_with_full_limit(turn: CallContext, args: Mapping[str, Any]) -> object:
     """Run `read_consume`, asking each store for as many records as the whole page may hold."""
     return CALLS["read_consume"].run(turn, {**args, "max": Undiminished(args["max"])})
 
 
-def inert_zero(turn: CallContext, args: Mapping[str, Any]) -> object:
+def read_without_waiting(turn: CallContext, args: Mapping[str, Any]) -> object:
     """Run `read_consume` like a broker that does not wait for ancestor ranges to recover.
 
     That broker assumes that an unrecovered ancestor ends at the ancestor's offset counter.
@@ -62,9 +70,9 @@ def no_replicas(turn: CallContext, args: Mapping[str, Any]) -> object:
 
 
 RULES: Mapping[tuple[str, str], Run] = {
-    ("read_consume", "each store is asked for the whole budget of the page"): whole_budget,
-    ("read_consume", "a counter of 0 counts as the end of an ancestor"): inert_zero,
-    ("read_consume", "a loss is counted from the edge of an empty segment"): run_with(
+    ("read_consume", "each store is asked for the whole budget of the page"): read_with_full_limit,
+    ("read_consume", "a counter of 0 counts as the end of an ancestor"): read_without_waiting,
+    ("read_consume", "a loss is counted from the edge of an empty segment"): runner_with(
         "read_consume", empty_seal_hides_a_loss
     ),
     ("active_roll", "a head without replicas raises"): no_replicas,
@@ -129,7 +137,7 @@ class Deviations:
 
 @cache
 def known_deviations() -> Deviations:
-    """Load the table of known deviations that ships with the checker."""
+    """Load the shipped table of known deviations. Raises DeviationsError if it is invalid."""
     file = files("malachi_model.checker.model.cases").joinpath("deviations.json")
     try:
         return parse_deviations(file.read_bytes())
@@ -147,7 +155,9 @@ def parse_deviations(document: bytes) -> Deviations:
         table = fields(parse_line(document, STRICT), "the table")
     except (UnicodeDecodeError, UnreadableError) as error:
         raise terms.MalformedError(str(error)) from None
-    only(table, frozenset({"implementation", "recordings", "deviations"}), "the table")
+    check_known_fields(
+        table, frozenset({"implementation", "recordings", "deviations"}), "the table"
+    )
     return Deviations(
         implementation=text(field(table, "implementation", ""), "implementation"),
         recordings={
@@ -174,15 +184,15 @@ def parse_entries(term: terms.Term) -> tuple[Deviation, ...]:
 def parse_deviation(term: terms.Term, name: str) -> Deviation:
     """Decode one entry of `deviations.json`, the table of a broker's known mismatches."""
     found = fields(term, name)
-    only(found, frozenset(Deviation.__dataclass_fields__), name)
+    check_known_fields(found, frozenset(Deviation.__dataclass_fields__), name)
     words = {
         key: required_text(found, key, name)
         for key, each in Deviation.__dataclass_fields__.items()
         if key in found or each.default is MISSING
     }
     if (words["call"], words["rule"]) not in RULES:
-        raise wrong(f"{name}.rule", f"a rule of {words['call']}", words["rule"])
-    return Deviation(**{**words, "clause": clause_field(found, name)})
+        raise wrong_value(f"{name}.rule", f"a rule of {words['call']}", words["rule"])
+    return Deviation(**{**words, "clause": parse_clause_id(found, name)})
 
 
 def required_text(found: dict[str, terms.Term], key: str, name: str) -> str:
@@ -193,7 +203,7 @@ def required_text(found: dict[str, terms.Term], key: str, name: str) -> str:
     return words
 
 
-def clause_field(found: dict[str, terms.Term], name: str) -> str:
+def parse_clause_id(found: dict[str, terms.Term], name: str) -> str:
     """Return the clause id of a known deviation.
 
     Raises MalformedError if the specification has no such clause.
@@ -202,4 +212,4 @@ def clause_field(found: dict[str, terms.Term], name: str) -> str:
     try:
         return clause_of(named).id
     except KeyError:
-        raise wrong(f"{name}.clause", "a clause of the specification", named) from None
+        raise wrong_value(f"{name}.clause", "a clause of the specification", named) from None

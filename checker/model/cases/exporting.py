@@ -9,7 +9,7 @@ from json import dumps
 
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases import case_files
-from malachi_model.checker.model.cases.call_cases import begun, run_calls
+from malachi_model.checker.model.cases.call_cases import begun, run_call_case
 from malachi_model.checker.model.cases.case_types import Breaks, CallCase, Case, Heading
 from malachi_model.checker.model.cases.counterexample_calls import has_new_vnode, transcript_of
 from malachi_model.checker.model.cases.machine import MadeCall, recording_lines
@@ -99,7 +99,7 @@ def encode_value(value: object) -> Term:  # noqa: C901, PLR0911 - one case for e
 
 
 def encode_variant(value: object, names: Sequence[str]) -> Term:
-    """Encode an instance as a variant, with its class name as tag and its fields as a record."""
+    """Encode an instance in the Informal Trace Format, tagged with the name of its class."""
     record: dict[str, Term] = {name: encode_value(getattr(value, name)) for name in names}
     return {"tag": type(value).__name__, "value": record}
 
@@ -165,11 +165,11 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
 
 
 def cut_at_violation(case: CallCase) -> CallCase:
-    """Cut a case after the first step that breaks an invariant, and make it expect that.
+    """Run a case, cut it after the first step that breaks an invariant, and expect that break.
 
     A case that breaks no invariant is returned unchanged.
     """
-    broken = run_calls(case).broken
+    broken = run_call_case(case).broken
     if not broken:
         return case
     return replace(

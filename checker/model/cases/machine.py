@@ -24,22 +24,31 @@ from malachi_model.checker.model.calls.environment import (
     Backend,
     Environment,
     RoundTrip,
-    append_at,
-    drop_at,
-    fence_at,
+    append_to_log,
+    apply_outside_command,
+    drop_segment,
+    fence_segment_log,
     new_backend,
-    tell,
 )
 from malachi_model.checker.model.calls.events import Callbacks, EffectDone
 from malachi_model.checker.model.calls.operations import ALIKE, OPERATIONS, with_changes
-from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, answer, reply_writer
+from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, reply_writer, write_reply
 from malachi_model.checker.model.calls.recording_codecs import PLANE, STATE, STORE, form_of
 from malachi_model.checker.model.calls.repairs import OF_PLANE, rules_with
 from malachi_model.checker.model.calls.rules import Rules
-from malachi_model.checker.model.calls.terms import MalformedError, Term, describe, only
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    Term,
+    check_known_fields,
+    describe,
+)
 from malachi_model.checker.model.calls.wire_values import without_vnodes
 from malachi_model.checker.model.cases.recordings import FORMAT, Preamble, encode_plane, footer_of
-from malachi_model.checker.model.cases.request_faults import Faults, encode_faults, with_no_quorum
+from malachi_model.checker.model.cases.request_faults import (
+    Faults,
+    encode_faults,
+    with_quorum_faults,
+)
 from malachi_model.reference import coordinating, frontend, placing, refreshing
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend, Options
@@ -89,7 +98,7 @@ class Testbed:
         return self.frontends[name]
 
     def options(self, name: str) -> Options:
-        """Return the options given to a frontend's `open` call, even if that call failed."""
+        """Return a frontend's `open` options, even if it failed. Raises MalformedError if none."""
         if name not in self.opened:
             raise MalformedError(f'frontend "{name}" is not open')
         return self.opened[name][0]
@@ -153,7 +162,7 @@ class CallContext:
         return self.environment.world.authority
 
     def command(self, held: View, command: Command) -> tuple[View, CommandReply]:
-        """Send a command, and return the reply and the view that the repairs make of it."""
+        """Send a command; return the frontend's new view, with any repairs, and the reply."""
         view, reply = (self.effects or self.environment).command(held, command)
         is_applied = getattr(self.environment.exchanges[-1].answer, "view", "") == "apply"
         if is_applied and not self.is_alone:
@@ -193,7 +202,7 @@ class CallSpec:
     def check(self, args: dict[str, Term]) -> None:
         """Raise MalformedError if an argument is unknown, or a required one is missing."""
         if not self.required <= args.keys() <= self.known:
-            only(args, self.known, "args")
+            check_known_fields(args, self.known, "args")
             raise MalformedError(f"args.{min(self.required - args.keys())} is missing")
 
 
@@ -214,7 +223,7 @@ def do_call(
         return {"raise": f"{type(error).__name__} in the reference: {error}"}
     finally:
         turn.machine.world = turn.environment.world
-    return answer(turn.reply) if isinstance(turn.reply, Refusal) else entry.write(turn.reply)
+    return write_reply(turn.reply) if isinstance(turn.reply, Refusal) else entry.write(turn.reply)
 
 
 def options_of(
@@ -304,7 +313,7 @@ def snapshot(turn: CallContext, name: str) -> Ok:
 
 def authority_command(turn: CallContext, command: Command) -> CommandReply:
     """[RNG-4] Send a command straight to the control plane, as a third party would."""
-    turn.environment.world, reply = tell(turn.environment.world, command)
+    turn.environment.world, reply = apply_outside_command(turn.environment.world, command)
     return reply
 
 
@@ -312,7 +321,9 @@ def store_fence(
     turn: CallContext, segment: SegmentId, start_offset: Offset = FIRST
 ) -> Latch | Refusal:
     """[ROL-1] Fence a log permanently, and return its end offset and size in bytes."""
-    turn.environment.world, end, size = fence_at(turn.environment.world, segment, start_offset)
+    turn.environment.world, end, size = fence_segment_log(
+        turn.environment.world, segment, start_offset
+    )
     return Latch(end, size)
 
 
@@ -321,7 +332,7 @@ def store_append(
 ) -> ReplicateReply:
     """[ROL-2] Append a batch, unless the log is closed."""
     world = turn.environment.world
-    turn.environment.world, reply = append_at(world, segment, base_offset, records)
+    turn.environment.world, reply = append_to_log(world, segment, base_offset, records)
     return reply
 
 
@@ -330,13 +341,15 @@ def store_force(
 ) -> ReplicateReply:
     """[ROL-31] Append a batch even if the log is fenced. The fence keeps its old end offset."""
     world = turn.environment.world
-    turn.environment.world, reply = append_at(world, segment, base_offset, records, is_forced=True)
+    turn.environment.world, reply = append_to_log(
+        world, segment, base_offset, records, is_forced=True
+    )
     return reply
 
 
 def store_drop(turn: CallContext, segment: SegmentId) -> Ok:
     """[ROL-34] Delete a segment's log from the store, together with any fence on it."""
-    turn.environment.world = drop_at(turn.environment.world, segment)
+    turn.environment.world = drop_segment(turn.environment.world, segment)
     return Ok()
 
 
@@ -350,8 +363,8 @@ def domain_violations(
     return placing.domain_violations(turn.front, None if over is None else merged(turn.authority))
 
 
-def frontend_entry(call: Call) -> CallSpec:
-    """Return the table entry with which recordings and cases call a frontend's function."""
+def frontend_call_spec(call: Call) -> CallSpec:
+    """Return the `CallSpec` with which recordings and cases call a frontend's function."""
 
     def run(turn: CallContext, args: Mapping[str, Any]) -> object:
         made: Callable[..., Answered]
@@ -371,8 +384,8 @@ def frontend_entry(call: Call) -> CallSpec:
     )
 
 
-def outside_entry(function: Callable[..., object]) -> CallSpec:
-    """Return the table entry for an outside action, such as a restart or a store's fence."""
+def outside_call_spec(function: Callable[..., object]) -> CallSpec:
+    """Return the `CallSpec` for an outside action, such as a restart or a store's fence."""
     return CallSpec(
         function,
         lambda turn, args: function(turn, **args),
@@ -381,8 +394,8 @@ def outside_entry(function: Callable[..., object]) -> CallSpec:
     )
 
 
-def coordinator_entry(function: Callable[..., object], **said_as: str) -> CallSpec:
-    """Return the table entry with which recordings and cases call a coordinator's function.
+def coordinator_call_spec(function: Callable[..., object], **said_as: str) -> CallSpec:
+    """Return the `CallSpec` with which recordings and cases call a coordinator's function.
 
     The function is given the control plane's current metadata.
     """
@@ -411,34 +424,34 @@ AROUND = (
     domain_violations,
 )
 CALLS: Mapping[str, CallSpec] = {
-    name: frontend_entry(call)
+    name: frontend_call_spec(call)
     for name, call in FUNCTIONS.items()
     if View not in call.arguments.values()
 } | {
     "open": CallSpec(
         open_call, open_call, recorded_calls.arguments_of(options_of, first=0), lambda reply: reply
     ),
-    **{each.__name__: outside_entry(each) for each in AROUND},
-    "failover_candidates": coordinator_entry(coordinating.failover_candidates),
-    "failover_plan": coordinator_entry(coordinating.failover_plan, answers="probes"),
-    "orphaned_fence_candidates": coordinator_entry(coordinating.orphaned_fence_candidates),
-    "orphaned_fence_plan": coordinator_entry(coordinating.orphaned_fence_plan),
-    "retention_expired": coordinator_entry(coordinating.retention_expired),
+    **{each.__name__: outside_call_spec(each) for each in AROUND},
+    "failover_candidates": coordinator_call_spec(coordinating.failover_candidates),
+    "failover_plan": coordinator_call_spec(coordinating.failover_plan, answers="probes"),
+    "orphaned_fence_candidates": coordinator_call_spec(coordinating.orphaned_fence_candidates),
+    "orphaned_fence_plan": coordinator_call_spec(coordinating.orphaned_fence_plan),
+    "retention_expired": coordinator_call_spec(coordinating.retention_expired),
 }
 """Every call that a recording or a case may contain, by name."""
 
 
-def run_with(name: str, other: Callable[..., Any]) -> Run:
+def runner_with(name: str, other: Callable[..., Any]) -> Run:
     """Return a function that makes the named call with `other`, such as a seeded defect.
 
     `other` runs in place of the reference's function.
     """
     if name in ALIKE:
-        return run_with(ALIKE[name], lambda *given: (other(*given)[0], Ok()))
+        return runner_with(ALIKE[name], lambda *given: (other(*given)[0], Ok()))
     return lambda turn, args: CALLS[name].run(replace(turn, other=other), args)
 
 
-def entry_of(name: str) -> CallSpec:
+def call_spec_named(name: str) -> CallSpec:
     """Return the `CallSpec` of the named call. Raises MalformedError for an unknown name."""
     if name not in CALLS:
         raise MalformedError(f"call is {describe(name)}, which the format does not have")
@@ -495,7 +508,7 @@ class CaseCaller:
     def call(
         self, frontend: str, name: str, terms: Mapping[str, Term], faults: Faults = ()
     ) -> MadeCall:
-        """Make one call with encoded arguments. Raises MalformedError if they are invalid."""
+        """Make and log one call with encoded arguments. Raises MalformedError for invalid ones."""
         given, entry = dict(terms), CALLS[name]
         entry.check({**given, "fault": {}} if faults else given)
         environment = Environment(self.machine.world, faults)
@@ -506,7 +519,7 @@ class CaseCaller:
             frontend,
             name,
             given,
-            with_no_quorum(faults, exchanges),
+            with_quorum_faults(faults, exchanges),
             shown,
             [
                 recorded_calls.write_effect(KINDS[type(each.effect)], each.effect, each.reply)
@@ -538,7 +551,7 @@ class CaseCaller:
         """Build a `MadeCall` for an action that was run directly, such as an append at a store."""
         said = encode_args(call, args) if terms is None else terms
         shown = self.machine.shown(frontend) if self.is_shown else (None, None, None)
-        return MadeCall(frontend, call, said, (), answer(reply), [], *shown, args, reply)
+        return MadeCall(frontend, call, said, (), write_reply(reply), [], *shown, args, reply)
 
 
 def recording_lines(header: Preamble, called: Sequence[MadeCall]) -> list[dict[str, Term]]:

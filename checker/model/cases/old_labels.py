@@ -19,12 +19,12 @@ REWORDED = (
 )
 """Pairs of a regex that matches an outcome's label, and a template for its old wording.
 
-The regex is matched against the result of `as_released`. In a template, `{subject}` is the first
+The regex is matched against the result of `in_old_wording`. In a template, `{subject}` is the first
 word of the step's name.
 """
 
 
-def as_released(text: str) -> str:
+def in_old_wording(text: str) -> str:
     """Return a label in the wording of earlier releases: `ends at 4` for `is stored at 2 to 4`.
 
     Explorer links contain checksums of this wording, so that old links still find their steps.
@@ -34,9 +34,9 @@ def as_released(text: str) -> str:
     return text
 
 
-def wordings(step: str, label: str) -> set[str]:
+def accepted_wordings(step: str, label: str) -> set[str]:
     """Return every wording that a case may use for this outcome of a step."""
-    released = as_released(label)
+    released = in_old_wording(label)
     return {label, released} | {
         found.expand(other.format(subject=step.partition(" ")[0]))
         for pattern, other in REWORDED
@@ -51,4 +51,4 @@ def is_same_value(path: str, expected: str, got: str) -> bool:
     """
     is_missing = path.startswith("disks[") and got == "nothing"
     is_empty = bool(re.fullmatch(r"no record from \d+", expected))
-    return expected in {got, as_released(got)} or (is_missing and is_empty)
+    return expected in {got, in_old_wording(got)} or (is_missing and is_empty)

@@ -8,15 +8,15 @@ from malachi_model.checker.model.calls.json_schemas import (
     FLAG,
     WHOLE,
     WORD,
+    any_of,
     array,
     fixed_array,
-    line,
-    one_of,
+    open_record,
     or_null,
     record,
     ref,
-    said,
     string_map,
+    with_description,
 )
 from malachi_model.checker.model.calls.recording_codecs import NOUNS, STATE, STORE
 from malachi_model.checker.model.calls.wire_codecs import Schema
@@ -29,22 +29,28 @@ NAMES = array(WORD)
 RANGE, SEGMENT, RECORDS = ref("range"), ref("segment"), array(ref("record"))
 
 ANSWERS: Mapping[str, Schema] = {
-    "error": said("A reason: a word, or a word with its facts.", {"type": ["string", "array"]}),
-    "reply": said("Any other answer.", {}),
+    "error": with_description(
+        "A reason: a word, or a word with its facts.", {"type": ["string", "array"]}
+    ),
+    "reply": with_description("Any other answer.", {}),
     "eof": {"const": True},
     "empty": {"const": True},
 }
-FAULT = said(
+FAULT = with_description(
     "What the effects of a kind were made to answer. A reason alone is an error.",
-    one_of(
+    any_of(
         WORD,
         {
             **record(
                 {},
                 **ANSWERS,
-                at=said("Only the effect of this number, from 0 among those of its kind.", COUNT),
-                tag=said("Only commands of this word.", WORD),
-                applied=said("It was done all the same, and only its answer was lost.", FLAG),
+                at=with_description(
+                    "Only the effect of this number, from 0 among those of its kind.", COUNT
+                ),
+                tag=with_description("Only commands of this word.", WORD),
+                applied=with_description(
+                    "It was done all the same, and only its answer was lost.", FLAG
+                ),
             ),
             "oneOf": [{"required": [name]} for name in ANSWERS],
         },
@@ -52,9 +58,9 @@ FAULT = said(
 )
 REFUSED = record({"error": {}})
 LAST = record({"ok": WHOLE})
-EFFECT = said(
+EFFECT = with_description(
     "What the call asked of the world around it, and what it was answered.",
-    one_of(
+    any_of(
         record({"kind": {"const": "command"}, "request": ref("command"), "reply": {}}),
         record(
             {
@@ -68,7 +74,7 @@ EFFECT = said(
                         "records": RECORDS,
                     }
                 ),
-                "reply": one_of(LAST, REFUSED),
+                "reply": any_of(LAST, REFUSED),
             }
         ),
         record(
@@ -77,56 +83,66 @@ EFFECT = said(
                 "request": record(
                     {"primary": or_null(WORD), "segment": SEGMENT, "offset": WHOLE, "max": WHOLE}
                 ),
-                "reply": one_of({"const": "eof"}, record({"ok": RECORDS}), REFUSED),
+                "reply": any_of({"const": "eof"}, record({"ok": RECORDS}), REFUSED),
             }
         ),
     ),
 )
 
 OWN: Mapping[tuple[str, str], Schema] = {
-    ("open", "brokers"): said("Names of brokers. What is no list is refused.", {}),
+    ("open", "brokers"): with_description("Names of brokers. What is no list is refused.", {}),
     ("domain_violations", "over"): {"enum": ["authority", None]},
 }
 """Handwritten schemas for the arguments that accept more values than their type allows."""
 
-HEADER = line(
+HEADER = open_record(
     {
         "format": {"const": FORMAT},
         "name": WORD,
-        "implementation": said("Who was recorded, with its version.", WORD),
+        "implementation": with_description("Who was recorded, with its version.", WORD),
         "options": record(
-            {"mode": said("How commands reach the control plane.", {"enum": list(MODES)})},
-            vnodes=said(
+            {
+                "mode": with_description(
+                    "How commands reach the control plane.", {"enum": list(MODES)}
+                )
+            },
+            vnodes=with_description(
                 "Each vnode with its token; left out where one vnode owns everything.",
                 array(fixed_array(WORD, {**COUNT, "exclusiveMaximum": 1 << RING_BITS})),
             ),
-            policies=said(
+            policies=with_description(
                 "Storage policies by name.",
                 string_map({"type": "object", "properties": {"spread_by": or_null(WORD)}}),
             ),
             seed=WHOLE,
         ),
     },
-    repairs=said("The repairs that the implementation has.", array(WORD)),
-    footer=said("A footer ends the recording: without one it was cut off.", {"const": True}),
+    repairs=with_description("The repairs that the implementation has.", array(WORD)),
+    footer=with_description(
+        "A footer ends the recording: without one it was cut off.", {"const": True}
+    ),
 )
-FOOTER = line({"footer": record({"calls": said("How many calls stand before it.", COUNT)})})
+FOOTER = open_record(
+    {"footer": record({"calls": with_description("How many calls stand before it.", COUNT)})}
+)
 CALL = {
-    **line(
+    **open_record(
         {
-            "n": said("The number of the call, from 0.", COUNT),
-            "frontend": said("Who was called, by any name.", WORD),
+            "n": with_description("The number of the call, from 0.", COUNT),
+            "frontend": with_description("Who was called, by any name.", WORD),
             "call": {"enum": list(CALLS)},
             "args": {"type": "object"},
-            "reply": said("What it answered.", {}),
+            "reply": with_description("What it answered.", {}),
             "effects": array(ref("effect")),
-            "state": said(
+            "state": with_description(
                 "What the frontend held afterwards; null where it was never opened.",
                 or_null(ref("state")),
             ),
         },
-        authority=said("The control plane, in the first call and after a change.", ref("metadata")),
-        store=said("All logs, in the first call and after a change.", ref("store")),
+        authority=with_description(
+            "The control plane, in the first call and after a change.", ref("metadata")
+        ),
+        store=with_description("All logs, in the first call and after a change.", ref("store")),
     ),
     "allOf": [
         {

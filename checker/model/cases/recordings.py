@@ -15,15 +15,15 @@ from malachi_model.checker.model.calls.repairs import repairs_in
 from malachi_model.checker.model.calls.terms import (
     MalformedError,
     Term,
+    check_known_fields,
     count,
     describe,
     field,
     fields,
     items,
-    only,
     text,
     whole,
-    wrong,
+    wrong_value,
 )
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
 from malachi_model.checker.model.cases.request_faults import KINDS
@@ -105,7 +105,7 @@ class Recording:
             raise MalformedError("the recording was cut off: it has no footer")
 
     def _check_footer(self, found: dict[str, Term], calls: int) -> None:
-        """Check that the footer has the right number of calls, and that nothing follows it."""
+        """Check the footer's count of calls and that nothing follows it; then set `is_ended`."""
         told = fields(found["footer"], "footer")
         counted = count(field(told, "calls", "footer"), "footer.calls")
         if counted != calls:
@@ -137,13 +137,13 @@ def parse_header(term: dict[str, Term]) -> Preamble:
     """Parse and validate the header of a recording."""
     named = field(term, "format", "")
     if named != FORMAT:
-        raise wrong("format", f'"{FORMAT}"', named)
+        raise wrong_value("format", f'"{FORMAT}"', named)
     options = fields(field(term, "options", ""), "options")
-    only(options, OPTIONS, "options")
+    check_known_fields(options, OPTIONS, "options")
     if "seed" in options:
         whole(options["seed"], "options.seed")
     if term.get("footer", True) is not True:
-        raise wrong("footer", "true", term["footer"])
+        raise wrong_value("footer", "true", term["footer"])
     return Preamble(
         name=text(field(term, "name", ""), "name"),
         implementation=text(field(term, "implementation", ""), "implementation"),
@@ -157,7 +157,7 @@ def parse_plane(term: dict[str, Term], name: str) -> Plane:
     """Parse the control plane's initial setup, from a recording or a case."""
     mode = next((each for each in MODES if each == field(term, "mode", name)), None)
     if mode is None:
-        raise wrong(f"{name}.mode", "memory, authoritative or raft", term["mode"])
+        raise wrong_value(f"{name}.mode", "memory, authoritative or raft", term["mode"])
     return Plane(
         mode=mode,
         vnodes=parse_vnodes(term["vnodes"]) if "vnodes" in term else None,
@@ -187,7 +187,7 @@ def parse_vnodes(term: Term) -> tuple[tuple[VnodeId, int], ...]:
         if vnode in found:
             raise MalformedError(f"{where} names {describe(vnode)} a second time")
         if count(token, where) >> RING_BITS:
-            raise wrong(where, f"a token below 2^{RING_BITS}", token)
+            raise wrong_value(where, f"a token below 2^{RING_BITS}", token)
         found[vnode] = count(token, where)
     return tuple(found.items())
 
@@ -224,9 +224,9 @@ def parse_call(term: dict[str, Term], due: int, line: int, flags: int) -> CallLi
         call=text(term["call"], "call"),
         args=args,
         reply=term["reply"],
-        effects=[as_effect(one, at) for at, one in enumerate(items(term["effects"], "effects"))],
-        state=None if state is None else exact_object(state, frozenset(HELD), "state"),
-        authority=exact_object(term["authority"], frozenset(LISTED), "authority")
+        effects=[parse_effect(one, at) for at, one in enumerate(items(term["effects"], "effects"))],
+        state=None if state is None else require_exact_fields(state, frozenset(HELD), "state"),
+        authority=require_exact_fields(term["authority"], frozenset(LISTED), "authority")
         if "authority" in term
         else None,
         store=items(term["store"], "store") if "store" in term else None,
@@ -247,22 +247,22 @@ def count_booleans(term: Term) -> int:
             return 0
 
 
-def as_effect(term: Term, at: int) -> dict[str, Term]:
+def parse_effect(term: Term, at: int) -> dict[str, Term]:
     """Validate and return request number `at` (a command, append or read) of a recorded call."""
-    found = exact_object(term, EFFECT_FIELDS, f"effects[{at}]")
+    found = require_exact_fields(term, EFFECT_FIELDS, f"effects[{at}]")
     if found["kind"] not in KINDS:
-        raise wrong(f"effects[{at}].kind", "command, replicate or read", found["kind"])
+        raise wrong_value(f"effects[{at}].kind", "command, replicate or read", found["kind"])
     return found
 
 
-def exact_object(term: Term, names: frozenset[str], name: str) -> dict[str, Term]:
+def require_exact_fields(term: Term, names: frozenset[str], name: str) -> dict[str, Term]:
     """Return a JSON value if it is an object with exactly these fields.
 
     Otherwise raise MalformedError.
     """
     found = fields(term, name)
     if found.keys() != names:
-        only(found, names, name)
+        check_known_fields(found, names, name)
         raise MalformedError(f"{name}.{min(names - found.keys())} is missing")
     return found
 
@@ -279,7 +279,7 @@ def case_of_recording(path: Path) -> CallCase:
             call.frontend,
             call.call,
             {key: value for key, value in call.args.items() if key != "fault"},
-            answers_of(call),
+            injected_answers(call),
         )
         for call in trace.calls()
     )
@@ -287,13 +287,14 @@ def case_of_recording(path: Path) -> CallCase:
     return CallCase(heading, header.plane, tuple(steps))
 
 
-def answers_of(call: CallLine) -> dict[str, Term]:
+def injected_answers(call: CallLine) -> dict[str, Term]:
     """Convert the faults of a recorded call into the `answers` of a case's step."""
     script = fields(call.args.get("fault", {}), "fault")
     return {kind: _fault_answers(fault) for kind, fault in script.items()}
 
 
 def _fault_answers(fault: Term) -> Term:
+    """Convert one recorded fault to a case's answer; to a list if it hits one request only."""
     if not isinstance(fault, dict):
         return {"error": fault}
     answer: dict[str, Term] = {key: fault[key] for key in ("error", "reply", "tag") if key in fault}
@@ -398,7 +399,7 @@ def why_invalid_path(path: str) -> str | None:
 
 
 def recordings_at(path: Path, malformed: list[InputProblem]) -> Iterator[Path]:
-    """Yield the path itself if it is not a folder, else the recordings below it, sorted."""
+    """Yield a file, or a folder's recordings in order. Access errors go to `malformed`."""
     try:
         is_folder = path.is_dir()
     except OSError as error:
@@ -411,7 +412,7 @@ def recordings_at(path: Path, malformed: list[InputProblem]) -> Iterator[Path]:
 
 
 def walk_recordings(top: Path, malformed: list[InputProblem]) -> Iterator[Path]:
-    """Yield the recordings below a folder. Each folder is entered once, even through links."""
+    """Yield the recordings below a folder, entering each folder once; errors go to `malformed`."""
     entered: set[str] = set()
     folders = [top]
     while folders:

@@ -25,7 +25,7 @@ RANKS = 1 << 27
 
 
 def with_real_key(record: Record, place: PositionFun, keyspace_size: int) -> Record:
-    """Give a record a key that the real hash sends to the same position as the model does.
+    """Return the record with a key that really hashes to the model's position, if one is found.
 
     The record keeps its size. `place` is the model's function from a key to its position. A missing
     or empty key must grow by a byte, which is taken from a header. The timestamp is dropped,
@@ -35,19 +35,19 @@ def with_real_key(record: Record, place: PositionFun, keyspace_size: int) -> Rec
     if hashing.position_of(key, keyspace_size) != wanted:
         if not key and headers and headers[0][1]:
             key, headers = b"?", ((headers[0][0], headers[0][1][1:]), *headers[1:])
-        key = key and (_key_at(wanted, len(key), keyspace_size) or key)
+        key = key and (_find_key_at_position(wanted, len(key), keyspace_size) or key)
     return Record(key, record.value, headers, offset=record.offset)
 
 
 @lru_cache(maxsize=1024)
-def _key_at(position: int, length: int, keyspace_size: int) -> bytes | None:
+def _find_key_at_position(position: int, length: int, keyspace_size: int) -> bytes | None:
     keys = ("".join(each).encode() for each in islice(product(ALPHABET, repeat=length), MOST_TRIES))
     return next(
         (each for each in keys if hashing.position_of(each, keyspace_size) == position), None
     )
 
 
-def real_brokers(
+def real_broker_names(
     options: Options, brokers: Collection[Broker], segments: Collection[SegmentId]
 ) -> dict[str, str]:
     """Return a new name for each broker, so that real hashing orders them as the model does.
@@ -67,12 +67,13 @@ def real_brokers(
             )
             for each in sorted(segments)
         ]
-        found[str(broker)] = _name_in(broker, tuple(bands), len(brokers))
+        found[str(broker)] = _find_name_in_bands(broker, tuple(bands), len(brokers))
     return found
 
 
 @lru_cache(maxsize=1024)
-def _name_in(broker: str, bands: tuple[tuple[SegmentId, int], ...], count: int) -> str:
+def _find_name_in_bands(broker: str, bands: tuple[tuple[SegmentId, int], ...], count: int) -> str:
+    """Return a name whose rank is in the given interval for each segment, or else `broker`."""
     rank = hashing.rank_of.__wrapped__
     for number in range(MOST_TRIES):
         name = Broker(f"{broker}-{number}")
@@ -81,7 +82,9 @@ def _name_in(broker: str, bands: tuple[tuple[SegmentId, int], ...], count: int) 
     return broker
 
 
-def renamer(options: Options, keyspace_size: int, names: Mapping[str, str]) -> Callable[[Any], Any]:
+def make_renamer(
+    options: Options, keyspace_size: int, names: Mapping[str, str]
+) -> Callable[[Any], Any]:
     """Return a function that renames every key and every broker inside a value."""
     known: dict[int, tuple[object, object]] = {}
 

@@ -27,10 +27,10 @@ from malachi_model.checker.model.cases.machine import (
     CallContext,
     Run,
     Testbed,
+    call_spec_named,
     do_call,
-    entry_of,
     new_testbed,
-    run_with,
+    runner_with,
 )
 from malachi_model.checker.model.cases.recordings import CallLine, InputProblem, Preamble, Recording
 from malachi_model.checker.model.cases.request_faults import recorded_faults
@@ -66,7 +66,7 @@ class LastSeen:
             raise MalformedError("store is missing in the first call")
 
     def is_as_shown(self, authority: Term, store: Term) -> bool:
-        """Return whether the control plane and the store equal the recorded ones.
+        """Return whether the control plane and store equal the recorded ones; cache a match.
 
         Objects that have already matched are not compared again.
         """
@@ -98,23 +98,23 @@ def replay_call(
 
     After a difference, the replay continues from the recorded state.
     """
-    entry = entry_of(call.call)
+    entry = call_spec_named(call.call)
     entry.check(call.args)
     seen.update(call)
     world, front = machine.world, machine.frontends.get(call.frontend)
     places = call_differences(machine, call, seen)
-    if not places or (front is not None and is_allowed(machine, call, seen, world, front)):
+    if not places or (front is not None and try_alternatives(machine, call, seen, world, front)):
         return AGREES
-    kinds = (each for each in known if explains(each, machine, call, seen, places[0]))
+    kinds = (each for each in known if try_deviation(each, machine, call, seen, places[0]))
     explaining = next(kinds, None)
     adopt_recorded_state(machine, call, seen)
     return Replayed(places, explaining)
 
 
-def is_allowed(
+def try_alternatives(
     machine: Testbed, call: CallLine, seen: LastSeen, world: Backend, front: Frontend
 ) -> bool:
-    """Return whether a recorded call matches an allowed alternative to the reference.
+    """Replay a call in each allowed alternative way, and return whether one matches.
 
     Malachi's documentation can be read in several ways for some calls, and each is tried. If one
     matches, the replay continues from its result. `world` and `front` are the state before the
@@ -125,16 +125,16 @@ def is_allowed(
         "drop_stale_active_segments" if call.call == "refresh" else call.call, front
     ):
         machine.world, machine.frontends[call.frontend] = world, front
-        if not call_differences(machine, call, seen, run_with(call.call, combine(chosen))):
+        if not call_differences(machine, call, seen, runner_with(call.call, combine(chosen))):
             return True
     machine.world, machine.frontends[call.frontend] = after
     return False
 
 
-def explains(
+def try_deviation(
     kind: Deviation, machine: Testbed, call: CallLine, seen: LastSeen, first: Divergence
 ) -> bool:
-    """Return whether a known deviation accounts for all the differences of a call."""
+    """Return whether a known deviation explains a call's differences. May replay the call."""
     return (
         kind.call == call.call
         and kind.path == value_paths.without_indices(first.path)
@@ -146,13 +146,13 @@ def explains(
 def call_differences(
     machine: Testbed, call: CallLine, seen: LastSeen, way: Run | None = None
 ) -> tuple[Divergence, ...]:
-    """Replay a recorded call, and return how the result differs from the recording.
+    """Replay a call, which changes `machine`, and return how it differs from the recording.
 
     `way`, if given, runs the call in place of the reference's function.
     """
     environment = RecordedEnvironment(machine.world, call)
     turn = CallContext(machine, call.frontend, environment)
-    reply = do_call(turn, entry_of(call.call), call.args, way)
+    reply = do_call(turn, call_spec_named(call.call), call.args, way)
     state, authority, store = machine.shown(call.frontend)
     found = [*environment.differences, *environment.unsent_requests()]
     if (
@@ -351,14 +351,18 @@ class ReplayResult:
             "verdict": self.verdict,
             "interrupted": self.interrupted,
             "differences": [
-                as_row(one) | as_row(one.first) | {"places": list(map(as_row, one.places))}
+                as_json_object(one)
+                | as_json_object(one.first)
+                | {"places": list(map(as_json_object, one.places))}
                 for one in self.differences
             ],
-            **{name: list(map(as_row, getattr(self, name))) for name in ROWS},
+            **{name: list(map(as_json_object, getattr(self, name))) for name in ROWS},
         }
 
 
-def as_row(one: CallDifference | KnownDeviation | InputProblem | Divergence) -> dict[str, Term]:
+def as_json_object(
+    one: CallDifference | KnownDeviation | InputProblem | Divergence,
+) -> dict[str, Term]:
     """Return one listed item of a replay report, such as a mismatch, as a JSON object.
 
     All of its fields are included except `places`.
@@ -367,7 +371,7 @@ def as_row(one: CallDifference | KnownDeviation | InputProblem | Divergence) -> 
 
 
 def abridged(term: Term, longest: int = 400) -> str:
-    """Format a term as JSON, truncated to `longest` characters."""
+    """Format a value as JSON. Text beyond `longest` characters is replaced by the total length."""
     text = json.dumps(term)
     return text if len(text) <= longest else f"{text[:longest]}... ({len(text)} characters)"
 
@@ -445,7 +449,7 @@ def replay_all(found: list[Path], tally: Totals, progress: Progress | None) -> N
 
 
 def replay_file(path: Path, tally: Totals) -> None:
-    """Replay one recording, up to the first line that cannot be read."""
+    """Replay one recording into `tally`, which also gets the error if a line is unreadable."""
     tally.files += 1
     trace = Recording(path)
     try:

@@ -10,9 +10,9 @@ from dataclasses import replace
 from malachi_model.checker.model.calls import terms
 from malachi_model.checker.model.calls.calls import Kind
 from malachi_model.checker.model.calls.environment import Injected, ReplicateEffect, RoundTrip
-from malachi_model.checker.model.calls.recorded_calls import ANSWERS, answer
+from malachi_model.checker.model.calls.recorded_calls import ANSWERS, write_reply
 from malachi_model.checker.model.calls.recording_codecs import form_of
-from malachi_model.checker.model.calls.terms import count, field, fields, text, whole, wrong
+from malachi_model.checker.model.calls.terms import count, field, fields, text, whole, wrong_value
 from malachi_model.checker.support.wording import unknown
 from malachi_model.spec.replies import Failed
 from malachi_model.spec.vocabulary import Broker
@@ -72,9 +72,9 @@ def _decode_fault(kind: Kind, term: terms.Term) -> Injected:
         raise terms.MalformedError(f"{name} needs one of {', '.join(RECORDED)}")
     [word] = given
     if word == "error" and not isinstance(found[word], str | list):
-        raise wrong(f"{name}.error", "a reason", found[word])
+        raise wrong_value(f"{name}.error", "a reason", found[word])
     if word in {"eof", "empty"} and found[word] is not True:
-        raise wrong(f"{name}.{word}", "true", found[word])
+        raise wrong_value(f"{name}.{word}", "true", found[word])
     said: dict[str, terms.Term] = {"eof": "eof", "empty": {"ok": []}, "reply": found.get("reply")}
     return Injected(
         kind,
@@ -93,7 +93,7 @@ def encode_faults(faults: Faults) -> dict[str, terms.Term]:
             raise terms.MalformedError(
                 f"a recording can inject only one {one.kind} fault into each call"
             )
-        match answer(one.answer):
+        match write_reply(one.answer):
             case "eof":
                 written: dict[str, terms.Term] = {"eof": True}
             case {"error": str() | list() as reason}:
@@ -110,7 +110,7 @@ def encode_faults(faults: Faults) -> dict[str, terms.Term]:
     return script
 
 
-def with_no_quorum(faults: Faults, exchanges: Iterable[RoundTrip]) -> Faults:
+def with_quorum_faults(faults: Faults, exchanges: Iterable[RoundTrip]) -> Faults:
     """Return a call's faults, adding one for each batch that did not reach its quorum.
 
     A recording has one log for each segment and no replicas. So it can only reproduce such a
@@ -127,15 +127,17 @@ def with_no_quorum(faults: Faults, exchanges: Iterable[RoundTrip]) -> Faults:
     )
 
 
-def faults_of(answers: Mapping[str, terms.Term]) -> Faults:
+def decode_answers(answers: Mapping[str, terms.Term]) -> Faults:
     """Decode a step's `answers` table, which overrides the answers to its requests, into faults."""
     for key in answers:
         if key not in KINDS:
             raise terms.MalformedError(unknown("kind of effect called", key, KINDS))
-    return tuple(each for kind in KINDS if kind in answers for each in _faults(kind, answers[kind]))
+    return tuple(
+        each for kind in KINDS if kind in answers for each in _faults_of_kind(kind, answers[kind])
+    )
 
 
-def _faults(kind: Kind, term: terms.Term) -> Iterator[Injected]:
+def _faults_of_kind(kind: Kind, term: terms.Term) -> Iterator[Injected]:
     """Yield the faults that a case injects into one kind of request, such as reads.
 
     `term` is one answer for all these requests, or a list with one answer for each.

@@ -9,15 +9,15 @@ from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.case_types import CaseMismatch, CaseResult, ScopeStep, Setup
-from malachi_model.checker.model.cases.old_labels import is_same_value, wordings
+from malachi_model.checker.model.cases.old_labels import accepted_wordings, is_same_value
 from malachi_model.checker.model.cases.value_paths import expected_text, text_at
 from malachi_model.checker.model.defects.defects import CORRECTED, DEFECTS, defect_named
 from malachi_model.checker.model.defects.seeding import all_checks, judged_by
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
-from malachi_model.checker.model.scopes.naming import findings_in, is_scripted, model_named
+from malachi_model.checker.model.scopes.naming import is_scripted, model_named, tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
-from malachi_model.checker.search.contract import call
+from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import (
     Law,
     Model,
@@ -67,8 +67,8 @@ def case_model(world: Setup, law: str = "") -> CaseModel:
     scope = scope_named(world.scope)
     if scope is None:
         raise MalformedError(no_such_scope(world.scope))
-    model, own = whole_model(world, scope)
-    if law and not own and findings_in(scope.name):
+    model, own = model_and_target(world, scope)
+    if law and not own and tolerated_findings(scope.name):
         strict = {
             each.name: each for each in all_checks(model_named(scope.name)) if each.name == law
         }
@@ -80,7 +80,7 @@ def case_model(world: Setup, law: str = "") -> CaseModel:
     return CaseModel(judged_by(model, {own, law}) if own else model, scope.show)
 
 
-def whole_model(world: Setup, scope: Scope) -> tuple[Model, str]:
+def model_and_target(world: Setup, scope: Scope) -> tuple[Model, str]:
     """Return a case's model with all invariants, and the name of the one that should break.
 
     That is the invariant of the case's defect or finding. The name is empty if the case has
@@ -95,13 +95,13 @@ def whole_model(world: Setup, scope: Scope) -> tuple[Model, str]:
         if defect is None:
             names = [each.name for each in DEFECTS]
             raise MalformedError(unknown("defect", world.defect, names, "malachi-model defects"))
-        refuse_unfit(defect.name, defect.scope, scope.name)
+        require_fit(defect.name, defect.scope, scope.name)
         return defect.put_into(scope.name), defect.caught_by
     name = world.remedy if world.finding is None else world.finding
     if name is None:
         return scope.build(), ""
     finding = require_finding(name)
-    refuse_unfit(finding.name, finding.scope, scope.name)
+    require_fit(finding.name, finding.scope, scope.name)
     if finding.remedy is not None:
         build = finding.remedy.without if world.remedy is None else finding.remedy.build
         return build(scope.name), finding.law
@@ -120,7 +120,7 @@ def require_finding(name: str) -> Finding:
 
 
 @lru_cache(4096)  # the explorer asks it of every defect and finding, for each screen
-def fits(one: str, other: str) -> bool:
+def fits_scope(one: str, other: str) -> bool:
     """Return whether a defect or finding of the scope `one` can be used in the scope `other`.
 
     It can if the states of both scopes have the same structure, or if `other` is a scope of
@@ -132,9 +132,9 @@ def fits(one: str, other: str) -> bool:
     return first is not None and second is not None and first.show is second.show
 
 
-def refuse_unfit(name: str, own: str, scope: str) -> None:
+def require_fit(name: str, own: str, scope: str) -> None:
     """Raise MalformedError if a defect or finding of the scope `own` does not fit `scope`."""
-    if not fits(own, scope):
+    if not fits_scope(own, scope):
         raise MalformedError(f"{name} is searched in the scope {own!r}, and does not fit {scope!r}")
 
 
@@ -165,7 +165,7 @@ def check_names(case: case_types.ScopeCase, model: Model) -> None:
     for number, taken in enumerate(case.steps, 1):
         if taken.step not in steps:
             raise StepError(number, unknown(f"step of {model.name} called", taken.step, steps))
-    laws = [law.name for law in as_broken(model)]
+    laws = [law.name for law in broken_reports(model)]
     if case.breaks is not None and case.breaks.law not in laws:
         raise MalformedError(unknown(f"invariant of {model.name} called", case.breaks.law, laws))
     if case.breaks is not None and case.breaks.loop is not None:
@@ -185,7 +185,7 @@ def words_of(label: str) -> set[str]:
     return set(label.lower().split())
 
 
-def as_broken(model: Model) -> list[LawReport]:
+def broken_reports(model: Model) -> list[LawReport]:
     """Return a `LawReport`, marked `broken`, for every property that a model checks.
 
     The properties are its invariants, its liveness goals and its check for dead ends.
@@ -223,7 +223,7 @@ class ScopeRun:
         return CaseResult(self.case, tuple(self.taken), tuple(self.departures), self.broken)
 
     def run_step(self, number: int, taken: ScopeStep) -> bool:
-        """Run one step, and return whether the run can continue."""
+        """Run and record one step, and return False if it lacks the case's outcome."""
         step, before = self.steps[taken.step], self.state()
         outcomes = run_rule(step, [before[name] for name in step.reads])
         outcome = self.outcome(number, taken, outcomes)
@@ -244,7 +244,7 @@ class ScopeRun:
         return self.moves[-1].parts if self.moves else self.model.initial
 
     def outcome(self, number: int, taken: ScopeStep, outcomes: Sequence[Outcome]) -> Outcome | None:
-        """Return the outcome that the case names for a step.
+        """Return the outcome that the case names. Raises StepError if the step is invalid.
 
         If the step cannot have that outcome, record a mismatch and return None.
         """
@@ -258,7 +258,7 @@ class ScopeRun:
         if taken.outcome is None or taken.outcome in labels:
             return outcomes[labels.index(taken.outcome or labels[0])]
         for outcome in outcomes:
-            if taken.outcome in wordings(taken.step, outcome.label):
+            if taken.outcome in accepted_wordings(taken.step, outcome.label):
                 return outcome
         if words_of(taken.outcome).isdisjoint(words_of(" ".join([*labels, taken.step]))):
             said = unknown(f"outcome of {taken.step!r} called", taken.outcome, labels)
@@ -292,7 +292,7 @@ class ScopeRun:
         """Yield each state invariant that does not hold in a state."""
         for law in self.model.laws:
             values = (state[name] for name in law.reads)
-            if not call(f"the invariant {law.name}", law.holds, *values):
+            if not call_model_function(f"the invariant {law.name}", law.holds, *values):
                 yield self.violation_of(law)
 
     def broken_by(self, step: Step, before: Parts, after: Parts) -> Iterator[case_types.Violated]:
@@ -314,7 +314,7 @@ class ScopeRun:
         """
         said = self.case.breaks
         names = [said.law] if said else [each.law for each in self.broken]
-        law = next((each for each in as_broken(self.model) if each.name in names), NO_LAW)
+        law = next((each for each in broken_reports(self.model) if each.name in names), NO_LAW)
         loop = None if said is None else said.loop
         return Trace(dict(self.model.initial), tuple(self.moves), law, loop)
 
@@ -334,7 +334,7 @@ class ScopeRun:
             yield self.violation_of(trace.law)
 
     def confirm(self, trace: Trace, goal: ProgressGoal) -> None:
-        """Check that a trace really never reaches a progress goal. Raises InternalError if not."""
+        """Raise InternalError unless the trace really shows that the goal is never reached."""
         if goal.kind == "inevitable":
             confirm_lasso(self.model, trace, goal)
         else:

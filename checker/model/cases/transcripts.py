@@ -11,7 +11,7 @@ from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.environment import Backend, ReadEffect, as_effect
 from malachi_model.checker.model.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.calls.events import EffectDone, Event
-from malachi_model.checker.model.calls.recorded_calls import answer
+from malachi_model.checker.model.calls.recorded_calls import write_reply
 from malachi_model.checker.model.calls.recording_codecs import PLANE, SEGMENT, STATE, form_of
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.calls.wire_values import without_vnodes
@@ -92,7 +92,7 @@ class Transcript:
             if front != Frontend(front.options, first.plane, journal=front.journal and ()):
                 raise RecordingError(f"{name} is not newly opened at the start of the trace")
             self._add_open(name, front)
-        reads = _reads_in([first, *played])
+        reads = _refresh_read_steps([first, *played])
         for number, step in enumerate([first, *played]):
             for event in step.events:
                 self._add_event(event, reads.get(id(event)))
@@ -104,12 +104,14 @@ class Transcript:
         return self
 
     def _matches_state(self, step: RunStep) -> bool:
+        """Return whether the reference is in the step's state, ignoring timestamps."""
         ours = self.caller.machine.frontends
         pairs = [(PLANE.encode(step.plane), PLANE.encode(self.world.authority))]
         pairs += [(STATE.encode(it), STATE.encode(ours[name])) for name, it in step.fronts.items()]
         return all(_without_times(one) == _without_times(other) for one, other in pairs)
 
     def _add_step(self, step: case_types.AnyStep) -> Any:  # noqa: ANN401 # the reply of any call
+        """Run a step on the reference, add it to the case, and return its reply, if any."""
         made = self._run.run_step(step)
         self.steps.append(step)
         return None if made is None else made.reply
@@ -157,16 +159,20 @@ class Transcript:
         for each in event.effects:
             if each.kind != "policy":
                 delivery = next(deliveries, None) if each.kind == "replicate" else None
-                said.setdefault(each.kind, []).append(self._injection(world, each, delivery))
+                said.setdefault(each.kind, []).append(self._answer_to_inject(world, each, delivery))
         answers = {kind: some for kind, some in said.items() if some != ["ok"] * len(some)}
         keep = (
-            f"sent {len(self.steps) + 1}" if self.has_replicas and _sent_keys(event.reply) else None
+            f"sent {len(self.steps) + 1}"
+            if self.has_replicas and _message_keys(event.reply)
+            else None
         )
         step = CallStep(event.frontend, event.call, _encode_args(event.call, args), answers, keep)
-        for item, message in enumerate(_sent_keys(self._add_step(step))):
+        for item, message in enumerate(_message_keys(self._add_step(step))):
             self._messages[message] = keep or "", item
 
-    def _injection(self, world: Backend, made: EffectDone, reached: frozenset[str] | None) -> Term:
+    def _answer_to_inject(
+        self, world: Backend, made: EffectDone, reached: frozenset[str] | None
+    ) -> Term:
         """Return the answer to inject so that a request ends as it did in the original run.
 
         The result is an item of the step's `answers` table. `reached` holds the replicas that got a
@@ -174,19 +180,26 @@ class Transcript:
         """
         got = made.answer[1] if made.kind == "command" else made.answer
         if made.kind == "command":
-            return {"reply": answer(got), "done": got == APPLIED} if is_unanswered(got) else "ok"
+            return (
+                {"reply": write_reply(got), "done": got == APPLIED} if is_unanswered(got) else "ok"
+            )
         if made.kind == "read":
-            own = environment.perform(world, ReadEffect(*made.asked), None, world.authority, None)
+            own = environment.perform_request(
+                world, ReadEffect(*made.asked), None, world.authority, None
+            )
             is_own = got == own.answer or not (self.is_exact or isinstance(got, Failed))
-            return "ok" if is_own else {"reply": answer(got)}
+            return "ok" if is_own else {"reply": write_reply(got)}
         is_heard = not isinstance(got, Failed) or got.reason == "no_quorum"
         if self.has_replicas and reached is not None and is_heard:
             return {"reaches": [*sorted(reached)]}
-        own = environment.perform(world, as_effect(*made.asked), None, world.authority, None)
+        own = environment.perform_request(
+            world, as_effect(*made.asked), None, world.authority, None
+        )
         is_done = isinstance(got, Appended) or (reached is not None and isinstance(got, Failed))
-        return "ok" if got == own.answer else {"reply": answer(got), "done": is_done}
+        return "ok" if got == own.answer else {"reply": write_reply(got), "done": is_done}
 
     def _add_outer_event(self, event: OuterEvent) -> None:
+        """Add the steps for an event of the control plane or a store, if it needs any."""
         call, args, world = event.call, event.args, self.world
         if call == "authority_command":
             self._add_call("", call, args)
@@ -239,7 +252,7 @@ def _encode_args(call: str, args: Mapping[str, Any]) -> dict[str, Term]:
     return encode_args(call, {name: args[name] for name in known if name in args})
 
 
-def _sent_keys(reply: object) -> list[object]:
+def _message_keys(reply: object) -> list[object]:
     """Return a key for each batch or fence that a reply asks the caller to send."""
     if isinstance(reply, Planned):
         return [(each.segment_id, each.records) for each in reply.dispatches]
@@ -247,7 +260,7 @@ def _sent_keys(reply: object) -> list[object]:
     return [(each.segment_id, None) for each in rolls if isinstance(each, Roll)]
 
 
-def _reads_in(played: Sequence[RunStep]) -> dict[int, int]:
+def _refresh_read_steps(played: Sequence[RunStep]) -> dict[int, int]:
     """Find, for each refresh in a run, the step at which it read the control plane.
 
     Returns a map from the `id` of the refresh event to the first step that ended in the state that

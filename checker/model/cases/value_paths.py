@@ -68,7 +68,7 @@ def diff_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterato
     index.
     """
     if path.rpartition(".")[2] in KEYED:
-        ours, theirs = by_key(expected), by_key(observed)
+        ours, theirs = rows_as_dict(expected), rows_as_dict(observed)
         if ours is not None and theirs is not None:
             found = list(diff_rows(path, ours, theirs))
             yield from found or diff_order(path, expected, observed)
@@ -84,7 +84,7 @@ def diff_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterato
 
 
 def diff_order(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Divergence]:
-    """Yield one difference for two whole lists that hold the same items in different order."""
+    """Yield the two whole lists as one difference if they are unequal, as after reordering."""
     if expected != observed:
         yield Divergence(path, expected, observed)
 
@@ -95,7 +95,7 @@ def diff_rows(path: str, ours: dict[str, Term], theirs: dict[str, Term]) -> Iter
         yield from differences(f"{path}[{key}]", ours.get(key, MISSING), theirs.get(key, MISSING))
 
 
-def by_key(rows: Iterable[Term]) -> dict[str, Term] | None:
+def rows_as_dict(rows: Iterable[Term]) -> dict[str, Term] | None:
     """Convert a list of `[key, value]` or `[key, key, value]` items to a dict.
 
     Returns None if the items have another form, or their keys are not unique.
@@ -141,7 +141,11 @@ def value_at(value: object, path: str) -> object:
     """Return the value at a path such as `.heads[t.0].end`, or `ABSENT`."""
     while path:
         content = as_compound(value)
-        names = [] if content is None else [name for name in content.members if leads(name, path)]
+        names = (
+            []
+            if content is None
+            else [name for name in content.members if is_path_prefix(name, path)]
+        )
         if content is None or not names:
             return ABSENT
         name = max(names, key=len)
@@ -149,7 +153,7 @@ def value_at(value: object, path: str) -> object:
     return value
 
 
-def leads(name: str, path: str) -> bool:
+def is_path_prefix(name: str, path: str) -> bool:
     """Return whether a path begins with `name`, followed by `.`, `[` or nothing."""
     rest = path.removeprefix(name)
     return path.startswith(name) and (not rest or rest[0] in ".[")
@@ -167,7 +171,7 @@ def walk_paths(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
         for key, each in term.items():
             yield from walk_paths(each, f"{path}.{key}" if path else key)
     elif isinstance(term, list):
-        rows = by_key(term) if path.rpartition(".")[2] in KEYED else None
+        rows = rows_as_dict(term) if path.rpartition(".")[2] in KEYED else None
         keyed = dict(enumerate(term)) if rows is None else rows
         for name, each in keyed.items():
             yield from walk_paths(each, f"{path}[{name}]")

@@ -38,7 +38,7 @@ def writes_in(step: int, made: MadeCall) -> Iterator[Write]:
 def summarize_writes(machine: Testbed, writes: Sequence[Write]) -> WriteSummary:
     """Summarize a finished run: how many writes succeeded, and where writes still fail."""
     ends = [snapshot(machine, name) for name in ("", *machine.frontends)]
-    notes = list(failing_topics(writes))
+    notes = list(failing_topic_notes(writes))
     for end in ends:
         for segment_id, segment in sorted(merged(end.plane).segments.items()):
             log = end.log(segment_id)
@@ -52,7 +52,7 @@ def summarize_writes(machine: Testbed, writes: Sequence[Write]) -> WriteSummary:
     return WriteSummary(len(writes), succeeded, is_empty, tuple(dict.fromkeys(notes)))
 
 
-def failing_topics(writes: Sequence[Write]) -> Iterator[str]:
+def failing_topic_notes(writes: Sequence[Write]) -> Iterator[str]:
     """Yield a line for each topic whose last writes failed."""
     failed: dict[str, list[Write]] = {}
     for each in writes:

@@ -16,7 +16,7 @@ Lines = Iterator[str]
 
 @act("service is due")
 def demand_service(cluster: Cluster) -> None:
-    """End every excuse: from now on each frontend owes all records, and must take requests."""
+    """Tell the observer that from now on each frontend must serve all records and requests."""
     ranges = frozenset(vnodes.merged(cluster.control).ranges)
     cluster.report(facts.ServiceDue(ranges, cluster.surroundings.now))
 
@@ -34,26 +34,28 @@ class Service:
         """The fewest brokers that have to come back, so that all can be served."""
 
     def _can_place(self, down: frozenset[Broker]) -> bool:
+        """Return whether the live brokers cover enough racks to place a new segment."""
         options = self.setup.options
         live = [each for each in options.brokers if each not in down]
         racks = {options.broker_attributes.get(each, Map()).get("rack") for each in live}
         return bool(live) and len(racks) >= (options.min_domains or 0)
 
     def _can_serve(self, down: frozenset[Broker]) -> bool:
+        """Return whether segments can be placed, and each nonempty one has a live majority."""
         sets = (each.replica_set for each in self._listed.segments.values() if each.length != 0)
         return self._can_place(down) and all(
             2 * len(down.intersection(each)) < len(each) for each in sets if each
         )
 
     def _can_write(self) -> bool:
-        """Return whether writes can go on with all brokers down that are: one of two replicas."""
+        """Return whether segments can be placed, and each head has half its replicas up."""
         sets = (each.replica_set for each in self._listed.segments.values() if each.length is None)
         return self._can_place(self.down) and all(
             2 * len(self.down.intersection(each)) <= len(each) for each in sets
         )
 
-    def _round(self, down: frozenset[Broker]) -> Lines:
-        """Yield what the frontends hear of brokers, and one round of the background jobs."""
+    def _recovery_lines(self, down: frozenset[Broker]) -> Lines:
+        """Yield the script lines that announce the live brokers and run the background jobs."""
         first, brokers = self.setup.frontends[0], self.setup.options.brokers
         live = " ".join(each for each in brokers if each not in down)
         for name in self.setup.frontends if brokers[1:] else ():
@@ -69,19 +71,19 @@ class Service:
         if self.needed and self._can_write():  # the failover meets the state that the run has left
             yield f"{self.setup.frontends[0]} fails over"
         yield from (f"{each} comes back" for each in self.needed)
-        yield from self._round(self.down.difference(self.needed))
+        yield from self._recovery_lines(self.down.difference(self.needed))
         yield "service is due"
 
     def before_writes(self) -> Lines:
-        """Yield the lines that stop those brokers again which only the reads have needed."""
+        """Yield the script lines that stop the brokers which came back only for the reads."""
         if self.needed and self._can_write():
             yield from (f"{each} stops" for each in self.needed)
-            yield from self._round(self.down)
+            yield from self._recovery_lines(self.down)
             yield "service is due"
 
     def after_writes(self) -> Lines:
         """Yield the lines that bring all brokers back, after which everything is read again."""
         if self.down:
             yield "all brokers come back"
-            yield from self._round(frozenset())
+            yield from self._recovery_lines(frozenset())
             yield "service is due"

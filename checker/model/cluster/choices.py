@@ -80,7 +80,7 @@ class Situation:
     def _copies(self, segment_id: SegmentId) -> Copies:
         return self.disks.get(segment_id, Map())
 
-    def _at_each(self, *acts: str) -> Lines:
+    def _for_each_frontend(self, *acts: str) -> Lines:
         return (each.replace("F", name) for each in acts for name in self.setup.frontends)
 
     def produce(self) -> Lines:
@@ -93,30 +93,32 @@ class Situation:
 
     def roll(self) -> Lines:
         """Yield the script lines that roll head segments by age and send their fences."""
-        yield from self._at_each("F rolls") if self._heads else ()
+        yield from self._for_each_frontend("F rolls") if self._heads else ()
 
     def reshape(self) -> Lines:
         """Yield the script lines that split a range, or merge two halves of a key range."""
         for each, block in self._active:
-            yield from self._at_each(f"F splits r{each.seq}") if is_splittable(block) else ()
+            yield from (
+                self._for_each_frontend(f"F splits r{each.seq}") if is_splittable(block) else ()
+            )
         for (one, first), (other, second) in combinations(self._active, 2):
             if are_buddies(first, second):
-                yield from self._at_each(f"F merges r{one.seq} and r{other.seq}")
+                yield from self._for_each_frontend(f"F merges r{one.seq} and r{other.seq}")
 
     def refresh(self) -> Lines:
         """Return the script lines in which a frontend refreshes and learns where ranges end."""
-        return self._at_each("F refreshes")
+        return self._for_each_frontend("F refreshes")
 
     def recover(self) -> Lines:
         """Return the script lines in which a frontend only refreshes its view, or only recovers.
 
         To recover is to ask the primaries where the ranges end.
         """
-        return self._at_each("F refreshes its view", "F recovers")
+        return self._for_each_frontend("F refreshes its view", "F recovers")
 
     def restart(self) -> Lines:
         """Return the script lines that restart a frontend."""
-        return self._at_each("F restarts")
+        return self._for_each_frontend("F restarts")
 
     def wait(self) -> Lines:
         """Yield the script line that lets a fence's timeout pass, if any segment is active."""
@@ -124,25 +126,33 @@ class Situation:
 
     def read(self) -> Lines:
         """Return the script lines in which the consumer continues reading through a frontend."""
-        return self._at_each("the consumer reads through F")
+        return self._for_each_frontend("the consumer reads through F")
 
     def expire(self) -> Lines:
         """Yield the script lines that run retention.
 
         It expires all sealed segments of a range, or everything but the last record.
         """
-        yield from self._at_each("F expires what is more than 0 records") if self._sealed else ()
-        yield from self._at_each("F expires what is more than 1 record") if self._sealed[1:] else ()
+        yield from (
+            self._for_each_frontend("F expires what is more than 0 records") if self._sealed else ()
+        )
+        yield from (
+            self._for_each_frontend("F expires what is more than 1 record")
+            if self._sealed[1:]
+            else ()
+        )
 
     def stop(self) -> Lines:
-        """Yield the script lines that stop or restart a broker. At most one is down at a time."""
+        """Yield the script lines that bring back a stopped broker, or stop one if all are up."""
         if self.setup.options.replication_factor == 1:
             return
         yield from (f"{each} comes back" for each in sorted(self.down))
         if not self.down:
             primary, follower = self._live[:2]
             yield from (f"{primary} stops", f"{follower} stops")
-            yield from self._at_each(f"{primary} stops and F fails over") if self._heads else ()
+            yield from (
+                self._for_each_frontend(f"{primary} stops and F fails over") if self._heads else ()
+            )
 
     def failover(self) -> Lines:
         """Yield the script lines that fail over from a primary that is dead or only suspected.
@@ -151,20 +161,20 @@ class Situation:
         """
         for primary in dict.fromkeys(one.replica_set[:1] for _, one in self._heads):
             if primary and self.setup.options.replication_factor > 1:
-                yield from self._at_each(f"F fails over from {primary[0]}")
+                yield from self._for_each_frontend(f"F fails over from {primary[0]}")
         if any(log.fenced for each, _ in self._heads for log in self._copies(each).values()):
-            yield from self._at_each("F looks for orphaned fences")
+            yield from self._for_each_frontend("F looks for orphaned fences")
 
     def heal(self) -> Lines:
         """Yield the script lines that replace a dead replica, or truncate an overlong copy."""
         if any(self.down.intersection(one.replica_set) for _, one in self._sealed):
-            yield from self._at_each("F heals")
+            yield from self._for_each_frontend("F heals")
         if any(
             log.end > one.start_offset + (one.length or 0)
             for each, one in self._sealed
             for log in self._copies(each).values()
         ):
-            yield from self._at_each("F cuts overruns")
+            yield from self._for_each_frontend("F cuts overruns")
 
     def move(self) -> Lines:
         """Yield the script lines that move a replica to a broker without a copy of its segment.
@@ -176,33 +186,35 @@ class Situation:
             spare = [broker for broker in self._live if broker not in one.replica_set]
             if spare and one.length:
                 replaced = f"{one.replica_set[0]} by {spare[-1]} in {place(each)}"
-                yield from self._at_each(f"F replaces {replaced}")
+                yield from self._for_each_frontend(f"F replaces {replaced}")
             elif spare and one.replica_set[1:] and not self.setup.is_today:
                 replicas = " ".join((*one.replica_set[:-1], spare[0]))
-                yield from self._at_each(f"F tries to move {place(each)} to {replicas}")
+                yield from self._for_each_frontend(f"F tries to move {place(each)} to {replicas}")
 
     def membership(self) -> Lines:
         """Yield the script lines in which a frontend learns that the first broker has left."""
         if others := self.setup.options.brokers[1:]:
-            yield from self._at_each(f"F hears that the brokers are {' '.join(others)}")
+            yield from self._for_each_frontend(f"F hears that the brokers are {' '.join(others)}")
 
     def commit(self) -> Lines:
         """Yield the script lines that commit a position, bind a policy, or look up both."""
         for each, _ in self._active:
             at = f"r{each.seq} at 0.{self.used.commits + 1}"
-            yield from self._at_each(f"F commits {at} for {GROUPS[0]}")
+            yield from self._for_each_frontend(f"F commits {at} for {GROUPS[0]}")
         if self._active:
             is_bound = self.listed.topics[TOPIC].policy is not None
-            yield from self._at_each(f"F binds t to {'nothing' if is_bound else 'anywhere'}")
-        yield from self._at_each("F is asked")
+            yield from self._for_each_frontend(
+                f"F binds t to {'nothing' if is_bound else 'anywhere'}"
+            )
+        yield from self._for_each_frontend("F is asked")
 
     def topic(self) -> Lines:
         """Yield the script lines that delete or recreate the topic, or move it to a new vnode."""
         if TOPIC not in self.listed.topics:
-            yield from self._at_each("F creates t")
+            yield from self._for_each_frontend("F creates t")
             return
         if not self.setup.is_today:  # no caller of today's Malachi deletes a topic
-            yield from self._at_each("F deletes t", "F deletes t and creates it again")
+            yield from self._for_each_frontend("F deletes t", "F deletes t and creates it again")
         if len(self.setup.ring) == len(self.control.ring) > 1:
             yield "t moves to a new vnode"
 
@@ -216,10 +228,10 @@ class Situation:
             return f"{name} produces {' '.join(f'{letter}{key}' for key in keys)} and waits"
 
         service = Service(self.setup, self.control, self.down)
-        yield from self._at_each("F is asked") if self.listed.committed else ()
+        yield from self._for_each_frontend("F is asked") if self.listed.committed else ()
         yield from [f"{first} creates t"] if TOPIC not in self.listed.topics else ()
         yield from service.before_reads()
-        yield from self._at_each("a new consumer reads through F")
+        yield from self._for_each_frontend("a new consumer reads through F")
         yield f"the consumer reads through {last}"
         yield from service.before_writes()
         for name, letter in zip(names, "xyz", strict=False):
@@ -227,7 +239,11 @@ class Situation:
             yield produces(name, letter)
         yield from service.after_writes()
         yield from (f"the consumer reads through {last}", f"a new consumer reads through {first}")
-        yield from self._at_each("F is asked") if self.listed.committed else (f"{last} is asked",)
+        yield from (
+            self._for_each_frontend("F is asked")
+            if self.listed.committed
+            else (f"{last} is asked",)
+        )
         yield from (
             f"{first} sweeps",
             "things settle",

@@ -9,8 +9,8 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
 
 from malachi_model.checker.model.calls.rules import NOW, Copies, Rules
-from malachi_model.checker.model.cluster.holes import opened_in
-from malachi_model.checker.model.cluster.monitors import Monitors, in_force
+from malachi_model.checker.model.cluster.holes import triggered_holes
+from malachi_model.checker.model.cluster.monitors import Monitors, monitored_names
 from malachi_model.checker.model.cluster.state import (
     SHARED,
     STALE,
@@ -127,7 +127,7 @@ class Cluster:
         self.late: list[Task] = []
         """Messages that nobody waits for: late commands and duplicates."""
         self.facts: list[Fact] = []
-        self.monitors = Monitors(in_force(rules.repairs, setup.is_today))
+        self.monitors = Monitors(monitored_names(rules.repairs, setup.is_today))
 
     def perform(self, task: Task) -> None:
         """Run one task (a script line, or a message that it caused) on this cluster."""
@@ -248,7 +248,7 @@ class Cluster:
         *given: Given.args,
         **named: Given.kwargs,
     ) -> None:
-        """Queue a message as `then` does, or deliver it at once if the setup joins messages."""
+        """Queue a message as `then` does, or deliver it at once if `setup.is_joined`."""
         if self.setup.is_joined:
             task(self, *given, **named)
         else:
@@ -260,14 +260,14 @@ class Cluster:
         *given: Given.args,
         **named: Given.kwargs,
     ) -> None:
-        """Send a broker an order whose answer nobody waits for, such as to delete a copy."""
+        """Send a broker an order, such as to delete a copy. Nobody waits for the answer."""
         if self.setup.is_joined or self.is_whole:
             self.send(task, *given, **named)
         else:
             self.later(task, *given, **named)
 
     def is_delivered(self, broker: Broker, what: str) -> bool:
-        """Return whether an order reaches its broker. A joined one does, even if that is down."""
+        """Return whether an order reaches its broker. May inject a fault, and reports a loss."""
         if self.setup.is_joined:
             return True
         if self.is_up(broker) and not self.goes_wrong("followers", f"the order misses {broker}"):
@@ -279,7 +279,7 @@ class Cluster:
         return False
 
     def goes_wrong(self, kind: str, phrase: str) -> bool:
-        """Return whether a fault is injected at this point.
+        """Return whether a fault is injected at this point; if so, report it to the observer.
 
         The search repeats the step once for each call of this method, with the fault at that call.
         """
@@ -306,7 +306,7 @@ class Cluster:
     def happen(self, happening: Happening) -> None:
         """Report each known hole that an internal event triggers, and check the repairs."""
         unless_heard = happening.range_id if isinstance(happening, Unanswered) else None
-        for hole in opened_in(self, happening):
+        for hole in triggered_holes(self, happening):
             self.report(facts.HoleOpened(hole, unless_heard))
         for result in self.monitors.check(self, happening):
             self.report(result)
@@ -375,7 +375,7 @@ class Cluster:
         return came, reply
 
     def version_for(self, command: Command) -> int:
-        """[REP-22] Return the current version of an operator's command's topic; 0 for any other."""
+        """[REP-22] Return the version of a command's topic; 0 unless an operator sends it."""
         if not isinstance(command, repairs.OF_OPERATORS):
             return 0
         return repairs.version_for(self.callers.versions, command)
@@ -385,22 +385,22 @@ class Cluster:
         before = self.control
         after, reply = self.rules.command(before, command)
         if after is not before and isinstance(command, commands.RegisterSegment):
-            after = dated(after, command.segment_id, self.surroundings.now)
+            after = with_opening_time(after, command.segment_id, self.surroundings.now)
         if self.rules.count_version and isinstance(command, repairs.OF_OPERATORS):
             old = self.version_for(command)
             self.remember(versions=self.rules.count_version(self.callers.versions, command, reply))
             self.happen(Counted(reply, old, self.version_for(command)))
         self.enter(Applied(command, reply, caller, before, after))
         if after is not before and not isinstance(command, commands.CommitOffset):
-            self._follow(command, before, caller)
+            self._report_effects(command, before, caller)
         return reply
 
     def enter(self, applied: Applied) -> None:
-        """Set the control plane to its state after an applied command."""
+        """Take over the control plane's state after a command, and run the monitors on it."""
         self.control = applied.after
         self.happen(applied)
 
-    def _follow(self, command: Command, before: View, caller: str) -> None:
+    def _report_effects(self, command: Command, before: View, caller: str) -> None:
         """Report a command's effects to the observer. Deleting a topic also deletes its copies."""
         self.report(facts.Changed(is_known=bool(caller)))
         match command:
@@ -421,11 +421,11 @@ class Cluster:
                 listed = vnodes.metadata_of(before, topic).segments
                 for segment_id in sorted({*self.disks, *listed}):
                     if segment_id.range_id.topic == topic:
-                        self._wipe(segment_id, listed.get(segment_id))
+                        self._order_wipes(segment_id, listed.get(segment_id))
             case _:
                 pass
 
-    def _wipe(self, segment_id: SegmentId, segment: Segment | None) -> None:
+    def _order_wipes(self, segment_id: SegmentId, segment: Segment | None) -> None:
         """Tell every broker that has a copy of a segment, or should have one, to delete it."""
         replicas, start = (segment.replica_set, segment.start_offset) if segment else ((), None)
         if segment and segment.length is None and replicas and not self.setup.is_joined:
@@ -481,7 +481,7 @@ class Cluster:
             self.happen(Removed(held, left))
 
     def count_copies(self) -> None:
-        """Report how many listed replicas hold each record that lies in a listed segment.
+        """Tell the observer how many listed replicas hold each record of a listed segment.
 
         Called after an acknowledgement, and after whatever may lower that number.
         """
@@ -548,7 +548,7 @@ def command_lands(cluster: Cluster, command: Command, version: int) -> None:
 def wipe_arrives(
     cluster: Cluster, segment_id: SegmentId, broker: Broker, start: Offset | None
 ) -> None:
-    """Let a broker delete what it has of a deleted topic's segment, even if that is nothing yet."""
+    """Let a broker delete its copy of a deleted topic's segment, and record that it did."""
     if not cluster.is_delivered(broker, f"wipe {place(segment_id)}"):
         return
     if broker in cluster.copies(segment_id):
@@ -562,11 +562,11 @@ def wipe_arrives(
 
 
 def listed_in(view: View, segment_id: SegmentId) -> Segment | None:
-    """Return a segment as a view lists it."""
+    """Return a view's entry for a segment, or None if the view does not list it."""
     return vnodes.metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
 
 
-def dated(view: View, segment_id: SegmentId, now: Millis) -> View:
+def with_opening_time(view: View, segment_id: SegmentId, now: Millis) -> View:
     """Return the view with a new segment's opening time set to `now`.
 
     The control plane's rules have no clock, and give every segment the time 0.

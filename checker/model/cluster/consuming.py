@@ -56,7 +56,7 @@ def consume(
     """
     most = Count(int(budget or 1))
     asked = facts.Consuming(consumer, TopicName(topic or TOPIC), (), most, is_once=bool(is_once))
-    _read(cluster, asked, partial(_pages, cluster, most))
+    _read_topic(cluster, asked, partial(_consume_pages, cluster, most))
 
 
 @act(r"a new consumer reads(?: (\w))?(?: in pages of (\d+))? through F")
@@ -64,7 +64,7 @@ def consume_anew(cluster: Cluster, topic: str | None, budget: str | None) -> Non
     """Let a new consumer read every range from its start."""
     most = Count(int(budget or PAGE))
     asked = facts.Consuming("", TopicName(topic or TOPIC), (), most)
-    _read(cluster, asked, partial(_pages, cluster, most))
+    _read_topic(cluster, asked, partial(_consume_pages, cluster, most))
 
 
 @act(r"the history(?: of (\w))? is read through F")
@@ -74,13 +74,15 @@ def page_history(cluster: Cluster, topic: str | None) -> None:
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
         cursor: HistoryCursor = START
         while True:
-            page = _call(cluster, "stream_history", range_id, cursor, PAGE)
+            page = _call_read(cluster, "stream_history", range_id, cursor, PAGE)
             yield page if isinstance(page, Refusal) else Page(page.records, START)
             if isinstance(page, Refusal) or (cursor == page.cursor == DONE):
                 return
             cursor = page.cursor
 
-    _read(cluster, facts.Consuming("", TopicName(topic or TOPIC), (), PAGE, has_skips=False), pages)
+    _read_topic(
+        cluster, facts.Consuming("", TopicName(topic or TOPIC), (), PAGE, has_skips=False), pages
+    )
 
 
 @act("the whole history is read through F")
@@ -88,12 +90,12 @@ def read_history(cluster: Cluster) -> None:
     """Read all records of every range and its ancestors, with one call for each range."""
 
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
-        reply = _call(cluster, "read_history", range_id)
+        reply = _call_read(cluster, "read_history", range_id)
         yield reply if isinstance(reply, Refusal) else Page(reply.records, START)
 
     # One list holds all of a history, however long that is.
     budget = max(reading.HISTORY_PAGE, cluster.setup.most_pages)
-    _read(cluster, facts.Consuming("", TOPIC, (), budget, has_skips=False), pages)
+    _read_topic(cluster, facts.Consuming("", TOPIC, (), budget, has_skips=False), pages)
 
 
 @act("each offset is read through F")
@@ -102,13 +104,13 @@ def read_offsets(cluster: Cluster) -> None:
 
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
         offset = Offset(0)
-        while isinstance(reply := _call(cluster, "read", range_id, offset, PAGE), Records):
+        while isinstance(reply := _call_read(cluster, "read", range_id, offset, PAGE), Records):
             yield Page(reply.records, START)
             offset = Offset(max(((each.offset or 0) + 1 for each in reply.records), default=offset))
         if isinstance(reply, Refusal):
             yield reply
 
-    _read(
+    _read_topic(
         cluster, facts.Consuming("", TOPIC, (), PAGE, has_skips=False, has_ancestors=False), pages
     )
 
@@ -117,7 +119,7 @@ def read_offsets(cluster: Cluster) -> None:
 def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
     """Read records from a range at one offset, and report them."""
     range_id, at, most = range_named(name), Offset(int(offset)), Count(int(budget))
-    reply = _call(cluster, "read", range_id, at, most)
+    reply = _call_read(cluster, "read", range_id, at, most)
     records = reply.records if isinstance(reply, Records) else ()
     cluster.report(facts.Fetched(range_id, at, records))
     cluster.say(f"it gives {values_of(records)}")
@@ -125,21 +127,26 @@ def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
 
 @act(rf"{RANGE} is read in pages of (\d) through F")
 def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
-    """Request a first page with each kind of read call, to check that it is accepted."""
+    """Request a first page with each paging call, and report whether it is accepted."""
     range_id, most = range_named(name), Count(int(budget))
-    cluster.respond(_call(cluster, "read_consume", range_id, START, most), what="the page")
-    cluster.respond(_call(cluster, "stream_history", range_id, START, most), what="the history")
+    cluster.respond(_call_read(cluster, "read_consume", range_id, START, most), what="the page")
+    cluster.respond(
+        _call_read(cluster, "stream_history", range_id, START, most), what="the history"
+    )
     if most < 1:
-        cluster.respond(_call(cluster, "read", range_id, Offset(0), most), what="the read")
+        cluster.respond(_call_read(cluster, "read", range_id, Offset(0), most), what="the read")
 
 
-def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCursor) -> Answers:
+def _consume_pages(
+    cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCursor
+) -> Answers:
+    """Yield a range's pages from a cursor on, ending with a refusal or an empty page."""
     rules = cluster.rules
     if cluster.setup.is_today and is_beyond_the_end(cluster.front, range_id, cursor):
         yield INVALID_POSITION
         return
     while True:
-        page = _call(cluster, "read_consume", range_id, cursor, budget)
+        page = _call_read(cluster, "read_consume", range_id, cursor, budget)
         if rules.after_page is not None:
             cluster.front = rules.after_page(cluster.front, range_id, page)
         yield page
@@ -148,8 +155,8 @@ def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCu
         cursor = page.cursor
 
 
-def _call(cluster: Cluster, call: str, range_id: RangeId, *given: Any) -> Any:  # noqa: ANN401 - by the call
-    """Make one call of a kind of read on the acting frontend, and return its reply.
+def _call_read(cluster: Cluster, call: str, range_id: RangeId, *given: Any) -> Any:  # noqa: ANN401 - by the call
+    """Make the named read call on the acting frontend, monitor it, and return its reply.
 
     `given` is the start and the budget, for the calls that take them.
     """
@@ -178,7 +185,7 @@ def _call(cluster: Cluster, call: str, range_id: RangeId, *given: Any) -> Any:  
 def read_copy(
     cluster: Cluster, broker: Broker, segment_id: SegmentId, offset: Offset, most: Count
 ) -> ReadReply:
-    """Return a broker's reply to a read of its copy of a segment, which may fail."""
+    """Read a broker's copy of a segment, and return the reply. A fault may hit the read."""
     if not cluster.is_up(broker):
         cluster.happen(Served(segment_id, offset, UNAVAILABLE, has_copy=True))
         return UNAVAILABLE
@@ -193,7 +200,7 @@ def read_copy(
     return reply
 
 
-def _read(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
+def _read_topic(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
     """Let a consumer read a topic through the acting frontend.
 
     In today's Malachi a node may redirect the consumer, which then reads at the other nodes too.
@@ -228,9 +235,9 @@ def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[
         if (
             wanted
             and _has_caught_up(answers, is_once=asked.is_once)
-            and _is_in_doubt(cluster, range_id)
+            and _check_doubt(cluster, range_id)
         ):
-            answers = [*filter(_says_something, answers), MetadataUnavailable()]
+            answers = [*filter(_has_records_or_skips, answers), MetadataUnavailable()]
         pages = tuple(each for each in answers if isinstance(each, Page))
         if pages and asked.consumer:
             cluster.remember(cursors=cluster.callers.cursors.set(key, pages[-1].cursor))
@@ -241,7 +248,7 @@ def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[
         ending = (error, len(answers) == most, is_elsewhere)
         found.append(facts.Pages(range_id, keys, sources, cursor, pages, *ending))
         if not is_elsewhere:
-            cluster.say(_in_words(found[-1]))
+            cluster.say(_describe_pages(found[-1]))
     cluster.report(replace(asked, ranges=tuple(found)))
     return leaders
 
@@ -252,8 +259,8 @@ def _has_caught_up(answers: list[Page | Refusal], *, is_once: bool) -> bool:
     return last is None or (isinstance(last, Page) and not (is_once and last.records))
 
 
-def _is_in_doubt(cluster: Cluster, range_id: RangeId) -> bool:
-    """[REP-21] Return whether the frontend knows of records in a range that it cannot serve."""
+def _check_doubt(cluster: Cluster, range_id: RangeId) -> bool:
+    """[REP-21] Return whether an unconfirmed end blocks a range, and tell the monitors."""
     rule = cluster.rules.is_in_doubt
     doubt = rule and cluster.callers.doubts.get((cluster.name, range_id))
     if not (rule and doubt):
@@ -263,11 +270,11 @@ def _is_in_doubt(cluster: Cluster, range_id: RangeId) -> bool:
     return is_refused
 
 
-def _says_something(answer: Page | Refusal) -> bool:
+def _has_records_or_skips(answer: Page | Refusal) -> bool:
     return isinstance(answer, Page) and bool(answer.records or answer.skips)
 
 
-def _in_words(got: facts.Pages) -> str:
+def _describe_pages(got: facts.Pages) -> str:
     records = values_of(each for page in got.pages for each in page.records)
     skips = "".join(
         f", skips {each.offsets or 'some'} of r{each.source_range_id.seq}"

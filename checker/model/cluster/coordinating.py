@@ -74,7 +74,11 @@ def damage(cluster: Cluster, broker: Broker) -> None:
 @act(r"F fails over(?: from (b\d))?")
 def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
     """[HEA-8, HEA-25] Begin to fence the head segments whose primary is down or presumed dead."""
-    rules, metadata, damaged = cluster.rules, begin_job(cluster), cluster.surroundings.damaged
+    rules, metadata, damaged = (
+        cluster.rules,
+        refreshed_metadata(cluster),
+        cluster.surroundings.damaged,
+    )
     live = tuple(each for each in cluster.live if each != suspected)
     asked = tuple(
         (segment_id, broker, metadata.segments[segment_id].start_offset)
@@ -137,8 +141,8 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
 def send_failover(
     cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced: tuple[SegmentId, ...]
 ) -> None:
-    """Send a failover's commands, for the segments whose tail enough replicas hold."""
-    plan = _without_short_tails(cluster, plan, tails)
+    """Send a failover's commands, except for segments whose last records too few replicas hold."""
+    plan = _without_unsafe_seals(cluster, plan, tails)
     _say_sealed(cluster, plan)
     for commands in [(each,) for each in plan] if cluster.setup.is_today else [plan]:
         cluster.front, reply = cluster.rules.apply_heal_reply(cluster.front, commands, cluster.tell)
@@ -151,7 +155,7 @@ def send_failover(
 @act("F looks for orphaned fences")
 def seal_orphans(cluster: Cluster) -> None:
     """[HEA-14, HEA-15] Seal the head segments whose primary reports that it is fenced."""
-    metadata, answers, tails = begin_job(cluster), [], []
+    metadata, answers, tails = refreshed_metadata(cluster), [], []
     for primary, segments in coordinating.orphaned_fence_candidates(metadata, cluster.live):
         for segment_id, _ in segments:
             _fence_if_shut(cluster, segment_id, metadata.segments[segment_id])
@@ -168,14 +172,14 @@ def seal_orphans(cluster: Cluster) -> None:
 
 @message
 def orphans_are_held(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...]) -> None:
-    """Go on with the seals of fenced heads whose tail enough replicas hold."""
-    if plan := _without_short_tails(cluster, plan, tails):
+    """Send the seals of fenced heads, except where too few replicas hold the last records."""
+    if plan := _without_unsafe_seals(cluster, plan, tails):
         cluster.send(send_seals, plan)
     else:
         send_seals(cluster, plan)
 
 
-def _without_short_tails(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...]) -> Plan:
+def _without_unsafe_seals(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...]) -> Plan:
     """Return a plan without the commands for segments whose write-back has failed."""
     short = {each.segment_id for each in tails if not may_seal(cluster, each)}
     return tuple(each for each in plan if getattr(each, "segment_id", None) not in short)
@@ -201,7 +205,7 @@ def _fence_if_shut(cluster: Cluster, segment_id: SegmentId, segment: Segment) ->
         cluster.report(facts.FenceEnded(COORDINATOR, segment_id))
 
 
-def begin_job(cluster: Cluster) -> Metadata:
+def refreshed_metadata(cluster: Cluster) -> Metadata:
     """Refresh the coordinator's frontend within this step, and return its new metadata."""
     refresh_quietly(cluster)
     return ranges.metadata(cluster.front)

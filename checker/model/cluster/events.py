@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
 from malachi_model.checker.model.calls.event_recorder import OK, AnyEvent, OuterEvent
-from malachi_model.checker.model.calls.events import Callbacks, EffectDone, Event, routed, run
+from malachi_model.checker.model.calls.events import Callbacks, EffectDone, Event, routed, run_call
 from malachi_model.checker.model.calls.rules import Function, Rules, with_changes
 from malachi_model.checker.model.cluster.cluster import Cluster
 from malachi_model.checker.model.cluster.coordinating import COORDINATOR
@@ -46,13 +46,13 @@ class Traced(Cluster):
         self.plain = rules
         """The functions of the reference, without recording. `make` calls them by default."""
         changes = {
-            "install": self._install,
-            "restart": self._restart,
-            "give_up": self._give_up,
+            "install": self._traced_install,
+            "restart": self._traced_restart,
+            "give_up": self._traced_give_up,
             "failover_plan": self._failover_plan,
             "orphaned_fence_plan": self._orphaned_fence_plan,
         }
-        super().__init__(setup, with_changes(routed(rules, self._traced), changes), parts)
+        super().__init__(setup, with_changes(routed(rules, self._make_traced_call), changes), parts)
         self._events: list[Happened] = []
         self._moment = Instant(self.control, self.disks)
         self._depth = 0
@@ -69,7 +69,7 @@ class Traced(Cluster):
     @property
     def events(self) -> list[Happened]:
         """The events that this cluster has recorded so far."""
-        self._flush()
+        self._record_pending_append()
         return self._events
 
     def perform(self, task: Task) -> None:
@@ -81,28 +81,28 @@ class Traced(Cluster):
         self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
     ) -> Answered:
         """Run one call on the acting frontend, and return the new frontend and the reply."""
-        return run(self.plain, call, front, args, functions)
+        return run_call(self.plain, call, front, args, functions)
 
-    def _add(self, event: AnyEvent, also: Sequence[AnyEvent] = ()) -> None:
+    def _record_event(self, event: AnyEvent, also: Sequence[AnyEvent] = ()) -> None:
         if self._moment.plane is not self.control or self._moment.copies is not self.disks:
             self._moment = Instant(self.control, self.disks)
         self._events.append(Happened(event, self._moment, also))
 
-    def _flush(self) -> None:
+    def _record_pending_append(self) -> None:
         if self._append is not None:
-            self._add(self._append)
+            self._record_event(self._append)
             self._append = None
 
     # Calls
 
-    def _traced(
+    def _make_traced_call(
         self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
     ) -> Answered:
-        return self._call(
+        return self._run_and_record(
             call.name, front, args, functions, self.make_call, call, front, args, functions
         )
 
-    def _call(
+    def _run_and_record(
         self,
         name: str,
         front: Frontend,
@@ -114,7 +114,7 @@ class Traced(Cluster):
         """Run a function that returns a frontend and a reply, and record the call as an event."""
         if self._depth:
             return function(*given)  # type: ignore[no-any-return]
-        self._flush()
+        self._record_pending_append()
         self._depth, self._commands, self._inner = 1, [], []
         after, reply = front, ABORTED
         try:
@@ -127,10 +127,10 @@ class Traced(Cluster):
             if name == "seed_range_state" and self._task == ends_are_answered.__name__:
                 args = {**args, "is_late": True}  # the log may have grown since it was asked
             event = Event(self.name, name, args, (*self._commands, *made), reply, front, after)
-            self._add(event, [*self._carried_out(event)] if self._decided else ())
+            self._record_event(event, [*self._take_decisions(event)] if self._decided else ())
             for each in self._inner:
                 if each.dispatch is None:
-                    self._add(self._of_store(each))
+                    self._record_event(self._store_event(each))
         return after, reply
 
     def _deliveries(self, made: Iterable[EffectDone]) -> Iterator[frozenset[Broker] | None]:
@@ -138,25 +138,29 @@ class Traced(Cluster):
         reached = {it.segment_id: it.reached for it in self._inner if it.action == "append"}
         return (reached.get(each.asked[0].segment_id) for each in made if each.kind == "replicate")
 
-    def _decision(
+    def _record_update(
         self, name: str, args: Arguments, original: Function, front: Frontend, *given: object
     ) -> Frontend:
-        return self._call(name, front, args, None, lambda: (original(front, *given), OK))[0]
+        """Run a rule that returns only a frontend, and record it as an event called `name`."""
+        return self._run_and_record(name, front, args, None, lambda: (original(front, *given), OK))[
+            0
+        ]
 
-    def _install(
+    def _traced_install(
         self, original: Function, front: Frontend, read: PendingRead, *tell: object
     ) -> Frontend:
-        return self._decision("refresh", {"read": read}, original, front, read, *tell)
+        return self._record_update("refresh", {"read": read}, original, front, read, *tell)
 
-    def _restart(self, original: Function, front: Frontend, view: View) -> Frontend:
-        return self._decision("restart", {}, original, front, view)
+    def _traced_restart(self, original: Function, front: Frontend, view: View) -> Frontend:
+        return self._record_update("restart", {}, original, front, view)
 
-    def _give_up(self, original: Function, front: Frontend, *given: object) -> Frontend:
-        return self._decision("give_up", {"range": given[0]}, original, front, *given)
+    def _traced_give_up(self, original: Function, front: Frontend, *given: object) -> Frontend:
+        return self._record_update("give_up", {"range": given[0]}, original, front, *given)
 
     # The coordinator
 
     def _failover_plan(self, original: Function, *given: Any) -> Any:  # noqa: ANN401 # see `Rules`
+        """Return the plan of a failover, and keep its inputs for the events of its commands."""
         _, _, answers, _, damaged = given
         self._decided = []
         for segment_id, heard in sorted(answers.items()):
@@ -167,6 +171,7 @@ class Traced(Cluster):
         return original(*given)
 
     def _orphaned_fence_plan(self, original: Function, *given: Any) -> Any:  # noqa: ANN401 # the same
+        """Return the plan that seals fenced heads, and keep their ends for later events."""
         plan = original(*given)
         self._decided = [
             ("orphaned_fence_plan", {"segment": each, "end_offset": end})
@@ -174,8 +179,8 @@ class Traced(Cluster):
         ]
         return plan
 
-    def _carried_out(self, event: Event) -> Iterator[OuterEvent]:
-        """Yield an event for each pending decision of the coordinator, such as a failover.
+    def _take_decisions(self, event: Event) -> Iterator[OuterEvent]:
+        """Clear the coordinator's pending decisions, and return an event for each.
 
         `event` is the call that has just sent the commands for these decisions.
         """
@@ -193,10 +198,12 @@ class Traced(Cluster):
 
     def enter(self, applied: Applied) -> None:
         """Update the control plane after a command. Outside a frontend's call, record an event."""
-        self._flush()
+        self._record_pending_append()
         super().enter(applied)
         if not self._depth:
-            self._add(OuterEvent("authority_command", {"command": applied.command}, applied.reply))
+            self._record_event(
+                OuterEvent("authority_command", {"command": applied.command}, applied.reply)
+            )
 
     def close(
         self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
@@ -210,16 +217,17 @@ class Traced(Cluster):
         is_follower = change.action == "copy" and change.dispatch is not None
         is_follower &= self.setup.is_joined or bool(self._depth)
         if not is_follower:
-            self._flush()
+            self._record_pending_append()
         super().keep(change)
         if self._depth:
             self._inner.append(change)
         elif change.action == "append":
-            self._append = self._of_store(change)
+            self._append = self._store_event(change)
         elif not is_follower:
-            self._add(self._of_store(change))
+            self._record_event(self._store_event(change))
 
-    def _of_store(self, change: Copied) -> OuterEvent:
+    def _store_event(self, change: Copied) -> OuterEvent:
+        """Return the event for a change to a copy, and remember a batch as delivered."""
         args: dict[str, Any] = {"segment": change.segment_id, "broker": change.broker}
         sent, log = change.dispatch, change.log
         if sent is not None and change.action == "append":

@@ -1,7 +1,7 @@
 """The script acts that repair the copies of sealed segments."""
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act, arrival, listed_in, message
-from malachi_model.checker.model.cluster.coordinating import begin_job
+from malachi_model.checker.model.cluster.coordinating import refreshed_metadata
 from malachi_model.checker.model.cluster.operating import SEGMENT, segment_named
 from malachi_model.checker.model.cluster.state import place
 from malachi_model.checker.model.promises import facts
@@ -24,7 +24,7 @@ def cut_overruns(cluster: Cluster) -> None:
         for segment_id, copies in sorted(cluster.disks.items())
         for broker in filter(cluster.is_up, sorted(copies))
     ]
-    for each in cluster.rules.sealed_overrun(begin_job(cluster), ends):
+    for each in cluster.rules.sealed_overrun(refreshed_metadata(cluster), ends):
         cluster.say(f"{place(each.segment_id)} at {each.broker} ends at {each.edge}")
         cluster.order(cut_arrives, each)
 
@@ -40,18 +40,18 @@ def cut_arrives(cluster: Cluster, order: Overrun) -> None:
 @act("F heals")
 def heal(cluster: Cluster) -> None:
     """[HEA-17, HEA-27] Copy each sealed segment that lacks a replica, and record the new one."""
-    metadata, live = begin_job(cluster), cluster.live
+    metadata, live = refreshed_metadata(cluster), cluster.live
     listed = () if vnodes.merged(cluster.control).migrating else sorted(metadata.segments.items())
     healable = [pair for pair in listed if _is_healable(cluster, *pair)]
     for segment_id, dead, spare in coordinating.healing_candidates(metadata, live):
-        _replace(cluster, segment_id, metadata.segments[segment_id], dead, spare)
+        _begin_replacement(cluster, segment_id, metadata.segments[segment_id], dead, spare)
     if healable and (cluster.is_whole or cluster.setup.is_joined):  # nothing else can overlap it
         cluster.send(has_healed, tuple(healable))
 
 
 @message
 def has_healed(cluster: Cluster, healable: tuple[tuple[SegmentId, Segment], ...]) -> None:
-    """Tell the observer where the segments are that a pass of healing had to repair."""
+    """Tell the observer which live replicas each segment has that healing had to repair."""
     live = cluster.live
     for segment_id, old in healable:
         copies, now = cluster.copies(segment_id), listed_in(cluster.control, segment_id) or old
@@ -63,11 +63,11 @@ def has_healed(cluster: Cluster, healable: tuple[tuple[SegmentId, Segment], ...]
 def replace_replica(cluster: Cluster, old: Broker, new: Broker, *name: str) -> None:
     """Move one replica of a sealed segment, as healing does for a dead broker."""
     segment_id = segment_named(*name)
-    segment = begin_job(cluster).segments.get(segment_id)
+    segment = refreshed_metadata(cluster).segments.get(segment_id)
     if segment is None or segment.length is None or not cluster.is_up(new):
         return
     if old in segment.replica_set and new not in segment.replica_set:
-        _replace(cluster, segment_id, segment, old, new)
+        _begin_replacement(cluster, segment_id, segment, old, new)
 
 
 def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> bool:
@@ -81,7 +81,7 @@ def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> b
     return any(each in copies and copies[each].end >= edge > copies[each].start for each in sound)
 
 
-def _replace(
+def _begin_replacement(
     cluster: Cluster, segment_id: SegmentId, segment: Segment, dead: Broker, spare: Broker
 ) -> None:
     """[HEA-17, HEA-30] Begin to replace a replica: find a whole copy, and send it to `spare`."""
@@ -117,7 +117,7 @@ def copy_arrives(
 
 @message
 def name_the_replica(cluster: Cluster, work: Healing, seen: Segment) -> None:
-    """[HEA-7, HEA-17] List the new replica if it has its copy, and have the old one deleted."""
+    """[HEA-7, HEA-17] Record the new replica if it has a copy, and order the old one deleted."""
     rules, segment_id = cluster.rules, work.segment_id
     if rules.is_as_planned and not rules.is_as_planned(
         seen, listed_in(cluster.front.view, segment_id)
@@ -136,7 +136,7 @@ def name_the_replica(cluster: Cluster, work: Healing, seen: Segment) -> None:
 
 @arrival
 def clearing_arrives(cluster: Cluster, segment_id: SegmentId, broker: Broker, move: int) -> None:
-    """Let a broker delete the copy that a move has replaced."""
+    """Let a broker delete its copy of a moved replica, unless a later move put it there."""
     may_clear = cluster.rules.may_clear
     if not cluster.is_delivered(broker, f"delete its old copy of {place(segment_id)}"):
         return

@@ -80,7 +80,7 @@ OPENINGS: list[tuple[type, Opening]] = []
 """All detectors of known holes, each with the class of internal event that it inspects."""
 
 
-def opens(hole: str, repair: str) -> Callable[[Notices], Notices]:
+def detects(hole: str, repair: str) -> Callable[[Notices], Notices]:
     """Return a decorator that registers a detector for a trigger of `hole`.
 
     The detector is not used if the repair `repair` is on.
@@ -95,7 +95,9 @@ def opens(hole: str, repair: str) -> Callable[[Notices], Notices]:
 
 
 @cache
-def _openings(repairs: frozenset[str], holes: frozenset[str] | None) -> dict[type, list[Opening]]:
+def _active_detectors(
+    repairs: frozenset[str], holes: frozenset[str] | None
+) -> dict[type, list[Opening]]:
     found: dict[type, list[Opening]] = {}
     for kind, opening in OPENINGS:
         if opening.repair not in repairs and (holes is None or opening.hole in holes):
@@ -103,9 +105,11 @@ def _openings(repairs: frozenset[str], holes: frozenset[str] | None) -> dict[typ
     return found
 
 
-def opened_in(cluster: Cluster, happening: object) -> Iterator[str]:
+def triggered_holes(cluster: Cluster, happening: object) -> Iterator[str]:
     """Yield the names of the known holes that an internal event of the cluster triggers."""
-    for opening in _openings(cluster.rules.repairs, cluster.setup.holes).get(type(happening), ()):
+    for opening in _active_detectors(cluster.rules.repairs, cluster.setup.holes).get(
+        type(happening), ()
+    ):
         if opening.notices(happening, cluster):
             yield opening.hole
 
@@ -113,23 +117,23 @@ def opened_in(cluster: Cluster, happening: object) -> Iterator[str]:
 # Views that the log has never had
 
 
-@opens("refused-command", "fetch-topic")
+@detects("refused-command", "fetch-topic")
 def refusal_is_believed(it: Replied, cluster: Cluster) -> bool:
     """Return whether a frontend has applied a refused command to its view, making it wrong.
 
     That is, the command changed the view, and the view differs from the control plane.
     """
     is_applied = isinstance(it.reply, Refusal) and it.came != it.held
-    return is_applied and not _is_like(it.came, cluster.control, vnodes.topic_of(it.command))
+    return is_applied and not _agree_on_topic(it.came, cluster.control, vnodes.topic_of(it.command))
 
 
-@opens("split-ids", "fetch-topic")
+@detects("split-ids", "fetch-topic")
 def children_are_misnamed(it: Replied, cluster: Cluster) -> bool:
     """Return whether a split or merge left wrong key bounds for a range in its sender's view."""
-    return isinstance(it.command, RESHAPES) and _has_other_blocks(it.came, cluster.control)
+    return isinstance(it.command, RESHAPES) and _has_wrong_key_bounds(it.came, cluster.control)
 
 
-@opens("stale-end", "fetch-topic")
+@detects("stale-end", "fetch-topic")
 def parent_lacks_segments(it: Replied, cluster: Cluster) -> bool:
     """Return whether a split or merge left a parent range's segments wrong in its sender's view.
 
@@ -143,7 +147,7 @@ def parent_lacks_segments(it: Replied, cluster: Cluster) -> bool:
     return any(_layout(it.came, each) != _layout(cluster.control, each) for each in retired)
 
 
-@opens("partial-view", "fetch-topic")
+@detects("partial-view", "fetch-topic")
 def view_has_a_gap(it: Replied, cluster: Cluster) -> bool:
     """Return whether a registration or seal succeeded while its sender's view lacks a segment."""
     if not isinstance(it.command, commands.RegisterSegment | commands.SealSegment):
@@ -153,13 +157,13 @@ def view_has_a_gap(it: Replied, cluster: Cluster) -> bool:
     return it.reply == Ok() and not listed <= own
 
 
-@opens("partial-view", "fetch-topic")
+@detects("partial-view", "fetch-topic")
 def view_lacks_the_parent(it: Replied, _cluster: Cluster) -> bool:
     """Return whether a split or merge succeeded, but could not be applied to its sender's view."""
     return isinstance(it.command, RESHAPES) and isinstance(it.reply, Created) and it.came == it.held
 
 
-@opens("partial-view", "fetch-topic")
+@detects("partial-view", "fetch-topic")
 def view_is_still_held(it: Replied, _cluster: Cluster) -> bool:
     """Return whether a command succeeded, but its sender's view refuses it as `migrating`."""
     topic = vnodes.topic_of(it.command)
@@ -169,7 +173,7 @@ def view_is_still_held(it: Replied, _cluster: Cluster) -> bool:
     return is_held_by_migration(metadata_of(it.held, topic), it.command)
 
 
-@opens("stale-replay", "no-replay")
+@detects("stale-replay", "no-replay")
 def replay_invents(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh produced metadata for a topic that matches no real state.
 
@@ -178,12 +182,13 @@ def replay_invents(it: Installed, cluster: Cluster) -> bool:
     """
     topics = {vnodes.topic_of(each) for each in it.replayed}
     return any(
-        not _is_like(it.view, it.read, each) and not _is_like(it.view, cluster.control, each)
+        not _agree_on_topic(it.view, it.read, each)
+        and not _agree_on_topic(it.view, cluster.control, each)
         for each in topics
     )
 
 
-@opens("stale-replay", "no-replay")
+@detects("stale-replay", "no-replay")
 def command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
     """Return whether a `bind_topic_policy` succeeded during a refresh without changing the view.
 
@@ -193,7 +198,7 @@ def command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
     return is_silent and it.reply == Ok() and cluster.name in cluster.callers.refreshes
 
 
-@opens("stale-replay", "no-replay")
+@detects("stale-replay", "no-replay")
 def commit_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
     """Return whether a commit succeeded during a refresh, for a range that is not in the view.
 
@@ -206,19 +211,20 @@ def commit_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
     return bool(unknown) and it.reply == Ok() and cluster.name in cluster.callers.refreshes
 
 
-@opens("older-read", "no-replay")
+@detects("older-read", "no-replay")
 def read_takes_back(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh replaced a topic's up-to-date metadata by an older version.
 
     Only topics to which the frontend sent a command during the refresh count.
     """
     return any(
-        _is_like(it.before, cluster.control, each) and not _is_like(it.view, it.before, each)
+        _agree_on_topic(it.before, cluster.control, each)
+        and not _agree_on_topic(it.view, it.before, each)
         for each in {vnodes.topic_of(each) for each in it.replayed}
     )
 
 
-@opens("unread-vnode", "keep-topics")
+@detects("unread-vnode", "keep-topics")
 def topic_is_lost(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh dropped a topic that the control plane still has."""
     lost = {*vnodes.merged(it.before).topics} - {*vnodes.merged(it.view).topics}
@@ -228,14 +234,14 @@ def topic_is_lost(it: Installed, cluster: Cluster) -> bool:
 # Counters and heads
 
 
-@opens("closed-head", "pass-closed")
+@detects("closed-head", "pass-closed")
 def refusal_is_forgotten(it: TurnedAway, cluster: Cluster) -> bool:
     """Return whether the frontend's view still lacks the seal of a segment that refused a batch."""
-    listed = _listed(cluster.front.view, it.segment_id)
+    listed = _listed_segment(cluster.front.view, it.segment_id)
     return listed is None or listed.length is None
 
 
-@opens("counter-off-edge", "open-at-edge")
+@detects("counter-off-edge", "open-at-edge")
 def registration_misses_the_edge(it: Replied, _cluster: Cluster) -> bool:
     """Return whether a refused registration of a segment contradicts its sender's own view.
 
@@ -251,7 +257,7 @@ def registration_misses_the_edge(it: Replied, _cluster: Cluster) -> bool:
     return is_off or it.command.segment_id <= listed[-1][0]
 
 
-@opens("late-message", "steady-horizon")
+@detects("late-message", "steady-horizon")
 def counter_falls_back(it: Turned, cluster: Cluster) -> bool:
     """Return whether a frontend's offset counter moved back below a later segment's records."""
     if it.after.offsets is it.before.offsets:
@@ -264,21 +270,22 @@ def counter_falls_back(it: Turned, cluster: Cluster) -> bool:
     )
 
 
-@opens("moved-head", "listed-replicas")
+@detects("moved-head", "listed-replicas")
 def head_moves_alone(it: Turned, cluster: Cluster) -> bool:
-    """Return whether a cached head's replicas changed to a set that the control plane lacks."""
+    """Return whether a cached head got new replicas that differ from the control plane's."""
     return it.after.heads is not it.before.heads and any(
         listed.replica_set != head.replica_set
         for range_id, head in it.after.heads.items()
         if (old := it.before.heads.get(range_id)) and old.id == head.id
-        if old.replica_set != head.replica_set and (listed := _listed(cluster.control, head.id))
+        if old.replica_set != head.replica_set
+        and (listed := _listed_segment(cluster.control, head.id))
     )
 
 
 # Reads
 
 
-@opens("stale-end", "known-ends")
+@detects("stale-end", "known-ends")
 def end_is_not_known(it: Paged, cluster: Cluster) -> bool:
     """Return whether a range is served while the frontend does not know where it ends.
 
@@ -294,22 +301,22 @@ def end_is_not_known(it: Paged, cluster: Cluster) -> bool:
     )
 
 
-@opens("stale-end", "steady-horizon")
+@detects("stale-end", "steady-horizon")
 def counter_stays_behind(it: Promised, cluster: Cluster) -> bool:
     """Return whether a frontend acknowledges a record at or above its own offset counter."""
     return any(cluster.front.offsets.get(each.range_id, 0) <= each.last for each in it.placements)
 
 
-@opens("stale-end", "steady-horizon")
+@detects("stale-end", "steady-horizon")
 def plan_counts_as_an_end(it: Unanswered, cluster: Cluster) -> bool:
-    """Return whether a frontend with a cached head still serves a range whose primary is mute.
+    """Return whether a frontend with a cached head still serves a range whose primary is silent.
 
     The observer ignores this if an answer has told the frontend an end, which it may keep (RFR-23).
     """
     return it.range_id in cluster.front.heads and it.range_id not in cluster.front.unrecovered
 
 
-@opens("uncommitted-read", "read-horizon")
+@detects("uncommitted-read", "read-horizon")
 def minority_is_served(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker serves a record of an active segment that no majority holds."""
     replicas = cluster.setup.options.replication_factor
@@ -319,46 +326,48 @@ def minority_is_served(it: Served, cluster: Cluster) -> bool:
     return 2 * sum(it.reply.records[-1] in each.records for each in copies) <= replicas
 
 
-@opens("returning-primary", "any-replica")
+@detects("returning-primary", "any-replica")
 def short_copy_is_believed(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker answers `eof` below a sealed end because its copy is too short."""
-    return it.has_copy and _is_short(it, cluster)
+    return it.has_copy and _is_eof_below_edge(it, cluster)
 
 
-@opens("missing-copy", "any-replica")
+@detects("missing-copy", "any-replica")
 def missing_copy_is_believed(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker answers `eof` below a sealed end because it has no copy."""
-    return not it.has_copy and _is_short(it, cluster)
+    return not it.has_copy and _is_eof_below_edge(it, cluster)
 
 
-@opens("missing-copy", "keep-latch")
+@detects("missing-copy", "keep-latch")
 def missing_head_is_believed(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker answers `eof` for a deleted copy that the view lists as active."""
     if it.has_copy or isinstance(it.reply, Refusal | Records):
         return False
-    own, listed = (_listed(each, it.segment_id) for each in (cluster.front.view, cluster.control))
+    own, listed = (
+        _listed_segment(each, it.segment_id) for each in (cluster.front.view, cluster.control)
+    )
     return own is not None and own.length is None and (listed is None or bool(listed.length))
 
 
-@opens("dead-replica", "any-replica")
+@detects("dead-replica", "any-replica")
 def dead_replica_is_asked(it: Served, cluster: Cluster) -> bool:
     """Return whether a read of a sealed record fails at a dead broker, and a live one has it."""
-    listed = _listed(cluster.front.view, it.segment_id)
+    listed = _listed_segment(cluster.front.view, it.segment_id)
     if it.reply != Failed("unavailable") or listed is None or listed.length is None:
         return False
     copies = cluster.copies(it.segment_id).items()
     return any(cluster.is_up(broker) and log.end > it.offset for broker, log in copies)
 
 
-@opens("low-horizon", "confirm-end")
+@detects("low-horizon", "confirm-end")
 def end_is_not_confirmed(it: Measured, _cluster: Cluster) -> bool:
     """Return whether a recovery stays below the primary's end while some replica is silent."""
     replicas = it.segment.replica_set
     return len(it.answers) < len(replicas) and it.end != it.answers.get(replicas[0], it.end)
 
 
-def _is_short(it: Served, cluster: Cluster) -> bool:
-    listed = _listed(cluster.front.view, it.segment_id)
+def _is_eof_below_edge(it: Served, cluster: Cluster) -> bool:
+    listed = _listed_segment(cluster.front.view, it.segment_id)
     is_empty = not isinstance(it.reply, Refusal | Records)
     return is_empty and listed is not None and it.offset < (edge_of(listed) or 0)
 
@@ -366,7 +375,7 @@ def _is_short(it: Served, cluster: Cluster) -> bool:
 # The control plane
 
 
-@opens("expired-range", "keep-edge")
+@detects("expired-range", "keep-edge")
 def end_is_forgotten(it: Applied, _cluster: Cluster) -> bool:
     """Return whether retention removes the last listed segment of a range."""
     if not isinstance(it.command, commands.DeleteSegment) or it.reply != Ok():
@@ -374,79 +383,79 @@ def end_is_forgotten(it: Applied, _cluster: Cluster) -> bool:
     return it.command.segment_id in _layout(it.before, it.command.segment_id.range_id)[-1]
 
 
-@opens("recreated-topic", "new-range-ids")
+@detects("recreated-topic", "new-range-ids")
 def ids_are_free_again(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a topic is deleted, after which nothing remembers the ids of its ranges."""
     return isinstance(it.command, commands.DeleteTopic) and it.after != it.before
 
 
-@opens("late-message", "commit-upward")
+@detects("late-message", "commit-upward")
 def group_falls_back(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a late commit, which nobody waits for, changes a group's position."""
     return isinstance(it.command, commands.CommitOffset) and not it.caller and it.after != it.before
 
 
-@opens("moved-head", "fixed-head")
+@detects("moved-head", "fixed-head")
 def head_is_moved(it: Applied, _cluster: Cluster) -> bool:
     """Return whether the replica set of an active segment is changed."""
     if not isinstance(it.command, commands.SetSegmentReplicas) or it.after == it.before:
         return False
-    listed = _listed(it.after, it.command.segment_id)
+    listed = _listed_segment(it.after, it.command.segment_id)
     return listed is not None and listed.length is None
 
 
-@opens("late-move", "expected-replicas")
+@detects("late-move", "expected-replicas")
 def move_lands_late(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a late command, which nobody waits for, replaces a replica set."""
     is_late = isinstance(it.command, commands.SetSegmentReplicas) and not it.caller
     return is_late and it.after != it.before
 
 
-@opens("unanswered-removal", "orphan-sweep")
+@detects("unanswered-removal", "orphan-sweep")
 def removal_is_unanswered(it: Replied, _cluster: Cluster) -> bool:
     """Return whether the command that removes a segment gets no answer."""
     return isinstance(it.command, commands.DeleteSegment) and not it.is_answered
 
 
-@opens("unanswered-removal", "orphan-sweep")
+@detects("unanswered-removal", "orphan-sweep")
 def order_is_lost(it: Missed, _cluster: Cluster) -> bool:  # noqa: ARG001 - it selects the event
-    """Return True: nobody repeats an order that has not reached its broker."""
+    """Return True: every lost order to a broker triggers the hole, as nobody repeats it."""
     return True
 
 
-@opens("unanswered-removal", "orphan-sweep")
+@detects("unanswered-removal", "orphan-sweep")
 def copy_is_made_too_late(it: Copied, cluster: Cluster) -> bool:
     """Return whether a broker gets a copy of a segment that has expired meanwhile."""
     if it.action != "copy" or cluster.setup.is_joined:
         return False
-    listed = _listed(cluster.control, it.segment_id)
+    listed = _listed_segment(cluster.control, it.segment_id)
     return listed is None or listed.length == 0
 
 
-@opens("late-move", "expected-replicas")
+@detects("late-move", "expected-replicas")
 def move_is_overtaken(it: Naming, cluster: Cluster) -> bool:
-    """Return whether healing names a replica of a segment that has moved since it was copied."""
-    listed = _listed(cluster.control, it.segment_id)
+    """Return whether healing records a new replica although the replica set has since changed."""
+    listed = _listed_segment(cluster.control, it.segment_id)
     return listed is not None and listed.replica_set != it.seen.replica_set
 
 
-@opens("late-deletion", "topic-versions")
+@detects("late-deletion", "topic-versions")
 def topic_command_lands_late(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a command that nobody waits for creates, seals or deletes a topic."""
     kinds = commands.CreateTopic | commands.SealTopic | commands.DeleteTopic
     return isinstance(it.command, kinds) and not it.caller and it.after != it.before
 
 
-@opens("late-binding", "topic-versions")
+@detects("late-binding", "topic-versions")
 def binding_lands_late(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a command that nobody waits for changes a topic's policy."""
     is_late = isinstance(it.command, commands.BindTopicPolicy) and not it.caller
     return is_late and it.after != it.before
 
 
-@opens("late-wipe", "wipe-first")
+@detects("late-wipe", "wipe-first")
 def name_is_taken_too_early(it: Applied, cluster: Cluster) -> bool:
-    """Return whether a topic is created while a head of the deleted one is not wiped."""
+    """Return whether a topic is recreated before all copies of its old heads are deleted."""
     if not isinstance(it.command, commands.CreateTopic) or it.after == it.before:
         return False
     return any(each.range_id.topic == it.command.topic for each in cluster.callers.wipes)
@@ -455,26 +464,29 @@ def name_is_taken_too_early(it: Applied, cluster: Cluster) -> bool:
 # Stores and failovers
 
 
-@opens("late-removal", "numbered-removals")
+@detects("late-removal", "numbered-removals")
 def listed_copy_is_cleared(it: Cleared, cluster: Cluster) -> bool:
     """Return whether a broker deletes a replaced copy after it has become a replica again."""
-    listed = _listed(cluster.control, it.segment_id)
+    listed = _listed_segment(cluster.control, it.segment_id)
     return listed is not None and it.broker in listed.replica_set
 
 
-@opens("late-removal", "numbered-removals")
+@detects("late-removal", "numbered-removals")
 def cleared_copy_is_named(it: Naming, cluster: Cluster) -> bool:
-    """Return whether healing names a replica whose new copy has been deleted meanwhile."""
+    """Return whether healing records a new replica whose copy has been deleted meanwhile."""
     copy = cluster.copies(it.segment_id).get(it.spare)
     return bool(it.seen.length) and (copy is None or not copy.records)
 
 
-@opens("thin-tail", "write-back")
+@detects("thin-tail", "write-back")
 def tail_is_sealed_in(it: Applied, cluster: Cluster) -> bool:
     """Return whether a seal includes a record that some majority of the replicas lacks."""
     if not isinstance(it.command, commands.SealSegment) or it.after == it.before:
         return False
-    listed, copies = _listed(it.after, it.command.segment_id), cluster.copies(it.command.segment_id)
+    listed, copies = (
+        _listed_segment(it.after, it.command.segment_id),
+        cluster.copies(it.command.segment_id),
+    )
     if listed is None or not listed.length:
         return False
     edge = listed.start_offset + listed.length
@@ -482,40 +494,40 @@ def tail_is_sealed_in(it: Applied, cluster: Cluster) -> bool:
     return 2 * len(lacking) > len(listed.replica_set)
 
 
-@opens("forgotten-fence", "keep-latch")
+@detects("forgotten-fence", "keep-latch")
 def deleted_copy_is_begun_again(it: Copied, cluster: Cluster) -> bool:
     """Return whether a primary creates a new log for a segment that is sealed or not listed."""
     if it.action != "append" or it.before is not None:
         return False
-    listed = _listed(cluster.control, it.segment_id)
+    listed = _listed_segment(cluster.control, it.segment_id)
     return listed is None or listed.length is not None
 
 
-@opens("returning-primary", "fence-primary")
+@detects("returning-primary", "fence-primary")
 def fenced_follower_is_overlooked(it: Passed, cluster: Cluster) -> bool:
     """Return whether the coordinator leaves a segment open although a follower is fenced."""
     return any(
         broker in copies and copies[broker].fenced
-        for segment_id, segment in _heads(it.view)
+        for segment_id, segment in _active_segments(it.view)
         for copies in [cluster.copies(segment_id)]
         for broker in segment.replica_set[1:]
     )
 
 
-@opens("no-majority", "enough-fences")
+@detects("no-majority", "enough-fences")
 def half_is_down(it: Passed, cluster: Cluster) -> bool:
     """Return whether the coordinator leaves a segment open with half of its replicas down."""
     return any(
         2 * sum(map(cluster.is_up, segment.replica_set)) == len(segment.replica_set)
-        for _, segment in _heads(it.view)
+        for _, segment in _active_segments(it.view)
     )
 
 
-def _heads(view: View) -> Iterator[tuple[SegmentId, Segment]]:
+def _active_segments(view: View) -> Iterator[tuple[SegmentId, Segment]]:
     return (pair for pair in vnodes.merged(view).segments.items() if pair[1].length is None)
 
 
-def _listed(view: View, segment_id: SegmentId) -> Segment | None:
+def _listed_segment(view: View, segment_id: SegmentId) -> Segment | None:
     return metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
 
 
@@ -525,14 +537,14 @@ def _layout(view: View, range_id: RangeId) -> list[tuple[Any, ...]]:
     return [(each, one.start_offset, one.length, one.replica_set) for each, one in listed]
 
 
-def _is_like(one: View, other: View, topic: TopicName | None) -> bool:
+def _agree_on_topic(one: View, other: View, topic: TopicName | None) -> bool:
     """Return whether two views agree on a topic, ignoring timestamps."""
     if topic is None or metadata_of(one, topic) == metadata_of(other, topic):
         return True
-    return _copy_of(one, topic) == _copy_of(other, topic)
+    return _topic_summary(one, topic) == _topic_summary(other, topic)
 
 
-def _copy_of(view: View, topic: TopicName) -> tuple[Hashable, object, object]:
+def _topic_summary(view: View, topic: TopicName) -> tuple[Hashable, object, object]:
     metadata = metadata_of(view, topic)
     blocks = {each: block for each, block in metadata.ranges.items() if each.topic == topic}
     ranges = {each: (block, _layout(view, each)) for each, block in blocks.items()}
@@ -540,7 +552,7 @@ def _copy_of(view: View, topic: TopicName) -> tuple[Hashable, object, object]:
     return metadata.topics.get(topic), ranges, positions
 
 
-def _has_other_blocks(view: View, log: View) -> bool:
+def _has_wrong_key_bounds(view: View, log: View) -> bool:
     listed = vnodes.merged(log).ranges
     return any(
         each not in listed

@@ -7,7 +7,7 @@ from functools import partial
 from operator import is_
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.cluster.monitors import in_force
+from malachi_model.checker.model.cluster.monitors import monitored_names
 from malachi_model.checker.model.cluster.searching import search_of
 from malachi_model.checker.model.cluster.space import Move, Space
 from malachi_model.checker.model.cluster.stepping import Verdict
@@ -100,7 +100,7 @@ class _Judge:
         return [self.weighed(each.move[2]) for each in self._rules[step.name].ways_from(values)]
 
     def weighed(self, verdict: Verdict) -> Verdicts:
-        """Return a copy of a step's verdict that tolerates violations explained by a known hole."""
+        """Return a step's verdicts, with violations that a known hole explains tolerated."""
         if verdict not in self._known:
             holes = {
                 name: self._tolerance.hole_of(name, verdict.holes)
@@ -111,21 +111,21 @@ class _Judge:
             self._known[verdict] = Verdicts(broken, verdict.met, known)
         return self._known[verdict]
 
-    def _between(self, step: Step, before: Parts, after: Parts) -> list[Verdicts]:
+    def _verdicts_between(self, step: Step, before: Parts, after: Parts) -> list[Verdicts]:
         ways = self._rules[step.name].ways_from([before[each] for each in step.reads])
         written = tuple(after[each] for each in step.writes)
         return [self.weighed(each.move[2]) for each in ways if each.outcome.values == written]
 
     def holds(self, name: str, step: Step, before: Parts, after: Parts) -> bool:
         """Return whether the named invariant holds for a transition from `before` to `after`."""
-        return not any(name in each.broken for each in self._between(step, before, after))
+        return not any(name in each.broken for each in self._verdicts_between(step, before, after))
 
     def speaks(self, name: str, step: Step, before: Parts, after: Parts) -> bool:
         """Return whether a transition meets the precondition of the named invariant."""
-        return any(name in each.met for each in self._between(step, before, after))
+        return any(name in each.met for each in self._verdicts_between(step, before, after))
 
 
-def model_of(
+def cluster_model(
     name: str,
     space: Space,
     steps: Sequence[tuple[str, str, Guard]],
@@ -142,7 +142,7 @@ def model_of(
     made = tuple(Step(step, rule, parts, parts, rules[step], guard) for step, rule, guard in steps)
     judge, names = _Judge(rules, tolerance), frozenset(each.rule_name for each in made)
     of_each, stepper = judge.of_each, space.stepper
-    monitored = in_force(stepper.rules.repairs, stepper.setup.is_today)
+    monitored = monitored_names(stepper.rules.repairs, stepper.setup.is_today)
     invariants = tuple(
         StepLaw(
             law,

@@ -24,7 +24,7 @@ in the script.
 INVALID_POSITION = Failed("invalid_position")
 
 
-def frontend_of(broker: Broker) -> str:
+def frontend_beside(broker: Broker) -> str:
     """Return the frontend that runs on the same node as a broker: `f1` for `b1`."""
     return f"f{broker[1:]}"
 
@@ -37,7 +37,7 @@ def leader_of(front: Frontend, range_id: RangeId) -> str | None:
     """
     listed = active_segment(metadata_of(front.view, range_id.topic), range_id)
     head = front.heads.get(range_id) or (listed and listed[1])
-    return frontend_of(head.replica_set[0]) if head and head.replica_set else None
+    return frontend_beside(head.replica_set[0]) if head and head.replica_set else None
 
 
 def reach_the_leader(cluster: Cluster, request: Request) -> Refusal | None:
@@ -50,7 +50,7 @@ def reach_the_leader(cluster: Cluster, request: Request) -> Refusal | None:
         primary = _open_head(cluster, request)
         if isinstance(primary, Refusal):
             return primary
-        leader = frontend_of(primary)
+        leader = frontend_beside(primary)
         if leader == cluster.name:
             return None
         if leader not in cluster.setup.frontends:

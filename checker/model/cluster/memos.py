@@ -37,7 +37,7 @@ class Values(list[Any]):
         return tuple(map(self.number, values))
 
 
-def recalled(tree: Tree, numbers: Sequence[int]) -> Any:  # noqa: ANN401 - any result
+def look_up_memo(tree: Tree, numbers: Sequence[int]) -> Any:  # noqa: ANN401 - any result
     """Look a state up in a tree of memoised results; return the result, or None on a miss.
 
     `numbers` are the interned numbers of the state's values.

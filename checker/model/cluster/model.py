@@ -7,7 +7,7 @@ from typing import Any
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.events import Happened, events_of_task
-from malachi_model.checker.model.cluster.judging import JudgedRule, model_of
+from malachi_model.checker.model.cluster.judging import JudgedRule, cluster_model
 from malachi_model.checker.model.cluster.open_search import OpenSpace
 from malachi_model.checker.model.cluster.scripts import actors_of
 from malachi_model.checker.model.cluster.settings import Script
@@ -26,7 +26,7 @@ def scripted(
     """Return the model of a script, in which up to `faults` faults may happen."""
     stepper = Stepper(replace(script.setup, holes=frozenset(dict(tolerance.holes))), rules)
     space = (OpenSpace if script.acts else ScriptSpace)(script, faults, stepper)
-    return model_of(name, space, space.steps, script.in_words(faults), tolerance)
+    return cluster_model(name, space, space.steps, script.in_words(faults), tolerance)
 
 
 class ScriptSpace(Space):
@@ -52,10 +52,10 @@ class ScriptSpace(Space):
         for place, name in enumerate(actors):
             earlier = actors[:place] if name == "last" else tuple({"first"} & {*actors[:place]})
             self._doers.append((place, False))
-            yield f"{name} goes on", "act", Guard((name, *earlier), _may_go_on)
+            yield f"{name} goes on", "act", Guard((name, *earlier), _is_actor_ready)
             if faults and name.startswith("actor"):
                 self._doers.append((place, True))
-                guard = Guard((name, "faults", *earlier), _may_go_wrong)
+                guard = Guard((name, "faults", *earlier), _is_fault_allowed)
                 yield f"{name} meets a fault", "act with a fault", guard
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
@@ -65,7 +65,7 @@ class ScriptSpace(Space):
             Option(
                 step,
                 self.stepper.work(parts[actor][0], is_faulty=is_faulty),
-                partial(_after, parts, actor, is_faulty),
+                partial(_remaining_work, parts, actor, is_faulty),
             )
             for step, (actor, is_faulty) in enumerate(self._doers)
             for guard in [self.steps[step][2]]
@@ -73,15 +73,15 @@ class ScriptSpace(Space):
         ]
 
 
-def _may_go_on(own: tuple[Task, ...], *earlier: tuple[Task, ...]) -> bool:
+def _is_actor_ready(own: tuple[Task, ...], *earlier: tuple[Task, ...]) -> bool:
     return bool(own) and not any(earlier)
 
 
-def _may_go_wrong(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ...]) -> bool:
-    return left > 0 and _may_go_on(own, *earlier)
+def _is_fault_allowed(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ...]) -> bool:
+    return left > 0 and _is_actor_ready(own, *earlier)
 
 
-def _after(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
+def _remaining_work(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
     """Return the remaining work and fault budget after one list of acts has taken a step.
 
     The messages that the step sent go to the front of that list. Messages that nobody waits for go

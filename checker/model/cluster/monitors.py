@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from functools import cache
 from typing import Any, NamedTuple, TypeVar, get_type_hints
 
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.cluster.holes import Cluster
 from malachi_model.checker.model.promises.facts import Checked
 from malachi_model.checker.model.promises.happenings import (
@@ -69,7 +69,7 @@ class Monitor(NamedTuple):
 MONITORS: list[Monitor] = []
 
 
-def shows(
+def monitor_for(
     invariant: Judgement, beside: Iterable[str] = (), *, is_for_today: bool = True
 ) -> Callable[[Showing], Showing]:
     """Return a decorator that registers the monitor of an invariant.
@@ -79,7 +79,7 @@ def shows(
 
     def keep(function: Showing) -> Showing:
         (own,) = (each.name for each in REPAIRS.values() if each.clause == clause_cited(invariant))
-        kind, needed = get_type_hints(function)["it"], frozenset(with_needs((own, *beside)))
+        kind, needed = get_type_hints(function)["it"], frozenset(with_dependencies((own, *beside)))
         MONITORS.append(Monitor(invariant, kind, function, needed, is_for_today))
         return function
 
@@ -87,14 +87,14 @@ def shows(
 
 
 @cache
-def in_force(repairs: frozenset[str], is_today: bool) -> frozenset[str]:
+def monitored_names(repairs: frozenset[str], is_today: bool) -> frozenset[str]:
     """Return the names of the invariants that are checked in a cluster with these repairs."""
     chosen = (each for each in MONITORS if each.is_for_today or not is_today)
     return frozenset(each.invariant.__name__ for each in chosen if each.repairs <= repairs)
 
 
 @cache
-def _by_kind(names: frozenset[str]) -> dict[type, list[Monitor]]:
+def _monitors_by_event(names: frozenset[str]) -> dict[type, list[Monitor]]:
     found: dict[type, list[Monitor]] = {}
     for each in MONITORS:
         if each.invariant.__name__ in names:
@@ -123,23 +123,24 @@ class Monitors:
     """The monitors of the named invariants. They remember nothing from one step to the next."""
 
     def __init__(self, names: frozenset[str]) -> None:
-        self._of = _by_kind(names)
+        self._of = _monitors_by_event(names)
         self.begin_step()
 
     def begin_step(self) -> None:
-        """Forget the commands of the step before."""
+        """Forget the commands and replies of the previous step."""
         self._replies: tuple[tuple[Replied, View], ...] = ()
         self._has_registered = False
 
     def check(self, cluster: Cluster, happening: object) -> Iterator[Checked]:
         """Yield the result of each invariant whose precondition an internal event meets."""
-        for event in self._with_context(cluster, happening) if self._of else ():
+        for event in self._derive_events(cluster, happening) if self._of else ():
             for monitor in self._of.get(type(event), ()):
                 invariant, is_met = monitor.invariant, premise_of(monitor.invariant).is_met
                 if cases := [each for each in monitor.cases(event, cluster) if is_met(*each)]:
                     yield Checked(invariant.__name__, all(invariant(*each) for each in cases))
 
-    def _with_context(self, cluster: Cluster, it: object) -> tuple[object, ...]:
+    def _derive_events(self, cluster: Cluster, it: object) -> tuple[object, ...]:
+        """Return the events to check for an internal event, and remember replies to commands."""
         if isinstance(it, Replied):
             self._has_registered |= isinstance(it.command, commands.RegisterSegment)
             self._replies += ((it, cluster.control if it.is_answered else it.held),)
@@ -154,22 +155,29 @@ class Monitors:
 # Views
 
 
-@shows(laws.a_reply_leaves_the_logs_copy_of_its_topic)
+@monitor_for(laws.a_reply_leaves_the_logs_copy_of_its_topic)
 def _answered_topics(it: Returned, _: Cluster) -> Cases:
+    """Return each answered command's topic, as the view and the control plane have it."""
     logs = {topic_of(each.command): log for each, log in it.replies if each.is_answered}
-    return ((_copy(it.after.view, each), _copy(log, each)) for each, log in logs.items() if each)
+    return (
+        (_topic_data(it.after.view, each), _topic_data(log, each))
+        for each, log in logs.items()
+        if each
+    )
 
 
-@shows(laws.a_refresh_keeps_what_replies_brought_and_replays_nothing)
+@monitor_for(laws.a_refresh_keeps_what_replies_brought_and_replays_nothing)
 def _read_topics(it: Installed, _: Cluster) -> Cases:
+    """Yield each topic before, in and after a refresh's read, and whether a reply updated it."""
     brought, views = {*map(topic_of, it.since)}, (it.before, it.read, it.view)
-    for topic in _topics(views):
+    for topic in _topics_in_any(views):
         if route(it.read, topic) not in it.unread:
-            yield *(_copy(each, topic) for each in views), topic in brought
+            yield *(_topic_data(each, topic) for each in views), topic in brought
 
 
-@shows(laws.a_topic_that_a_reply_brought_is_journaled)
+@monitor_for(laws.a_topic_that_a_reply_brought_is_journaled)
 def _journaled_topics(it: Returned, _: Cluster) -> Cases:
+    """Yield the topics that a call's replies updated, with those that it added to the journal."""
     brought = frozenset(
         topic_of(each.command)
         for each, _log in it.replies
@@ -179,30 +187,32 @@ def _journaled_topics(it: Returned, _: Cluster) -> Cases:
         yield brought, frozenset(map(topic_of, (it.after.journal or ())[len(it.before.journal) :]))
 
 
-@shows(laws.a_topic_outlives_a_silent_vnode)
+@monitor_for(laws.a_topic_outlives_a_silent_vnode)
 def _unread_topics(it: Installed, _: Cluster) -> Cases:
-    for topic in _topics([it.before]) if it.unread else ():
+    """Yield each topic whose vnode did not answer a refresh, as it was before and after."""
+    for topic in _topics_in_any([it.before]) if it.unread else ():
         if route(it.read, topic) in it.unread:
-            yield _copy(it.before, topic), _copy(it.view, topic)
+            yield _topic_data(it.before, topic), _topic_data(it.view, topic)
 
 
 # Produces
 
 
-@shows(laws.a_segment_is_registered_at_the_listed_edge)
+@monitor_for(laws.a_segment_is_registered_at_the_listed_edge)
 def _registrations(it: Returned, _: Cluster) -> Cases:
+    """Yield each registration that a call sent, after the segments that its view listed."""
     for each, _log in it.replies:
         if isinstance(each.command, commands.RegisterSegment):
-            yield _listing(it.before.view, each.command.range_id), each.command
+            yield _listed_segments(it.before.view, each.command.range_id), each.command
 
 
-@shows(laws.a_sealed_refusal_is_remembered)
+@monitor_for(laws.a_sealed_refusal_is_remembered)
 def _refusals(it: TurnedAway, cluster: Cluster) -> Cases:
     closed = cluster.front.closed.get(it.segment_id.range_id)
     yield it.segment_id, closed and closed[0]
 
 
-@shows(laws.a_refused_producer_tries_the_next_segment_first)
+@monitor_for(laws.a_refused_producer_tries_the_next_segment_first)
 def _batches(it: Sending, cluster: Cluster) -> Cases:
     if closed := cluster.front.closed.get(it.segment_id.range_id):
         yield it.segment_id, closed[0], it.has_registered
@@ -211,22 +221,24 @@ def _batches(it: Sending, cluster: Cluster) -> Cases:
 # Reads
 
 
-@shows(laws.no_record_is_served_at_or_above_the_horizon)
+@monitor_for(laws.no_record_is_served_at_or_above_the_horizon)
 def _served_records(it: Read, cluster: Cluster) -> Cases:
+    """Yield the last offset that a read served, the range's segments and its durable mark."""
     if (end := _served_up_to(it, it.range_id)) and not isinstance(it.reply, Refusal):
         front = cluster.front
-        yield end - 1, _listing(front.view, it.range_id), front.durable.get(it.range_id, 0)
+        yield end - 1, _listed_segments(front.view, it.range_id), front.durable.get(it.range_id, 0)
 
 
 # Today's Malachi recovers a range at its primary's end, and asks a majority only afterwards.
-@shows(laws.a_recovery_takes_what_a_majority_holds, is_for_today=False)
+@monitor_for(laws.a_recovery_takes_what_a_majority_holds, is_for_today=False)
 def _recoveries(it: Measured, _: Cluster) -> Cases:
     yield it.segment, it.answers, it.end
 
 
 # While other holes are open, an acknowledgement may be false or outlive its topic.
-@shows(laws.a_majority_holds_what_a_frontend_takes_for_durable, beside=REPAIRS)
+@monitor_for(laws.a_majority_holds_what_a_frontend_takes_for_durable, beside=REPAIRS)
 def _risen_marks(it: Turned, cluster: Cluster) -> Cases:
+    """Yield each durable mark that rose, with the range's head and the ends of its copies."""
     for range_id, mark in () if it.after.durable is it.before.durable else it.after.durable.items():
         is_higher = mark > it.before.durable.get(range_id, 0)
         if is_higher and (
@@ -239,36 +251,39 @@ def _risen_marks(it: Turned, cluster: Cluster) -> Cases:
             )
 
 
-@shows(laws.a_read_reaches_what_is_known_to_be_durable)
+@monitor_for(laws.a_read_reaches_what_is_known_to_be_durable)
 def _ends_of_ranges(it: Read, cluster: Cluster) -> Cases:
+    """Yield where a read stopped in its own range, with the segments and the durable mark."""
     front = cluster.front
-    for source, stop in _stops(it, front.view):
+    for source, stop in _read_stops(it, front.view):
         if source == it.range_id:
-            yield stop, _listing(front.view, source), front.durable.get(source, 0)
+            yield stop, _listed_segments(front.view, source), front.durable.get(source, 0)
 
 
-@shows(laws.an_ancestor_ends_at_its_listed_edge)
+@monitor_for(laws.an_ancestor_ends_at_its_listed_edge)
 def _ends_of_ancestors(it: Read, cluster: Cluster) -> Cases:
+    """Yield where a read left each ancestor, with its segments and the end of the skipped part."""
     view, skips = cluster.front.view, it.reply.skips if isinstance(it.reply, Page) else ()
-    for source, stop in _stops(it, view):
+    for source, stop in _read_stops(it, view):
         if source != it.range_id:
             own = (each for each in skips if each.source_range_id == source)
             skipped = max((each.from_offset + (each.offsets or 0) for each in own), default=0)
-            yield stop, _listing(view, source), skipped
+            yield stop, _listed_segments(view, source), skipped
 
 
-@shows(laws.every_kind_of_read_refuses_an_unrecovered_range)
+@monitor_for(laws.every_kind_of_read_refuses_an_unrecovered_range)
 def _reads(it: Read, cluster: Cluster) -> Cases:
     yield it.range_id in cluster.front.unrecovered, isinstance(it.reply, Refusal)
 
 
-@shows(laws.a_sealed_record_is_read_from_any_replica_or_the_read_fails)
+@monitor_for(laws.a_sealed_record_is_read_from_any_replica_or_the_read_fails)
 def _sealed_records(it: Read, cluster: Cluster) -> Cases:
+    """Yield each sealed offset's replicas, which gave records, and whether the read failed."""
     gave: dict[tuple[SegmentId, Offset], dict[str, bool]] = {}
     for broker, segment_id, offset, records in it.asked:
         gave.setdefault((segment_id, offset), {})[broker] = bool(records)
     for (segment_id, _), each in gave.items():
-        if (listed := _placed(cluster.front.view, segment_id)) and not listed.is_active:
+        if (listed := _placement_of(cluster.front.view, segment_id)) and not listed.is_active:
             yield listed.replicas, each, isinstance(it.reply, Refusal)
 
 
@@ -278,8 +293,8 @@ def _served_up_to(it: Read, source: RangeId) -> int:
     return max(((each[-1].offset or 0) + 1 for each in given if each), default=0)
 
 
-def _stops(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
-    """Yield each range that a read took for exhausted, and where, unless a store told it so."""
+def _read_stops(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
+    """Yield each range and offset where a read assumed the end without asking a store."""
     block = metadata_of(view, it.range_id.topic).ranges.get(it.range_id)
     if block is None or isinstance(it.reply, Refusal) or it.start == DONE:
         return
@@ -300,72 +315,75 @@ def _stops(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
 # The control plane
 
 
-@shows(laws.a_range_keeps_its_edge)
+@monitor_for(laws.a_range_keeps_its_edge)
 def _listings(it: Applied, _: Cluster) -> Cases:
     if isinstance(it.command, commands.DeleteSegment | commands.RegisterSegment):
         segment_id = it.command.segment_id
         is_deleted = isinstance(it.command, commands.DeleteSegment) and it.reply == Ok()
-        if before := _listing(it.before, segment_id.range_id):
+        if before := _listed_segments(it.before, segment_id.range_id):
             yield (
                 before,
-                _listing(it.after, segment_id.range_id),
+                _listed_segments(it.after, segment_id.range_id),
                 segment_id if is_deleted else None,
             )
 
 
-@shows(laws.no_range_id_is_given_twice)
+@monitor_for(laws.no_range_id_is_given_twice)
 def _range_ids(it: Applied, _: Cluster) -> Cases:
+    """Yield a topic's first unused range id before and after a command, and the new ids."""
     if it.after is not it.before and (topic := topic_of(it.command)):
         old, new = (metadata_of(each, topic).ranges for each in (it.before, it.after))
         given = [each.seq for each in new if each not in old]
         yield _first_unused(it.before, topic), _first_unused(it.after, topic), given
 
 
-@shows(laws.a_commit_that_would_move_its_group_back_is_refused)
+@monitor_for(laws.a_commit_that_would_move_its_group_back_is_refused)
 def _commits(it: Applied, _: Cluster) -> Cases:
+    """Yield a commit's old, requested and new positions, and whether it was refused."""
     if isinstance(it.command, commands.CommitOffset):
         key, views = (it.command.group, it.command.topic), (it.before, it.after)
         before, now = (metadata_of(each, key[1]).committed.get(key, Map()) for each in views)
         yield before, it.command.positions, now, isinstance(it.reply, Refusal)
 
 
-@shows(laws.an_active_segment_keeps_its_replicas)
+@monitor_for(laws.an_active_segment_keeps_its_replicas)
 def _moves(it: Applied, _: Cluster) -> Cases:
     if isinstance(it.command, commands.SetSegmentReplicas) and (
-        before := _placed(it.before, it.command.segment_id)
+        before := _placement_of(it.before, it.command.segment_id)
     ):
-        yield before, _placed(it.after, it.command.segment_id), isinstance(it.reply, Refusal)
+        yield before, _placement_of(it.after, it.command.segment_id), isinstance(it.reply, Refusal)
 
 
 # Healing, stores and retention
 
 
-@shows(laws.a_cached_head_has_the_listed_replicas)
+@monitor_for(laws.a_cached_head_has_the_listed_replicas)
 def _heads(it: Returned, _: Cluster) -> Cases:
     if any(isinstance(each.command, commands.SetSegmentReplicas) for each, _log in it.replies):
         for range_id, head in it.after.heads.items():
             had = it.before.heads.get(range_id)
-            yield had and had.replica_set, _placed(it.after.view, head.id), head.replica_set
+            yield had and had.replica_set, _placement_of(it.after.view, head.id), head.replica_set
 
 
-@shows(laws.a_move_names_what_its_sender_saw)
+@monitor_for(laws.a_move_names_what_its_sender_saw)
 def _sent_moves(it: Returned, _: Cluster) -> Cases:
     sent = [each.command for each, _log in it.replies]
     sealed = {each.segment_id for each in sent if isinstance(each, commands.SealSegment)}
     for move in (each for each in sent if isinstance(each, commands.SetSegmentReplicas)):
-        if seen := _placed(it.before.view, move.segment_id):
+        if seen := _placement_of(it.before.view, move.segment_id):
             yield move, seen, move.segment_id in sealed
 
 
-@shows(laws.a_move_replaces_only_what_its_sender_saw)
+@monitor_for(laws.a_move_replaces_only_what_its_sender_saw)
 def _taken_moves(it: Applied, cluster: Cluster) -> Cases:
     for before, now, is_refused in _moves(it, cluster):
         if not is_refused or now != before:
             yield it.command, before, now
 
 
-@shows(laws.a_fenced_follower_closes_its_head)
+@monitor_for(laws.a_fenced_follower_closes_its_head)
 def _probed_heads(it: Probed, cluster: Cluster) -> Cases:
+    """Yield each head with a live primary: its replicas, its fenced ends and its planned edge."""
     seals = {each.segment_id: each for each in it.plan if isinstance(each, commands.SealSegment)}
     for segment_id, head in it.metadata.segments.items():
         if head.length is None and head.replica_set and cluster.is_up(head.replica_set[0]):
@@ -376,8 +394,9 @@ def _probed_heads(it: Probed, cluster: Cluster) -> Cases:
             yield head.replica_set, fenced, seal and head.start_offset + seal.length
 
 
-@shows(laws.a_failover_goes_on_exactly_with_enough_fences)
+@monitor_for(laws.a_failover_goes_on_exactly_with_enough_fences)
 def _failovers(it: FailingOver, _: Cluster) -> Cases:
+    """Yield each head's listed, live, damaged and reached brokers, and whether it fails over."""
     for segment_id, head in it.metadata.segments.items():
         if head.length is None and head.replica_set:
             damaged = frozenset(broker for each, broker in it.damaged if each == segment_id)
@@ -386,7 +405,7 @@ def _failovers(it: FailingOver, _: Cluster) -> Cases:
             yield head.replica_set, frozenset(it.live), damaged, reached, segment_id in it.chosen
 
 
-@shows(laws.a_deleted_copy_stays_fenced_at_its_end)
+@monitor_for(laws.a_deleted_copy_stays_fenced_at_its_end)
 def _removals(it: Removed, _: Cluster) -> Cases:
     if it.before is not None:
         ended, left = (it.before.latch or it.before).end, it.left
@@ -396,8 +415,9 @@ def _removals(it: Removed, _: Cluster) -> Cases:
             yield ended, left.latch and left.latch.end, left.start, len(left.records)
 
 
-@shows(laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record)
+@monitor_for(laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record)
 def _stored_segments(it: Swept, _: Cluster) -> Cases:
+    """Return each stored segment's entry, whether a sweep is unsure of it, and if it deletes it."""
     listed = it.metadata.segments
     return ((listed.get(each), each in it.unsure, each in it.chosen) for each in it.stored)
 
@@ -405,7 +425,7 @@ def _stored_segments(it: Swept, _: Cluster) -> Cases:
 # Tails, late commands and late orders
 
 
-@shows(laws.every_majority_has_a_copy_up_to_a_seal)
+@monitor_for(laws.every_majority_has_a_copy_up_to_a_seal)
 def _seals(it: Applied, cluster: Cluster) -> Cases:
     if isinstance(it.command, commands.SealSegment) and it.after != it.before:
         segment_id = it.command.segment_id
@@ -414,40 +434,40 @@ def _seals(it: Applied, cluster: Cluster) -> Cases:
         yield sealed, {each: log.end for each, log in copies if each in sealed.replica_set}
 
 
-@shows(laws.an_unconfirmed_end_is_not_hidden_behind_an_empty_page)
+@monitor_for(laws.an_unconfirmed_end_is_not_hidden_behind_an_empty_page)
 def _doubts(it: Doubting, cluster: Cluster) -> Cases:
     front, range_id = cluster.front, it.segment_id.range_id
     mark = min(front.durable.get(range_id, 0), front.offsets.get(range_id, 0))
-    yield _listing(front.view, range_id), it.segment_id, it.end, mark, it.is_refused
+    yield _listed_segments(front.view, range_id), it.segment_id, it.end, mark, it.is_refused
 
 
-@shows(laws.each_command_of_an_operator_makes_a_new_version)
+@monitor_for(laws.each_command_of_an_operator_makes_a_new_version)
 def _versions(it: Counted, _: Cluster) -> Cases:
     yield it.before, it.after, isinstance(it.reply, Refusal)
 
 
-@shows(laws.no_command_lands_on_a_later_version)
+@monitor_for(laws.no_command_lands_on_a_later_version)
 def _late_commands(it: Landed, _: Cluster) -> Cases:
     yield it.version, it.current, it.is_applied
 
 
-@shows(laws.no_order_deletes_the_copy_of_a_later_move)
+@monitor_for(laws.no_order_deletes_the_copy_of_a_later_move)
 def _clearings(it: Cleared, cluster: Cluster) -> Cases:
     copy = cluster.copies(it.segment_id).get(it.broker)
     yield it.move, copy.move if isinstance(copy, HealedLog) else 0, it.is_obeyed
 
 
-@shows(laws.a_new_replica_knows_its_move)
+@monitor_for(laws.a_new_replica_knows_its_move)
 def _named_copies(it: Naming, cluster: Cluster) -> Cases:
     copy, seen = (
         cluster.copies(it.segment_id).get(it.spare),
-        _placed(cluster.control, it.segment_id),
+        _placement_of(cluster.control, it.segment_id),
     )
-    if copy and copy.records and seen and seen.moves == _moves_of(it.seen):
+    if copy and copy.records and seen and seen.moves == _move_count(it.seen):
         yield seen.moves, copy.move if isinstance(copy, HealedLog) else 0
 
 
-@shows(laws.no_old_head_takes_a_batch_once_its_name_is_used_again)
+@monitor_for(laws.no_old_head_takes_a_batch_once_its_name_is_used_again)
 def _creations(it: Applied, cluster: Cluster) -> Cases:
     if isinstance(it.command, commands.CreateTopic) and it.after != it.before:
         for segment_id, wipe in cluster.callers.wipes.items():
@@ -456,24 +476,24 @@ def _creations(it: Applied, cluster: Cluster) -> Cases:
                 yield wipe.replicas, frozenset(each for each, log in copies if log.fenced)
 
 
-def _listing(view: View, range_id: RangeId) -> Listing:
+def _listed_segments(view: View, range_id: RangeId) -> Listing:
     return segments_of(metadata_of(view, range_id.topic), range_id)
 
 
-def _placed(view: View, segment_id: SegmentId) -> laws.Placed | None:
+def _placement_of(view: View, segment_id: SegmentId) -> laws.Placed | None:
     it = metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
-    return None if it is None else laws.Placed(it.replica_set, _moves_of(it), it.length is None)
+    return None if it is None else laws.Placed(it.replica_set, _move_count(it), it.length is None)
 
 
-def _moves_of(segment: Segment) -> int:
+def _move_count(segment: Segment) -> int:
     return segment.moves if isinstance(segment, MovedSegment) else 0
 
 
-def _topics(views: Collection[View]) -> set[TopicName]:
+def _topics_in_any(views: Collection[View]) -> set[TopicName]:
     return {topic for view in views for each in view.vnodes.values() for topic in each.topics}
 
 
-def _copy(view: View, topic: TopicName) -> Hashable:
+def _topic_data(view: View, topic: TopicName) -> Hashable:
     it = metadata_of(view, topic)
     return (
         it.topics.get(topic),

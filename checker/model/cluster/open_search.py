@@ -73,7 +73,7 @@ def _is_starting(_messages: Tasks, budget: Budget | None) -> bool:
     return budget is not None and bool(budget.start)
 
 
-def _is_quiet(messages: Tasks, budget: Budget | None) -> bool:
+def _may_audit(messages: Tasks, budget: Budget | None) -> bool:
     return budget is not None and not (budget.start or messages)
 
 
@@ -81,7 +81,7 @@ def _has_messages(messages: Tasks, budget: Budget | None) -> bool:
     return budget is not None and not budget.start and bool(messages)
 
 
-def _has_acts(_messages: Tasks, budget: Budget | None) -> bool:
+def _may_begin_act(_messages: Tasks, budget: Budget | None) -> bool:
     return budget is not None and not budget.start and budget.acts > 0
 
 
@@ -98,9 +98,9 @@ class OpenSpace(Space):
         super().__init__(stepper, {"messages": (), "budget": budget})
         self.ended = self.agenda(((), None))
         steps = (
-            ("the audit", "audit", _is_quiet),
+            ("the audit", "audit", _may_audit),
             ("a message arrives", "message", _has_messages),
-            ("an act begins", "act", _has_acts),
+            ("an act begins", "act", _may_begin_act),
             ("the start goes on", "start", _is_starting),
         )
         self.steps = tuple(
@@ -116,9 +116,9 @@ class OpenSpace(Space):
         self._is_own: Callable[[tuple[str, ...]], bool] = bool
 
     def narrow(self, acts: int, is_own: Callable[[tuple[str, ...]], bool]) -> None:
-        """Restrict the search to the runs of one part; call this before it begins.
+        """Restrict the search to one share of the runs; call this before it begins.
 
-        A run is kept if `is_private` accepts its first script lines, sorted. `acts` is the number
+        A run is kept if `is_own` accepts its first script lines, sorted. `acts` is the number
         of these lines.
         """
         self._deciding, self._is_own = acts, is_own
@@ -133,13 +133,15 @@ class OpenSpace(Space):
         """
         messages, budget = parts
         if _is_starting(*parts):
-            left = partial(self._after, messages, budget._replace(start=budget.start[1:]))
+            left = partial(self._remaining_work, messages, budget._replace(start=budget.start[1:]))
             return [Option(START, self.stepper.work(budget.start[0]), left)]
         return [
             option
             for at, task in enumerate(messages)
             if not at or task != messages[at - 1]
-            for option in self._ways(MESSAGE, task, messages[:at] + messages[at + 1 :], budget)
+            for option in self._task_options(
+                MESSAGE, task, messages[:at] + messages[at + 1 :], budget
+            )
         ]
 
     def options(self, agenda: Agenda, node: Node) -> Sequence[Option]:
@@ -155,7 +157,7 @@ class OpenSpace(Space):
             lines = self._lines[key] = tuple(one for kind in self._kinds for one in kind(situation))
         found = self._offered.get((agenda, lines))
         if found is None:
-            acts = (one for line in lines for one in self._act(line, messages, budget))
+            acts = (one for line in lines for one in self._options_for_act(line, messages, budget))
             found = self._offered[agenda, lines] = (*fixed, *acts)
         return found
 
@@ -163,7 +165,7 @@ class OpenSpace(Space):
         control, disks, down = map(self.stepper.values.__getitem__, _seen(node.numbers))
         return Situation(self.stepper.setup, control, disks, down, used)
 
-    def _act(self, line: str, messages: Tasks, budget: Budget) -> Iterator[Option]:
+    def _options_for_act(self, line: str, messages: Tasks, budget: Budget) -> Iterator[Option]:
         task, (records, commits) = task_of(line, is_whole=False), budget.used
         if task.name == "produce":
             own = self.stepper.setup.frontends.index(task.front)
@@ -176,27 +178,31 @@ class OpenSpace(Space):
                 after = after._replace(begun=begun)
             elif not self._is_own(begun):
                 return iter(())
-        return self._ways(ACT, task, messages, after)
+        return self._task_options(ACT, task, messages, after)
 
-    def _ways(self, step: int, task: Task, messages: Tasks, budget: Budget) -> Iterator[Option]:
+    def _task_options(
+        self, step: int, task: Task, messages: Tasks, budget: Budget
+    ) -> Iterator[Option]:
         """Yield the options to run an act or message: without a fault, and with one.
 
         The second option needs a fault left in the budget. An act that changes nothing does not
         count against the allowed number of acts.
         """
         for is_faulty in (False, True)[: 1 + bool(budget.faults)]:
-            left = partial(self._after, messages, budget._replace(faults=budget.faults - is_faulty))
+            left = partial(
+                self._remaining_work, messages, budget._replace(faults=budget.faults - is_faulty)
+            )
             yield Option(step, self.stepper.work(task, is_faulty=is_faulty), left, step == ACT)
 
-    def _after(self, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
+    def _remaining_work(self, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
         """Return the messages in transit after a step, and the remaining budget.
 
         The messages are sorted, because their order does not matter.
         """
         under_way = sent.outdated(messages) + sent.following + sent.late
-        return tuple(sorted(under_way, key=self._rank)) if under_way[1:] else under_way, budget
+        return tuple(sorted(under_way, key=self._sort_key)) if under_way[1:] else under_way, budget
 
-    def _rank(self, task: Task) -> str:
+    def _sort_key(self, task: Task) -> str:
         return self._order.get(task) or self._order.setdefault(task, repr(task))
 
     # The audit
@@ -209,26 +215,28 @@ class OpenSpace(Space):
         """
         agenda, node, notes = state
         found = super().moves(state, step)
-        if not agenda.parts[0] and _is_quiet(*agenda.parts) and step in {None, AUDIT}:
-            node, notes, verdict = self._audited(self._audit_at(node), node, notes)
+        if not agenda.parts[0] and _may_audit(*agenda.parts) and step in {None, AUDIT}:
+            node, notes, verdict = self._run_audit(self._audit_for_state(node), node, notes)
             after = (self.ended, node, notes) if verdict.broken and self.ended else state
             found.insert(0, (AUDIT, after, verdict, None, None))
         return found
 
-    def _audit_at(self, node: Node) -> Audit:
+    def _audit_for_state(self, node: Node) -> Audit:
         key = _seen(node.numbers)
         if key not in self._audits:
             lines = tuple(self._situation(node, Used(())).audit())
-            self._audits[key] = self._audit_of(lines)
+            self._audits[key] = self._audit_from_lines(lines)
         return self._audits[key]
 
-    def _audit_of(self, lines: tuple[str, ...]) -> Audit:
+    def _audit_from_lines(self, lines: tuple[str, ...]) -> Audit:
         if lines not in self._audits:
             work = self.stepper.work(task_of(lines[0], is_whole=True))
-            self._audits[lines] = Audit(work, self._audit_of(lines[1:]) if lines[1:] else None, {})
+            self._audits[lines] = Audit(
+                work, self._audit_from_lines(lines[1:]) if lines[1:] else None, {}
+            )
         return self._audits[lines]
 
-    def _audited(self, audit: Audit, node: Node, notes: Notes) -> tuple[Node, Notes, Verdict]:
+    def _run_audit(self, audit: Audit, node: Node, notes: Notes) -> tuple[Node, Notes, Verdict]:
         """Run the remaining steps of the final check (audit) that clients are served.
 
         Returns the cluster, the observer's state and a verdict. Results are cached after every
@@ -240,7 +248,7 @@ class OpenSpace(Space):
             noted, verdict = self.stepper.judged(notes, done.told)
             found = after, noted, verdict
             if audit.rest is not None and not verdict.broken:
-                after, noted, later = found = self._audited(audit.rest, after, noted)
+                after, noted, later = found = self._run_audit(audit.rest, after, noted)
                 if not verdict.met <= later.met:
                     met = verdict.met | later.met
                     found = after, noted, self.stepper.verdict(later.broken, met, noted)
@@ -250,7 +258,7 @@ class OpenSpace(Space):
     def _steps_of_audit(self, state: State) -> Iterator[tuple[Task, str]]:
         """Yield the labelled steps of a run's final check, until one breaks an invariant."""
         _, node, notes = state
-        audit: Audit | None = self._audit_at(node)
+        audit: Audit | None = self._audit_for_state(node)
         while audit is not None:
             ((node, done),) = self.stepper.effects(node, audit.work)
             yield audit.work.task, self.stepper.label(audit.work.task, notes, done)

@@ -61,7 +61,7 @@ def brokers_named(names: str) -> tuple[Broker, ...]:
 
 @act(r"F creates (\S+)(?: with (\d+) bits?)?")
 def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
-    """Create a topic. [REP-24] First repeat the wipes that its name still waits for."""
+    """Create a topic. [REP-24] First repeat any pending deletion of an older topic's copies."""
     if _is_name_free(cluster, topic):
         create_if_free(cluster, topic, int(bits or BITS), has_waited=False)
         return
@@ -73,6 +73,7 @@ def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
 
 
 def _is_name_free(cluster: Cluster, topic: TopicName) -> bool:
+    """Return whether no undeleted copy of an older topic blocks the use of this name."""
     rule = cluster.rules.is_name_free
     if rule is None or cluster.setup.is_joined:
         return True
@@ -82,7 +83,7 @@ def _is_name_free(cluster: Cluster, topic: TopicName) -> bool:
 
 @message
 def create_if_free(cluster: Cluster, topic: TopicName, size: int, has_waited: bool) -> None:
-    """Send the command that creates a topic, unless a deleted one may still take a batch."""
+    """Create a topic, or fail if a deleted topic of that name could still accept a batch."""
     is_overlapped = has_waited and not cluster.is_whole
     if not _is_name_free(cluster, topic):
         cluster.respond(Failed("name_in_use"), is_overlapped=is_overlapped)
@@ -90,19 +91,21 @@ def create_if_free(cluster: Cluster, topic: TopicName, size: int, has_waited: bo
     if has_waited:
         cluster.detail(f"{cluster.name} sends create_topic")
     cluster.front, reply = cluster.rules.create_topic(cluster.front, topic, size, cluster.tell)
-    _set(cluster, reply, {(topic, "keys"): 1 << size}, is_overlapped=is_overlapped)
+    _report_setting(cluster, reply, {(topic, "keys"): 1 << size}, is_overlapped=is_overlapped)
 
 
 @act(r"F (seals|deletes) (\w+)")
 def end_topic(cluster: Cluster, verb: str, topic: TopicName) -> None:
     """Seal or delete a topic, after which none of its keys is served."""
     if verb == "seals":
-        _set(cluster, _command(cluster, commands.SealTopic(topic)), {(topic, "keys"): None})
+        _report_setting(
+            cluster, _send_command(cluster, commands.SealTopic(topic)), {(topic, "keys"): None}
+        )
     else:
         if topic in vnodes.metadata_of(cluster.control, topic).topics:
             cluster.report(facts.DeletionAsked(topic))
-        reply = _command(cluster, commands.DeleteTopic(topic))
-        _set(cluster, reply, {(topic, "keys"): None, (topic, "policy"): None})
+        reply = _send_command(cluster, commands.DeleteTopic(topic))
+        _report_setting(cluster, reply, {(topic, "keys"): None, (topic, "policy"): None})
 
 
 @act(r"F deletes (\w) and creates it again")
@@ -119,7 +122,7 @@ def bind(cluster: Cluster, topic: TopicName, name: str) -> None:
     policy = {"nothing": None, "an empty name": PolicyName("")}.get(name, PolicyName(name))
     rules = cluster.rules
     cluster.front, reply = rules.bind_topic_policy(cluster.front, topic, policy, cluster.tell)
-    _set(cluster, reply, {(topic, "policy"): policy})
+    _report_setting(cluster, reply, {(topic, "policy"): policy})
 
 
 @act(f"F commits ({POSITIONS}) for ([gh])")
@@ -133,7 +136,9 @@ def commit(cluster: Cluster, said: str, group: Group) -> None:
     cluster.front, reply = rules.commit_offset(
         cluster.front, group, topic, Map(positions), cluster.tell
     )
-    _set(cluster, reply, {(topic, f"{group} in r{each.seq}"): at for each, at in positions.items()})
+    _report_setting(
+        cluster, reply, {(topic, f"{group} in r{each.seq}"): at for each, at in positions.items()}
+    )
     if isinstance(reply, Ok) and (active := ranges.active_range_ids(cluster.front, topic)):
         shown = rules.committed_offsets(cluster.front, group, topic)
         cluster.report(facts.Pruned(frozenset(shown).difference(active)))
@@ -145,7 +150,7 @@ def delete_segment(cluster: Cluster, *name: str) -> None:
     segment_id = segment_named(*name)
     records = cluster.records_of(segment_id, cluster.control)
     cluster.front, reply = cluster.rules.delete_segment(cluster.front, segment_id, cluster.tell)
-    if not _has_failed(reply):
+    if not _is_refused_for_good(reply):
         cluster.report(facts.RemovalAsked(records))
     cluster.respond(reply)
 
@@ -158,8 +163,8 @@ def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
     """
     segment_id, brokers = segment_named(*given[:-1]), brokers_named(given[-1])
     old = listed_in(cluster.control, segment_id)
-    reply = _command(cluster, commands.SetSegmentReplicas(segment_id, brokers))
-    if old is not None and not _has_failed(reply):
+    reply = _send_command(cluster, commands.SetSegmentReplicas(segment_id, brokers))
+    if old is not None and not _is_refused_for_good(reply):
         cluster.report(facts.MoveAsked(segment_id, len({*old.replica_set} - {*brokers})))
     if verb == "moves" or not error_of(reply):
         cluster.respond(reply)
@@ -172,7 +177,7 @@ def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
 @act("F sends an unknown command")
 def send_unknown(cluster: Cluster) -> None:
     """Send a command that the control plane does not know, as a later Malachi version might."""
-    cluster.respond(_command(cluster, commands.OtherCommand('["later"]')))
+    cluster.respond(_send_command(cluster, commands.OtherCommand('["later"]')))
 
 
 @act(f"F hears that the brokers are {BROKERS}")
@@ -205,7 +210,7 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
     if stage == "does not move":
         for topic, holder in vnodes.topics_moving(view, *new):
             if topic == moved:
-                mark(cluster, holder, commands.EndMigration(topic))
+                submit_migration(cluster, holder, commands.EndMigration(topic))
     else:
         split = vnodes.split_vnode if stage == "moves" else vnodes.begin_vnode_split
         cluster.control = split(view, *new)
@@ -220,12 +225,12 @@ def hold_topic(cluster: Cluster, topic: TopicName, stage: str) -> None:
     """[RNG-35] Begin or end a topic's migration, during which the topic accepts no command."""
     command = commands.BeginMigration(topic) if stage == "held" else commands.EndMigration(topic)
     if (holder := vnodes.route(cluster.control, topic)) is not None:
-        mark(cluster, holder, command)
+        submit_migration(cluster, holder, command)
     cluster.disturb()
     cluster.report(facts.Changed(is_known=False))
 
 
-def mark(cluster: Cluster, holder: VnodeId, command: commands.Command) -> None:
+def submit_migration(cluster: Cluster, holder: VnodeId, command: commands.Command) -> None:
     """Send a command about a topic's migration directly to the vnode `holder`."""
     before = cluster.control
     after, reply = vnodes.submit_to(before, holder, command)
@@ -235,7 +240,7 @@ def mark(cluster: Cluster, holder: VnodeId, command: commands.Command) -> None:
 @act("F is asked")
 def look_up(cluster: Cluster) -> None:
     """Query the frontend for all topics, policies, positions, and segments on too few racks."""
-    cluster.report(facts.Shown(tuple(_settings(cluster))))
+    cluster.report(facts.Shown(tuple(_reported_settings(cluster))))
     listed = sorted(vnodes.merged(cluster.control).segments.items())
     placed = tuple((each.range_id.topic, one.replica_set) for each, one in listed)
     cluster.report(facts.Counted(cluster.rules.domain_violations(cluster.front), placed))
@@ -254,12 +259,12 @@ def inspect(cluster: Cluster) -> None:
             rules.is_unrecovered(front, range_id)
 
 
-def _command(cluster: Cluster, command: commands.Command) -> CommandReply:
+def _send_command(cluster: Cluster, command: commands.Command) -> CommandReply:
     cluster.front, reply = cluster.rules.apply_heal_reply(cluster.front, (command,), cluster.tell)
     return reply
 
 
-def _set(
+def _report_setting(
     cluster: Cluster,
     reply: CommandReply,
     values: Mapping[Setting, Hashable],
@@ -271,16 +276,16 @@ def _set(
     The new `values` are reported too, unless the request certainly failed.
     """
     is_confirmed = cluster.respond(reply, is_overlapped=is_overlapped)
-    if not _has_failed(reply):
+    if not _is_refused_for_good(reply):
         cluster.report(facts.Set(tuple(values.items()), is_confirmed))
 
 
-def _has_failed(reply: CommandReply) -> bool:
+def _is_refused_for_good(reply: CommandReply) -> bool:
     """Return whether a reply says that its command has no effect, and never will."""
     return isinstance(reply, Refusal) and reply.is_definite
 
 
-def _settings(cluster: Cluster) -> Iterator[tuple[Setting, Hashable]]:
+def _reported_settings(cluster: Cluster) -> Iterator[tuple[Setting, Hashable]]:
     """Yield each keyspace, policy and group position, as the acting frontend reports it."""
     rules, front = cluster.rules, cluster.front
     blocks = ranges.metadata(front).ranges

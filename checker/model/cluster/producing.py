@@ -44,18 +44,19 @@ RECORDS = r"([a-z]+[0-9_-](?: [a-z]+[0-9_-])*)(?: to (\w+))?"
 @act(f"F produces {RECORDS}")
 def produce(cluster: Cluster, names: str, topic: str | None) -> None:
     """Begin a produce: reserve offsets for the records, and send a batch to each range."""
-    for request in _requests(cluster, names, topic):
+    for request in _begin_requests(cluster, names, topic):
         plan(cluster, request)
 
 
 @act(f"F produces {RECORDS} and waits")
 def produce_and_wait(cluster: Cluster, names: str, topic: str | None) -> None:
     """[PRD-20] Produce records with the blocking call `produce`, which sends each batch itself."""
-    for request in _requests(cluster, names, topic):
+    for request in _begin_requests(cluster, names, topic):
         _send_and_wait(cluster, request)
 
 
 def _send_and_wait(cluster: Cluster, request: Request) -> None:
+    """Run the blocking `produce`, then acknowledge, fail or postpone the request."""
     rules = cluster.rules
     tried: list[tuple[Dispatch, ReplicateReply]] = []
 
@@ -64,7 +65,7 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
         cluster.happen(Aimed(sent.segment_id))
         tried.append((sent, _store(cluster, sent)))
         if isinstance(tried[-1][1], Appended):
-            _count(cluster, sent)
+            _report_sent(cluster, sent)
         return tried[-1][1]
 
     cluster.front, reply = rules.produce(
@@ -74,18 +75,18 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
         _acknowledge(cluster, request.records, reply.placements)
         return
     if isinstance(reply, Sealed) and tried:
-        _turn_away(cluster, tried[-1][0].segment_id)
+        _report_if_sealed(cluster, tried[-1][0].segment_id)
     window = cluster.setup.window
     is_awaited = rules.range_awaiting_fence(cluster.front, request.topic, cluster.now, window)
     is_own = isinstance(reply, Sealed) and is_awaited is not None
     if is_own and len(tried) == 1:
-        _hold(cluster, tried[0][0].segment_id, request)
+        _hold_for_retry(cluster, tried[0][0].segment_id, request)
     else:  # a produce of which a part is stored is not repeated, even after an own fence
-        is_cut_short = len(tried) > 1 and _meets_a_fence(cluster, *tried[-1])
-        _fail(cluster, request, reply, is_overlapped=is_cut_short, what="it")
+        is_cut_short = len(tried) > 1 and _hits_unsealed_fence(cluster, *tried[-1])
+        _fail_produce(cluster, request, reply, is_overlapped=is_cut_short, what="it")
 
 
-def _meets_a_fence(cluster: Cluster, sent: Dispatch, reply: ReplicateReply) -> bool:
+def _hits_unsealed_fence(cluster: Cluster, sent: Dispatch, reply: ReplicateReply) -> bool:
     """Return whether a store has refused a batch for a fence whose seal is not recorded yet."""
     segment = listed_in(cluster.control, sent.segment_id)
     return isinstance(reply, Sealed) and segment is not None and segment.length is None
@@ -101,14 +102,14 @@ def plan(cluster: Cluster, request: Request) -> None:
         cluster.front, request.topic, request.records, cluster.tell, POLICIES.get
     )
     if isinstance(reply, Refusal):
-        _fail(cluster, request, reply)
+        _fail_produce(cluster, request, reply)
         return
     for sent in reply.dispatches:
         where = place(sent.segment_id)
         cluster.detail(f"{cluster.name} sends {values_of(sent.records)} to {where}")
         cluster.report(facts.Aimed(sent.segment_id))
         cluster.happen(Aimed(sent.segment_id))
-        _count(cluster, sent)
+        _report_sent(cluster, sent)
         cluster.then(batch_arrives, request._replace(records=sent.records), sent)
     planned = {record for sent in reply.dispatches for record in sent.records}
     if unsent := tuple(each for each in request.records if each not in planned):
@@ -121,7 +122,7 @@ def plan_at_the_leader(cluster: Cluster, request: Request) -> None:
 
     The next segment may have another primary than the sealed one.
     """
-    if _is_taken(cluster, request):
+    if _route_or_fail(cluster, request):
         plan(cluster, request)
 
 
@@ -131,7 +132,7 @@ def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
     if cluster.setup.is_joined or not sent.replica_set[1:]:
         reply: ReplicateReply | None = _store(cluster, sent)
     else:
-        reply = TIMEOUT if _is_lost(cluster, sent) else _append_apart(cluster, request, sent)
+        reply = TIMEOUT if _is_lost(cluster, sent) else _append_and_forward(cluster, request, sent)
     if cluster.goes_wrong("duplicates", "the batch is duplicated"):
         cluster.later(batch_arrives_again, request, sent)
     if reply is not None:
@@ -143,12 +144,12 @@ def batch_arrives_again(cluster: Cluster, _request: Request, sent: Dispatch) -> 
     """Deliver a duplicate of a batch to its primary, which cannot tell it from a new batch."""
     cluster.detail(f"{values_of(sent.records)} comes again")
     if cluster.is_up(sent.primary) and cluster.setup.is_joined:
-        _append(cluster, sent, _reached(cluster, sent), is_duplicate=True)
+        _append(cluster, sent, _reached_followers(cluster, sent), is_duplicate=True)
     elif cluster.is_up(sent.primary):
-        _append_apart(cluster, None, sent)
+        _append_and_forward(cluster, None, sent)
 
 
-def _append_apart(cluster: Cluster, request: Request | None, sent: Dispatch) -> Sealed | None:
+def _append_and_forward(cluster: Cluster, request: Request | None, sent: Dispatch) -> Sealed | None:
     """Store a batch at its primary, and send it to each follower. Return the refusal, if any.
 
     `request` is None for a duplicate, whose answer nobody waits for.
@@ -200,7 +201,7 @@ def batch_reaches_follower(
 
 
 def _reaches(cluster: Cluster, primary: Broker, follower: Broker) -> bool:
-    """Return whether a message from a primary reaches a follower."""
+    """Return whether a primary's message reaches a follower. A fault may be injected here."""
     if primary in cluster.surroundings.isolated or not cluster.is_up(follower):
         return False
     return not cluster.goes_wrong("followers", f"it misses {follower}")
@@ -219,29 +220,29 @@ def batch_is_answered(
                 placed = Placement(sent.range_id, Offset(last - sent.count + 1), last)
                 _acknowledge(cluster, sent.records, (placed,))
             else:
-                _fail(cluster, request, Failed("another offset"))
+                _fail_produce(cluster, request, Failed("another offset"))
         case Sealed(end):
             window = cluster.setup.window
             is_own = calling.is_own_fence(cluster.front, segment_id, cluster.now, window, rules)
             cluster.front = rules.forget_sealed(cluster.front, sent.range_id, segment_id, end)
-            _turn_away(cluster, segment_id)
+            _report_if_sealed(cluster, segment_id)
             if rules.is_planned_again(is_own, request.is_again):
-                _hold(cluster, segment_id, request)
+                _hold_for_retry(cluster, segment_id, request)
             else:
-                _fail(cluster, request, reply, is_overlapped=request.is_again)
+                _fail_produce(cluster, request, reply, is_overlapped=request.is_again)
         case _:
             cluster.front = rules.give_up(cluster.front, sent.range_id, sent.count)
-            _fail(cluster, request, reply)
+            _fail_produce(cluster, request, reply)
 
 
-def _turn_away(cluster: Cluster, segment_id: SegmentId) -> None:
+def _report_if_sealed(cluster: Cluster, segment_id: SegmentId) -> None:
     segment = listed_in(cluster.control, segment_id)
     if segment is not None and segment.length is not None:
         cluster.report(facts.TurnedAway(segment_id))
         cluster.happen(TurnedAway(segment_id))
 
 
-def _hold(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
+def _hold_for_retry(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
     cluster.say(f"{cluster.name} hears that {values_of(request.records)} was refused")
     held = (cluster.name, segment_id, request._replace(is_again=True))
     cluster.remember(held=(*cluster.callers.held, held))
@@ -264,14 +265,14 @@ def release(cluster: Cluster) -> None:
         if rules.is_released(is_waiting, is_recorded):
             cluster.then(plan_at_the_leader if cluster.setup.is_today else plan, request)
         elif rules.is_let_go(is_waiting, is_recorded):
-            _fail(cluster, request, Failed("sealed"))
+            _fail_produce(cluster, request, Failed("sealed"))
         else:
             continue
         cluster.remember(held=tuple(each for each in cluster.callers.held if each != held))
 
 
-def _requests(cluster: Cluster, names: str, topic: str | None) -> Iterator[Request]:
-    """Yield the produce requests for the named records, for the caller to run one by one.
+def _begin_requests(cluster: Cluster, names: str, topic: str | None) -> Iterator[Request]:
+    """Report and yield the produce requests for the named records, to be run one by one.
 
     Normally there is one request. Clients of today's Malachi send one for each key, to the node
     that leads the key's range. That node becomes the cluster's current frontend before its request
@@ -286,11 +287,11 @@ def _requests(cluster: Cluster, names: str, topic: str | None) -> Iterator[Reque
     for key in dict.fromkeys(each.key for each in request.records):
         cluster.turn_to(asked)
         part = request._replace(records=tuple(each for each in request.records if each.key == key))
-        if _is_taken(cluster, part):
+        if _route_or_fail(cluster, part):
             yield part
 
 
-def _is_taken(cluster: Cluster, request: Request) -> bool:
+def _route_or_fail(cluster: Cluster, request: Request) -> bool:
     """Route a produce to the node that leads its range; return whether that node accepts it.
 
     If no node does, the produce is failed.
@@ -298,7 +299,7 @@ def _is_taken(cluster: Cluster, request: Request) -> bool:
     refusal = reach_the_leader(cluster, request)
     cluster.report(facts.Requested(request.topic, request.records))
     if refusal is not None:
-        _fail(cluster, request, refusal, is_overlapped=refusal == NOT_PRIMARY)
+        _fail_produce(cluster, request, refusal, is_overlapped=refusal == NOT_PRIMARY)
     return refusal is None
 
 
@@ -306,13 +307,13 @@ def _store(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
     """Deliver a batch to its primary, and return the reply that reaches the frontend."""
     if _is_lost(cluster, sent):
         return TIMEOUT
-    reply = _append(cluster, sent, _reached(cluster, sent))
+    reply = _append(cluster, sent, _reached_followers(cluster, sent))
     is_lost = not isinstance(reply, Sealed) and cluster.goes_wrong("batches", "the answer is lost")
     return TIMEOUT if is_lost else reply
 
 
 def _is_lost(cluster: Cluster, sent: Dispatch) -> bool:
-    """Return whether a batch fails to reach its primary."""
+    """Return whether a batch fails to reach its primary. A fault may be injected here."""
     if not cluster.is_up(sent.primary):
         cluster.say(f"{values_of(sent.records)} finds {sent.primary} down")
         return True
@@ -325,7 +326,7 @@ def _append(
     """Store a batch at its primary and at the followers in `reached`, and return the reply."""
     names, segment_id, primary = values_of(sent.records), sent.segment_id, sent.primary
     before = cluster.copies(segment_id)
-    copies, reply = _stored(cluster, sent, reached)
+    copies, reply = _copies_after_append(cluster, sent, reached)
     old, log = before.get(primary), copies.get(primary, Log(sent.base_offset))
     own = reply if isinstance(reply, Sealed) else Appended(Offset(log.end - 1))
     cluster.keep(Copied("append", primary, segment_id, old, log, own, sent, reached))
@@ -353,8 +354,8 @@ def _append(
     return reply
 
 
-def _reached(cluster: Cluster, sent: Dispatch) -> frozenset[Broker]:
-    """Return the followers that a batch reaches."""
+def _reached_followers(cluster: Cluster, sent: Dispatch) -> frozenset[Broker]:
+    """Return the followers that a batch reaches. Faults may be injected here."""
     followers = [each for each in sent.replica_set if each != sent.primary]
     if not followers or sent.primary in cluster.surroundings.isolated:
         return frozenset()
@@ -363,7 +364,7 @@ def _reached(cluster: Cluster, sent: Dispatch) -> frozenset[Broker]:
     return frozenset(each for each in followers if _reaches(cluster, sent.primary, each))
 
 
-def _stored(cluster: Cluster, sent: Dispatch, reached: frozenset[Broker]) -> Appending:
+def _copies_after_append(cluster: Cluster, sent: Dispatch, reached: frozenset[Broker]) -> Appending:
     copies, primary, rules = cluster.copies(sent.segment_id), sent.primary, cluster.rules
     followers = tuple(each for each in sent.replica_set if each != primary)
     if followers:
@@ -373,7 +374,8 @@ def _stored(cluster: Cluster, sent: Dispatch, reached: frozenset[Broker]) -> App
     return copies.set(primary, log), answer
 
 
-def _count(cluster: Cluster, sent: Dispatch) -> None:
+def _report_sent(cluster: Cluster, sent: Dispatch) -> None:
+    """Report a sent batch to the observer, if segments roll by size in this cluster."""
     if cluster.setup.options.segment_max_bytes < DEFAULT_SEGMENT_MAX_BYTES:
         cluster.report(facts.Sent(sent.segment_id, sent.records))
 
@@ -387,7 +389,7 @@ def _acknowledge(
     cluster.happen(Promised(placements))
 
 
-def _fail(
+def _fail_produce(
     cluster: Cluster,
     request: Request,
     reply: Refusal,

@@ -52,7 +52,7 @@ def refresh(cluster: Cluster) -> None:
     That step also asks the primaries where the ranges end. In today's Malachi, asking is a further
     step, and pages may be served before it.
     """
-    if not _is_reading(cluster):
+    if not _is_read_skipped(cluster):
         cluster.then(install, begin_read(cluster), True)
 
 
@@ -73,11 +73,11 @@ def refresh_view(cluster: Cluster) -> None:
 
     The frontend may thus serve pages before it knows these ends.
     """
-    if not _is_reading(cluster):
+    if not _is_read_skipped(cluster):
         cluster.then(install, begin_read(cluster), False)
 
 
-def _is_reading(cluster: Cluster) -> bool:
+def _is_read_skipped(cluster: Cluster) -> bool:
     """Return whether a new control plane read is skipped because one is already under way.
 
     Only today's Malachi skips it.
@@ -85,8 +85,8 @@ def _is_reading(cluster: Cluster) -> bool:
     return cluster.setup.is_today and cluster.name in cluster.callers.refreshes
 
 
-def read_log(cluster: Cluster) -> tuple[View, frozenset[VnodeId]]:
-    """Return a read of the control plane, and the vnodes that did not answer (empty in it)."""
+def read_control_plane(cluster: Cluster) -> tuple[View, frozenset[VnodeId]]:
+    """Return the control plane's state and the vnodes that a fault silenced, left empty in it."""
     view = cluster.control
     unread = frozenset(
         each for _, each in view.ring if cluster.goes_wrong("vnodes", f"{each} does not answer")
@@ -98,11 +98,11 @@ def read_log(cluster: Cluster) -> tuple[View, frozenset[VnodeId]]:
 
 def begin_read(cluster: Cluster) -> int:
     """Begin a read of the control plane, and return the number that identifies the read."""
-    (view, unread), refreshes, topics = read_log(cluster), cluster.callers.refreshes, None
+    (view, unread), refreshes, topics = read_control_plane(cluster), cluster.callers.refreshes, None
     if unread:
         topics = frozenset(each for each in (TOPIC, OTHER) if vnodes.route(view, each) in unread)
     own = refreshes.get(cluster.name, ())
-    number = _free({each.number for each in own})
+    number = _first_unused_number({each.number for each in own})
     read = PendingRead(cluster.was_read(view), unread)
     begun = Refresh(number, read, len(cluster.front.journal or ()))
     cluster.remember(refreshes=refreshes.set(cluster.name, (*own, begun)))
@@ -113,7 +113,7 @@ def begin_read(cluster: Cluster) -> int:
 
 @message
 def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
-    """[RFR-3, RFR-4] Replace the view with a read of the control plane, unless a later read did."""
+    """[RFR-3, RFR-4] Install a read as the view unless it is outdated; recover if asked to."""
     rules, name, refreshes = cluster.rules, cluster.name, cluster.callers.refreshes
     journal = cluster.front.journal or ()
     (own,) = (each for each in refreshes[name] if each.number == number)
@@ -160,14 +160,14 @@ def recover(cluster: Cluster) -> None:
     under_way = cluster.callers.recoveries
     if cluster.setup.is_today and any(name == cluster.name for name, _ in under_way):
         return  # today's server runs one recovery at a time
-    number = _free({number for name, number in under_way if name == cluster.name})
+    number = _first_unused_number({number for name, number in under_way if name == cluster.name})
     cluster.remember(recoveries=under_way | {(cluster.name, number)})
     cluster.report(facts.RecoveryBegan(number))
     if cluster.setup.is_today:
         cluster.detail(f"{cluster.name} asks where its ranges end")
-        cluster.then(probes_are_answered, number, _ask(cluster), _marks(cluster))
+        cluster.then(probes_are_answered, number, _ask_for_ends(cluster), _measure_marks(cluster))
     else:
-        cluster.then(ends_are_answered, number, _ask(cluster))
+        cluster.then(ends_are_answered, number, _ask_for_ends(cluster))
 
 
 @message
@@ -179,8 +179,8 @@ def probes_are_answered(cluster: Cluster, number: int, heard: Heard, marks: Ends
     """
     cluster.detail(f"{cluster.name} hears where its ranges ended")
     cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
-    _seed(cluster, number, heard)
-    _mark(cluster, marks)
+    _apply_recovery(cluster, number, heard)
+    _raise_marks(cluster, marks)
 
 
 @message
@@ -199,7 +199,7 @@ def ends_are_answered(cluster: Cluster, number: int, heard: Heard) -> None:
     segments = (*dict(heard.ends), *ranges.metadata(cluster.front).segments)
     listed = {each.range_id for each in segments}
     empty = [each for each in ranges.active_range_ids(cluster.front, TOPIC) if each not in listed]
-    _seed(cluster, number, heard, empty)
+    _apply_recovery(cluster, number, heard, empty)
     for range_id in empty:
         seed = cluster.rules.seed_range_state
         cluster.front = seed(cluster.front, range_id, Offset(0), Sequence(0))
@@ -239,18 +239,18 @@ def start(cluster: Cluster) -> None:
     _recover_at_once(cluster)
 
 
-def _free(numbers: Collection[int]) -> int:
+def _first_unused_number(numbers: Collection[int]) -> int:
     return next(each for each in count() if each not in numbers)
 
 
 def _recover_at_once(cluster: Cluster) -> None:
     cluster.report(facts.RecoveryBegan(AT_ONCE))
-    _seed(cluster, AT_ONCE, _ask(cluster))
+    _apply_recovery(cluster, AT_ONCE, _ask_for_ends(cluster))
     if cluster.setup.is_today:
-        _mark(cluster, _marks(cluster))
+        _raise_marks(cluster, _measure_marks(cluster))
 
 
-def _marks(cluster: Cluster) -> Ends:
+def _measure_marks(cluster: Cluster) -> Ends:
     """Return the offset up to which a majority holds each active segment that this node leads.
 
     Ranges for which the frontend already knows such an offset (its durable mark) are left out.
@@ -259,14 +259,14 @@ def _marks(cluster: Cluster) -> Ends:
     for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
         is_led = leader_of(cluster.front, segment_id.range_id) == cluster.name
         if is_led and segment.length is None and segment_id.range_id not in cluster.front.durable:
-            answers = _answers(cluster, segment_id, segment)
+            answers = _replica_ends(cluster, segment_id, segment)
             mark = cluster.rules.durable_mark(segment, answers)
             cluster.happen(Measured(segment, answers, mark))
             found.append((segment_id, mark))
     return tuple(found)
 
 
-def _mark(cluster: Cluster, marks: Ends) -> None:
+def _raise_marks(cluster: Cluster, marks: Ends) -> None:
     """Raise each range's durable mark: the offset up to which a majority holds its records.
 
     If that offset is unknown, the range becomes unrecovered and is not served.
@@ -280,7 +280,9 @@ def _mark(cluster: Cluster, marks: Ends) -> None:
             cluster.front = replace(front, durable=front.durable.set(range_id, mark))
 
 
-def _answers(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> dict[Broker, Offset]:
+def _replica_ends(
+    cluster: Cluster, segment_id: SegmentId, segment: Segment
+) -> dict[Broker, Offset]:
     """Return where each replica of a segment that is up says that its copy ends."""
     copies, empty = cluster.copies(segment_id), Log(segment.start_offset)
     end_of = cluster.rules.confirmed_end or attrgetter("end")
@@ -288,7 +290,7 @@ def _answers(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> dict[
     return {each: end_of(copies.get(each, empty)) for each in live}
 
 
-def _ask(cluster: Cluster) -> Heard:
+def _ask_for_ends(cluster: Cluster) -> Heard:
     """[RFR-29] Find out where each range's last segment ends, for a recovery.
 
     A sealed segment ends as the view lists it. For an active one the replicas are asked, and the
@@ -301,7 +303,7 @@ def _ask(cluster: Cluster) -> Heard:
         is_asked = end is None and replicas and cluster.is_up(replicas[0])
         if is_asked and not cluster.goes_wrong("recoveries", fault):
             _catch_up(cluster, segment_id, segment)
-            answers = _answers(cluster, segment_id, segment)
+            answers = _replica_ends(cluster, segment_id, segment)
             end, own = cluster.rules.recovered_end(segment, answers), answers[replicas[0]]
             cluster.happen(Measured(segment, answers, end))
             holders = sum(each >= own for each in answers.values())
@@ -314,15 +316,18 @@ def _ask(cluster: Cluster) -> Heard:
 
 
 def _catch_up(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None:
-    """[REP-21] Let a primary send its tail to the followers without which no end is confirmed."""
+    """[REP-21] Let a primary send its last records to followers that must confirm its end."""
     if (rule := cluster.rules.followers_behind) is not None:
         primary = segment.replica_set[0]
-        for each in rule(segment, _answers(cluster, segment_id, segment)):
+        for each in rule(segment, _replica_ends(cluster, segment_id, segment)):
             log = cluster.copies(segment_id)[primary]
             cluster.send(tail_arrives, Transfer(segment_id, primary, each, log))
 
 
-def _seed(cluster: Cluster, number: int, heard: Heard, empty: Collection[RangeId] = ()) -> None:
+def _apply_recovery(
+    cluster: Cluster, number: int, heard: Heard, empty: Collection[RangeId] = ()
+) -> None:
+    """Give the frontend the ends that a recovery found, and report them to the observer."""
     rules = cluster.rules
     if rules.is_recovering(cluster.front):
         cluster.front = rules.recover(cluster.front, heard.ends)

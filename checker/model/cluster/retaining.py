@@ -8,9 +8,9 @@ from malachi_model.checker.model.cluster.cluster import (
     message,
     values_of,
 )
-from malachi_model.checker.model.cluster.coordinating import begin_job
+from malachi_model.checker.model.cluster.coordinating import refreshed_metadata
 from malachi_model.checker.model.cluster.operating import SEGMENT, segment_named
-from malachi_model.checker.model.cluster.refreshing import read_log
+from malachi_model.checker.model.cluster.refreshing import read_control_plane
 from malachi_model.checker.model.cluster.state import RECORD_SIZE, place
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Swept
@@ -31,7 +31,7 @@ def expire(cluster: Cluster, verb: str, age: str | None, records: str | None) ->
         None if age is None else Millis(int(age)),
         None if records is None else ByteSize(int(records) * RECORD_SIZE),
     )
-    stored = _stored(cluster)
+    stored = _stored_segments(cluster)
     if cluster.setup.is_joined:
         sweep_disks(cluster, stored, cluster.control, frozenset())
     elif cluster.rules.orphans(Metadata(), stored):
@@ -39,8 +39,8 @@ def expire(cluster: Cluster, verb: str, age: str | None, records: str | None) ->
     cluster.send(apply_retention, policy, verb == "expires")
 
 
-def _stored(cluster: Cluster) -> tuple[SegmentId, ...]:
-    """Return the segments of which some broker has more than that its copy is deleted."""
+def _stored_segments(cluster: Cluster) -> tuple[SegmentId, ...]:
+    """Return the segments of which some broker has a copy that is not deleted yet."""
     remove, disks = cluster.rules.remove, sorted(cluster.disks.items())
     return tuple(each for each, copies in disks if any(remove(it) != it for it in copies.values()))
 
@@ -49,7 +49,7 @@ def _stored(cluster: Cluster) -> tuple[SegmentId, ...]:
 def sweep_reads_the_log(cluster: Cluster, before: tuple[SegmentId, ...]) -> None:
     """[REP-19] Read the control plane, for a sweep that has already listed the disks."""
     cluster.detail("the sweep reads the control plane")
-    view, unread = read_log(cluster)
+    view, unread = read_control_plane(cluster)
     if unread:
         cluster.disturb()
     cluster.then(sweep_disks, before, view, unread)
@@ -63,7 +63,7 @@ def sweep_disks(
     rules = cluster.rules
     if not cluster.setup.is_joined:
         cluster.detail("the sweep compares that with the disks")
-    listed, stored = vnodes.merged(view), _stored(cluster)
+    listed, stored = vnodes.merged(view), _stored_segments(cluster)
     orphans = rules.orphans(listed, rules.sweepable(view, unread, before, stored))
     unsure = [
         each
@@ -85,7 +85,7 @@ def apply_retention(cluster: Cluster, policy: RetentionPolicy, is_removing: bool
     rules = cluster.rules
     if not cluster.setup.is_joined:
         cluster.detail("retention reads the control plane")
-    found = rules.retention_expired(begin_job(cluster), policy, cluster.now)
+    found = rules.retention_expired(refreshed_metadata(cluster), policy, cluster.now)
     chosen = [each for each in found if rules.may_expire(cluster.front, each)]
     cluster.report(
         facts.Retaining(
@@ -93,16 +93,20 @@ def apply_retention(cluster: Cluster, policy: RetentionPolicy, is_removing: bool
             policy.max_bytes,
             cluster.surroundings.now,
             frozenset(found),
-            tuple((each, held) for each in sorted(cluster.disks) if (held := _held(cluster, each))),
+            tuple(
+                (each, held)
+                for each in sorted(cluster.disks)
+                if (held := _retained_records(cluster, each))
+            ),
             is_removing,
             is_overlapped=not (cluster.is_whole or cluster.setup.is_joined),
         )
     )
     for segment_id in chosen if is_removing else ():
-        _remove(cluster, segment_id)
+        _expire_segment(cluster, segment_id)
 
 
-def _held(cluster: Cluster, segment_id: SegmentId) -> tuple[Record, ...]:
+def _retained_records(cluster: Cluster, segment_id: SegmentId) -> tuple[Record, ...]:
     """Return a segment's records, unless they have expired and only stopped brokers have them."""
     segment, copies = listed_in(cluster.control, segment_id), cluster.copies(segment_id)
     is_listed = segment is not None and segment.length != 0
@@ -116,10 +120,11 @@ def drop(cluster: Cluster, *name: str) -> None:
     """Remove one sealed segment as retention does, without refreshing the frontend's view first."""
     segment_id = segment_named(*name)
     cluster.report(facts.RemovalAsked(cluster.records_of(segment_id, cluster.control)))
-    _remove(cluster, segment_id)
+    _expire_segment(cluster, segment_id)
 
 
-def _remove(cluster: Cluster, segment_id: SegmentId) -> None:
+def _expire_segment(cluster: Cluster, segment_id: SegmentId) -> None:
+    """Remove a segment from the control plane, and if allowed order its copies deleted."""
     rules, copies = cluster.rules, cluster.copies(segment_id)
     held = max((log.records for _, log in sorted(copies.items())), key=len, default=())
     cluster.say(f"{place(segment_id)} goes with {values_of(held)}")

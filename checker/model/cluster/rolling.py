@@ -34,8 +34,8 @@ def send_fences(cluster: Cluster) -> None:
 def fence_arrives(cluster: Cluster, roll: Roll) -> None:
     """Deliver a roll's fence to the primary, which closes its log, unless a fault prevents it."""
     if not cluster.is_up(roll.primary) or cluster.goes_wrong("fences", "the fence fails"):
-        _give_up(cluster, roll)
-    elif closed := _fence(cluster, cluster.name, roll):
+        _fail_fence(cluster, roll)
+    elif closed := _fence_primary(cluster, cluster.name, roll):
         write_back(cluster, [_tail_of(roll, closed[0])], primary_answers, roll, *closed)
     else:
         cluster.report(facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False))
@@ -43,16 +43,16 @@ def fence_arrives(cluster: Cluster, roll: Roll) -> None:
 
 @arrival
 def primary_answers(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -> None:
-    """Let a primary answer a roll's fence. It fails if too few replicas hold its tail."""
+    """Let a primary answer a fence, or fail it if too few replicas hold its last records."""
     if not may_seal(cluster, _tail_of(roll, end)):
-        _give_up(cluster, roll)
+        _fail_fence(cluster, roll)
         return
     cluster.then(fence_is_answered, roll, end, size)
     if cluster.goes_wrong("duplicates", "the fence is answered twice") and not cluster.is_stale:
         cluster.later(fence_is_answered, roll, end, size)
 
 
-def _give_up(cluster: Cluster, roll: Roll) -> None:
+def _fail_fence(cluster: Cluster, roll: Roll) -> None:
     cluster.detail(f"{cluster.name} hears that {place(roll.segment_id)} was not fenced")
     cluster.report(
         facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False, is_given_up=True)
@@ -76,7 +76,8 @@ def fence_is_answered(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize)
     release(cluster)
 
 
-def _fence(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, ByteSize] | None:
+def _fence_primary(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, ByteSize] | None:
+    """Fence a roll's primary, and return its end and size; None if no answer comes."""
     if not cluster.is_up(roll.primary) or cluster.goes_wrong("fences", "the fence is lost"):
         return None
     closed = cluster.close(who, roll.segment_id, roll.primary, roll.start_offset)
@@ -133,7 +134,7 @@ def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited
     roll = cluster.rules.active_roll(cluster.front, ready[-1])
     if roll is None:
         next_parent(cluster, parents, ready, has_waited)
-    elif not (closed := _fence(cluster, OPERATOR, roll)):
+    elif not (closed := _fence_primary(cluster, OPERATOR, roll)):
         cluster.respond(TIMEOUT, what="the reshape")
     else:
         tails = [_tail_of(roll, closed[0])]
@@ -144,7 +145,7 @@ def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited
 def parent_answers(
     cluster: Cluster, parents: RangeIds, ready: RangeIds, roll: Roll, end: Offset, size: ByteSize
 ) -> None:
-    """Let a primary answer the fence of a split or merge, if enough replicas hold its tail."""
+    """Answer the fence of a split or merge, or fail if too few replicas hold the last records."""
     if not may_seal(cluster, _tail_of(roll, end)):
         cluster.respond(TIMEOUT, what="the reshape")
     elif cluster.setup.is_today:

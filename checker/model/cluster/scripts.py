@@ -37,7 +37,7 @@ def audit(frontends: Sequence[str]) -> tuple[str, ...]:
 
 
 @cache
-def _patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
+def _act_patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
     return tuple((name, re.compile(phrase)) for name, phrase in PHRASES.items())
 
 
@@ -46,7 +46,7 @@ def task_of(line: str, *, is_whole: bool) -> Task:
     """Parse a script line into a `Task`. Raises a ValueError if it matches no known act."""
     said = LINE.fullmatch(" ".join(line.split()))
     act = said["act"] if said else ""
-    for name, pattern in _patterns():
+    for name, pattern in _act_patterns():
         if said and (found := pattern.fullmatch(act)):
             at = pattern.groupindex.get("front")
             given = tuple(each for place, each in enumerate(found.groups(), 1) if place != at)
@@ -59,10 +59,12 @@ def task_of(line: str, *, is_whole: bool) -> Task:
                 said["fault"] or "",
                 bool(said["wrong"]),
             )
-    raise ValueError(f"{line!r} is no act of a script: {_hint(line)}docs/scripts.md lists the acts")
+    raise ValueError(
+        f"{line!r} is no act of a script: {_spelling_hint(line)}docs/scripts.md lists the acts"
+    )
 
 
-def _hint(line: str) -> str:
+def _spelling_hint(line: str) -> str:
     """Return a spelling suggestion for a line's first unknown word, or an empty string."""
     known = re.findall("[a-z]{2,}", " ".join([*PHRASES.values(), LINE.pattern, "audit"]))
     for word in line.partition(", but")[0].split():
@@ -71,7 +73,7 @@ def _hint(line: str) -> str:
     return ""
 
 
-def _spelled_out(line: str, script: Script) -> tuple[str, ...]:
+def _expand_audit(line: str, script: Script) -> tuple[str, ...]:
     return audit(script.setup.frontends) if line.split() == ["the", "audit"] else (line,)
 
 
@@ -85,7 +87,7 @@ def actors_of(script: Script) -> Mapping[str, Tasks]:
         name: tuple(
             task_of(line, is_whole=name not in together)
             for said in lines
-            for line in _spelled_out(said, script)
+            for line in _expand_audit(said, script)
         )
         for name, lines in {"first": script.first, **together, "last": script.last}.items()
         if lines
@@ -98,7 +100,7 @@ def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
     frontends = script.setup.frontends
     for line in chain(script.first, *script.together, script.last):
         try:
-            tasks = [task_of(each, is_whole=True) for each in _spelled_out(line, script)]
+            tasks = [task_of(each, is_whole=True) for each in _expand_audit(line, script)]
         except ValueError as error:
             yield line, str(error)
             continue

@@ -76,14 +76,14 @@ class ClusterSearch:
     def run(self) -> Report:
         """Search layer by layer until an invariant breaks, a limit is passed or nothing is left."""
         try:
-            while not self._is_broken() and self.layer and self._expand_layer():
+            while not self._check_layer() and self.layer and self._expand_layer():
                 pass
         except MemoryError:
             self.stopped_by = "memory"
             self.parents = dict.fromkeys(range(len(self.parents)))  # type: ignore[arg-type]
         return self._report()
 
-    def _is_broken(self) -> bool:
+    def _check_layer(self) -> bool:
         """Return whether an invariant has been broken so far.
 
         First checks the state invariants on each value of the control plane that is new in the
@@ -92,11 +92,12 @@ class ClusterSearch:
         start = len(self._planes)
         for state in self.layer if self.model.laws else ():
             if state[1].numbers[PLANE] not in self._rows:
-                self._rows[state[1].numbers[PLANE]] = self._row(state)
+                self._rows[state[1].numbers[PLANE]] = self._interned_row(state)
                 self._planes.append(state)
         return self.judges.check_states([*self._rows.values()], start) or self._breach is not None
 
     def _expand_layer(self) -> bool:
+        """Find and judge the next layer of states; return False if a limit stops the search."""
         layer, parents, following = self.layer, self.parents, list[State]()
         before, moves_of = len(parents), self.space.moves
         for start in range(0, len(layer), STATES_BETWEEN_LOOKS):
@@ -110,7 +111,7 @@ class ClusterSearch:
                 try:
                     moves = moves_of(state)
                 except Exception:
-                    self._blame(state)
+                    self._rerun_for_error(state)
                     raise
                 for step, after, verdict, _, _ in moves:
                     cases.append((step, verdict, plane, after[1].numbers[PLANE]))
@@ -122,7 +123,7 @@ class ClusterSearch:
         self.layer = following
         return True
 
-    def _blame(self, state: State) -> None:
+    def _rerun_for_error(self, state: State) -> None:
         """Re-run a state's rules as the general search does, so that an error names its step."""
         for step in self.model.steps:
             run_rule(step, self.space.values_of(state))
@@ -137,7 +138,9 @@ class ClusterSearch:
         self._said |= new
         if self._breach is None and any(each.broken for each in new.values()):
             moves = ((state, move) for state in states for move in self.space.moves(state))
-            self._breach = next(pair for pair in moves if self._said[_case_of(*pair)].broken)
+            self._breach = next(
+                pair for pair in moves if self._said[_transition_group(*pair)].broken
+            )
 
     def _verdicts(self, case: Case) -> Verdicts:
         """Return the verdicts of all step invariants for one class of transitions.
@@ -148,13 +151,14 @@ class ClusterSearch:
         step, verdict, before, after = case
         key = self.model.steps[step].rule_name, before, after
         if key not in self._of_changes:
-            self._of_changes[key] = self._of_change(step, before, after)
+            self._of_changes[key] = self._plane_verdicts(step, before, after)
         harm, other = self._weighed(verdict), self._of_changes[key]
         names = self.tables.together
         known = tuple(each for each in harm.known if each[0] in names) + other.known
         return Verdicts(harm.broken & names | other.broken, harm.met & names | other.met, known)
 
-    def _of_change(self, place: int, *numbers: int) -> Verdicts:
+    def _plane_verdicts(self, place: int, *numbers: int) -> Verdicts:
+        """Return the verdicts of the step invariants that read only the control plane."""
         step = self.model.steps[place]
         given: Any = (
             step,
@@ -197,43 +201,44 @@ class ClusterSearch:
         found = min(((at, law) for law, at in self.judges.violations.items()), default=None)
         if self._breach is not None:
             state, move = self._breach
-            if found is None or self._place(state, move[1]) <= self._arrival(
+            if found is None or self._transition_key(state, move[1]) <= self._arrival_key(
                 self._planes[found[0]]
             ):
-                broken = self._said[_case_of(state, move)].broken
+                broken = self._said[_transition_group(state, move)].broken
                 law: StepLaw = next(each for each in self.model.step_laws if each.name in broken)
                 own = self.space.moves(state, move[0])
                 return trace_through(
-                    self.tables, self._way_to(state), law, (move[0], own.index(move))
+                    self.tables, self._path_to(state), law, (move[0], own.index(move))
                 )
         if found is None:
             return None
-        way = self._way_to(self._planes[found[0]])
+        way = self._path_to(self._planes[found[0]])
         return trace_through(self.tables, way, self.model.laws[found[1]], None)
 
-    def _arrival(self, state: State) -> tuple[int, int]:
+    def _arrival_key(self, state: State) -> tuple[int, int]:
+        """Return the sort key of the transition by which a state was first reached."""
         parent = self.parents[state]
         assert parent is not None, "a step has broken an invariant before"
-        return self._place(parent, state)
+        return self._transition_key(parent, state)
 
-    def _place(self, state: State, after: State) -> tuple[int, int]:
+    def _transition_key(self, state: State, after: State) -> tuple[int, int]:
         """Return a transition's sort key: the index of its source state, then its own index."""
         for at, each in enumerate(self.parents):
             if each == state:
                 return at, [*map(itemgetter(1), self.space.moves(state))].index(after)
         raise InternalError(f"{self.model.name}: the search has lost a state")
 
-    def _way_to(self, last: State) -> list[Row]:
+    def _path_to(self, last: State) -> list[Row]:
         way, state = [], self.parents[last]
         while state is not None:
-            way.append(self._row(state))
+            way.append(self._interned_row(state))
             state = self.parents[state]
-        return [*way[::-1], self._row(last)]
+        return [*way[::-1], self._interned_row(last)]
 
-    def _row(self, state: State) -> Row:
+    def _interned_row(self, state: State) -> Row:
         values = enumerate(self.space.values_of(state))
         return tuple(self.tables.intern(at, each, "the cluster") for at, each in values)
 
 
-def _case_of(state: State, move: Move) -> Case:
+def _transition_group(state: State, move: Move) -> Case:
     return move[0], move[2], state[1].numbers[PLANE], move[1][1].numbers[PLANE]

@@ -19,7 +19,7 @@ from malachi_model.checker.model.cluster.stepping import (
     Stepper,
     Verdict,
     Work,
-    first_parts,
+    initial_parts,
 )
 
 
@@ -74,7 +74,7 @@ class Space(ABC):
         self._agendas: dict[Parts, Agenda] = {}
         self._own = len(agenda)
         self.names = (*agenda, *stepper.setup.names)
-        self.first = self.state_of((*agenda.values(), *first_parts(stepper.setup)))
+        self.first = self.state_of((*agenda.values(), *initial_parts(stepper.setup)))
 
     @abstractmethod
     def options_of(self, parts: Parts) -> Sequence[Option]:
@@ -101,7 +101,7 @@ class Space(ABC):
             ways = effects.get(option.work)
             for after, done in stepper.effects(node, option.work) if ways is None else ways:
                 noted, verdict = judged.get(done.told) or stepper.judged(notes, done.told)
-                left = option.agendas.get(done.sent) or self._left(option, done.sent)
+                left = option.agendas.get(done.sent) or self._agenda_after(option, done.sent)
                 if verdict.broken and self.ended:
                     left = self.ended
                 elif option.is_free and after is node and noted is notes:
@@ -109,7 +109,7 @@ class Space(ABC):
                 found.append((option.step, (left, after, noted), verdict, option, done))
         return found
 
-    def _left(self, option: Option, sent: Sent) -> Agenda:
+    def _agenda_after(self, option: Option, sent: Sent) -> Agenda:
         return option.agendas.setdefault(sent, self.agenda(option.leaves(sent)))
 
     def agenda(self, parts: Parts) -> Agenda:

@@ -82,7 +82,7 @@ def range_named(name: str) -> RangeId:
     return RangeId(TopicName(topic or TOPIC), Sequence(int(number[1:])))
 
 
-def name_of(range_id: RangeId) -> str:
+def range_name(range_id: RangeId) -> str:
     """Return the name of a range: `r1`, or `r0 of u`."""
     return f"r{range_id.seq}" + ("" if range_id.topic == TOPIC else f" of {range_id.topic}")
 

@@ -21,7 +21,7 @@ from malachi_model.checker.model.cluster.memos import (
     Tree,
     Values,
     changed,
-    recalled,
+    look_up_memo,
 )
 from malachi_model.checker.model.cluster.state import (
     BITS,
@@ -32,17 +32,17 @@ from malachi_model.checker.model.cluster.state import (
     Surroundings,
     Task,
 )
-from malachi_model.checker.model.invariants.of_repairs import checked_in
+from malachi_model.checker.model.invariants.of_repairs import repair_verdicts
 from malachi_model.checker.model.promises.facts import Acting, Fact
-from malachi_model.checker.model.promises.harm import verdicts_on
+from malachi_model.checker.model.promises.harm import broken_and_met
 from malachi_model.checker.model.promises.notes import (
     OF_EXPOSURE,
     OF_HISTORY,
     Configuration,
     History,
-    first_history,
     flattened,
-    history_of,
+    initial_history,
+    unflattened,
 )
 from malachi_model.checker.model.promises.observer import Observer, observe
 from malachi_model.reference import refreshing, vnodes
@@ -63,13 +63,13 @@ def configuration_of(setup: Setup) -> Configuration:
     return Configuration(setup.options, POLICIES, 1 << BITS, setup.first_offset)
 
 
-def first_parts(setup: Setup) -> Parts:
+def initial_parts(setup: Setup) -> Parts:
     """Return the variables of the initial state, in which all frontends know the topics."""
     view = vnodes.sharded(setup.ring)
     for topic in setup.topics:
         view, _ = vnodes.command(view, CreateTopic(topic, BITS), NOW)
     fronts = [refreshing.journal(Frontend(setup.options, view))] * len(setup.frontends)
-    history = first_history(configuration_of(setup), setup.frontends, setup.topics)
+    history = initial_history(configuration_of(setup), setup.frontends, setup.topics)
     return (*fronts, view, Map(), Surroundings(), Callers(), history)
 
 
@@ -178,12 +178,12 @@ class _Call(NamedTuple):
     scripted: tuple[str, ...]
 
 
-def _places(names: Iterable[str], first: int) -> dict[str, int]:
+def _positions_by_name(names: Iterable[str], first: int) -> dict[str, int]:
     return {name: at for at, name in enumerate(names, first)}
 
 
-OF_SURROUNDINGS = _places((each.name for each in fields(Surroundings)), 0)
-OF_CALLERS = _places((each.name for each in fields(Callers)), len(OF_SURROUNDINGS))
+OF_SURROUNDINGS = _positions_by_name((each.name for each in fields(Surroundings)), 0)
+OF_CALLERS = _positions_by_name((each.name for each in fields(Callers)), len(OF_SURROUNDINGS))
 FIELDS = len(OF_SURROUNDINGS) + len(OF_CALLERS)
 PLANE, COPIES, DOWN = -2, -1, OF_SURROUNDINGS["down"]
 """The positions in `Node.numbers` of the control plane, the disks and the stopped brokers."""
@@ -252,9 +252,9 @@ class Stepper:
         self.runs = 0
         """The number of acts and messages that were really run, not found in the cache."""
         self._configuration = configuration_of(setup)
-        self._of_history = _places(OF_HISTORY, 0)
+        self._of_history = _positions_by_name(OF_HISTORY, 0)
         self._of_exposures = {
-            name: _places(OF_EXPOSURE, len(OF_HISTORY) + at * len(OF_EXPOSURE))
+            name: _positions_by_name(OF_EXPOSURE, len(OF_HISTORY) + at * len(OF_EXPOSURE))
             for at, name in enumerate(sorted(setup.frontends))
         }
         self._nodes: dict[tuple[int, ...], Node] = {}
@@ -282,7 +282,7 @@ class Stepper:
         """Encode a cluster state, without the observer's history, as a shared `Node`."""
         around = [getattr(parts[SURROUNDINGS], name) for name in OF_SURROUNDINGS]
         callers = [getattr(parts[CALLERS], name) for name in OF_CALLERS]
-        return self._node(self.values.numbers((*around, *callers, *parts[:SURROUNDINGS])))
+        return self._intern_node(self.values.numbers((*around, *callers, *parts[:SURROUNDINGS])))
 
     def parts_of(self, node: Node) -> Parts:
         """Decode a `Node` into the state variables: frontends, control plane and so on."""
@@ -294,24 +294,24 @@ class Stepper:
 
     def notes_of(self, history: History) -> Notes:
         """Return the interned `Notes` for an observer's history."""
-        return self._noted(self.values.numbers(flattened(history)))
+        return self._intern_notes(self.values.numbers(flattened(history)))
 
     def history_of(self, notes: Notes) -> History:
         """Decode interned `Notes` into the observer's history."""
         if notes not in self._made:
             held = [self.values[each] for each in notes.numbers]
-            self._made[notes] = history_of(held, self.setup.frontends)
+            self._made[notes] = unflattened(held, self.setup.frontends)
         return self._made[notes]  # type: ignore[no-any-return]
 
-    def _node(self, numbers: tuple[int, ...]) -> Node:
+    def _intern_node(self, numbers: tuple[int, ...]) -> Node:
         return self._nodes.get(numbers) or self._nodes.setdefault(numbers, Node(numbers))
 
-    def _noted(self, numbers: tuple[int, ...]) -> Notes:
+    def _intern_notes(self, numbers: tuple[int, ...]) -> Notes:
         return self._notes.get(numbers) or self._notes.setdefault(numbers, Notes(numbers))
 
     def work(self, task: Task, *, is_faulty: bool = False) -> Work:
         """Return the interned `Work` for a task, with or without a fault."""
-        return self._one(Work, task, is_faulty)  # type: ignore[no-any-return]
+        return self._intern(Work, task, is_faulty)  # type: ignore[no-any-return]
 
     def verdict(self, broken: frozenset[str], met: frozenset[str], notes: Notes) -> Verdict:
         """Return the shared `Verdict` for these broken invariants and met preconditions.
@@ -320,9 +320,9 @@ class Stepper:
         history after the step.
         """
         holes = self.values[notes.numbers[HOLES]] if broken else frozenset()
-        return self._one(Verdict, broken, met, holes)  # type: ignore[no-any-return]
+        return self._intern(Verdict, broken, met, holes)  # type: ignore[no-any-return]
 
-    def _one(self, kind: type, *given: Hashable) -> Any:  # noqa: ANN401 - of that kind
+    def _intern(self, kind: type, *given: Hashable) -> Any:  # noqa: ANN401 - of that kind
         key = (kind, *given)
         return self._kept.get(key) or self._kept.setdefault(key, kind(*given))
 
@@ -336,14 +336,14 @@ class Stepper:
         found = node.effects.get(work)
         if found is None:
             if work.is_faulty:
-                ((_, plain),) = self.effects(node, self._plain(work))
+                ((_, plain),) = self.effects(node, self._without_fault(work))
                 found = tuple([self._step(node, work, at + 1) for at in range(plain.chances)])
             else:
                 found = (self._step(node, work, None),)
             node.effects[work] = found
         return found
 
-    def _plain(self, work: Work) -> Work:
+    def _without_fault(self, work: Work) -> Work:
         key = (work,)
         return self._kept.get(key) or self._kept.setdefault(key, self.work(work.task))  # type: ignore[no-any-return]
 
@@ -356,23 +356,26 @@ class Stepper:
         task, now = work.task, list(node.numbers)
         scripted = tuple(task.fault.split(" and ")) if task.fault else ()
         if not task.is_whole:
-            done = self._perform(self._tree(work, 0, fault_at, scripted), now)
+            done = self._recall_or_run(self._call_and_memo(work, 0, fault_at, scripted), now)
         else:
-            done = self._whole(work, now, fault_at, scripted)
+            done = self._run_atomic(work, now, fault_at, scripted)
         for place, number in done.changes:
             now[place] = number
-        return self._node(tuple(now)), done
+        return self._intern_node(tuple(now)), done
 
-    def _whole(
+    def _run_atomic(
         self, work: Work, now: list[int], fault_at: int | None, scripted: tuple[str, ...]
     ) -> Done:
+        """Run an act and all its messages, updating `now`, and return the merged result."""
         pending: list[tuple[Work | Sent, int]] = [(work, 0)]
         pieces: list[Done] = []
         while pending:
             source, place = pending.pop()
-            one = self._perform(self._tree(source, place, None, scripted), now)
+            one = self._recall_or_run(self._call_and_memo(source, place, None, scripted), now)
             if fault_at is not None and 0 < fault_at <= one.chances:
-                one = self._perform(self._tree(source, place, fault_at, scripted), now)
+                one = self._recall_or_run(
+                    self._call_and_memo(source, place, fault_at, scripted), now
+                )
                 fault_at = None
             elif fault_at is not None:
                 fault_at -= one.chances
@@ -383,9 +386,9 @@ class Stepper:
             if sent.following:
                 pending += [(sent, at) for at in range(len(sent.following) - 1, -1, -1)]
         key = (*pieces,)
-        return self._wholes.get(key) or self._wholes.setdefault(key, self._joined(pieces))
+        return self._wholes.get(key) or self._wholes.setdefault(key, self._merge_results(pieces))
 
-    def _joined(self, pieces: list[Done]) -> Done:
+    def _merge_results(self, pieces: list[Done]) -> Done:
         """Merge the results of an atomic act and its messages into one result.
 
         Their changes to the state are already applied, and are left out.
@@ -394,11 +397,11 @@ class Stepper:
         late = tuple([task for each in pieces for task in each.sent.late])
         key = (Told, *[each.told for each in pieces])
         told = self._kept.get(key) or self._kept.setdefault(
-            key, self._told(facts, is_wrong=pieces[0].told.is_wrong)
+            key, self._intern_facts(facts, is_wrong=pieces[0].told.is_wrong)
         )
         return Done(
             (),
-            self._one(Sent, (), late, pieces[0].sent.restarted),
+            self._intern(Sent, (), late, pieces[0].sent.restarted),
             told,
             facts,
             sum([each.chances for each in pieces]),
@@ -406,7 +409,7 @@ class Stepper:
             pieces[-1].scripted,
         )
 
-    def _tree(
+    def _call_and_memo(
         self, source: Work | Sent, place: int, fault_at: int | None, scripted: tuple[str, ...]
     ) -> tuple[_Call, Tree]:
         """Return the `_Call` to run next, and the decision tree of its memoised results.
@@ -424,21 +427,21 @@ class Stepper:
             found = self._calls[key] = call, self._trees.setdefault(call, {})
         return found
 
-    def _perform(self, called: tuple[_Call, Tree], numbers: list[int]) -> Done:
-        done: Done | None = recalled(called[1], numbers)
+    def _recall_or_run(self, called: tuple[_Call, Tree], numbers: list[int]) -> Done:
+        done: Done | None = look_up_memo(called[1], numbers)
         if done is None:
             reads = Reads(self.values, numbers)
-            done = reads.remember(called[1], self._run(called[0], reads))
+            done = reads.remember(called[1], self._run_uncached(called[0], reads))
         return done
 
-    def _run(self, call: _Call, reads: Reads) -> Done:
+    def _run_uncached(self, call: _Call, reads: Reads) -> Done:
         self.runs += 1
         cluster = _Watched(self, reads)
         cluster.is_whole, cluster.fault_at = call.is_whole, call.fault_at
         cluster.scripted = list(call.scripted)
         cluster.perform(call.task)
-        sent = self._one(Sent, (*cluster.following,), (*cluster.late,), cluster.restarted)
-        told = self._told(cluster.facts, is_wrong=call.task.is_wrong)
+        sent = self._intern(Sent, (*cluster.following,), (*cluster.late,), cluster.restarted)
+        told = self._intern_facts(cluster.facts, is_wrong=call.task.is_wrong)
         possible = tuple(cluster.possible) if call.scripted else ()
         left = tuple(cluster.scripted)
         return Done(
@@ -451,11 +454,11 @@ class Stepper:
             left,
         )
 
-    def _told(self, facts: Iterable[Fact], *, is_wrong: bool) -> Told:
+    def _intern_facts(self, facts: Iterable[Fact], *, is_wrong: bool) -> Told:
         kept = [each for each in facts if type(each) is not str]
         while kept and type(kept[-1]) is Acting:
             kept.pop()
-        return self._one(Told, tuple(kept), is_wrong)  # type: ignore[no-any-return]
+        return self._intern(Told, tuple(kept), is_wrong)  # type: ignore[no-any-return]
 
     # The observer
 
@@ -463,15 +466,16 @@ class Stepper:
         """Let the observer process a step's facts; return its new history and the verdict."""
         found = notes.after.get(told)
         if found is None:
-            changes, broken, met, plain = recalled(told.tree, notes.numbers) or self._observe(
+            changes, broken, met, plain = look_up_memo(told.tree, notes.numbers) or self._observe(
                 notes, told
             )
-            after = self._noted(changed(notes.numbers, changes)) if changes else notes
+            after = self._intern_notes(changed(notes.numbers, changes)) if changes else notes
             verdict = self.verdict(broken, met, after) if broken else plain
             found = notes.after[told] = after, verdict
         return found
 
     def _observe(self, notes: Notes, told: Told) -> tuple[Any, ...]:
+        """Run the observer and the invariants on a step's facts; cache and return the result."""
         self.runs += 1
         reads = Reads(self.values, notes.numbers)
         history = Fields(reads, self._of_history)
@@ -479,7 +483,10 @@ class Stepper:
         observer = Observer(self._configuration, history, exposures, is_wrong=told.is_wrong)
         observer.take(told.facts)
         touched = [pair for each in (history, *exposures.values()) for pair in each.touched()]
-        (harmed, spoken), (slipped, checked) = verdicts_on(observer.answers), checked_in(told.facts)
+        (harmed, spoken), (slipped, checked) = (
+            broken_and_met(observer.answers),
+            repair_verdicts(told.facts),
+        )
         broken, met = harmed | slipped, spoken | checked
         plain = self.verdict(frozenset(), met, notes)
         return reads.remember(told.tree, (reads.changes(touched), broken, plain.met, plain))

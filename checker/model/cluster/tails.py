@@ -35,7 +35,7 @@ class Transfer(NamedTuple):
 
 
 def may_seal(cluster: Cluster, tail: Tail) -> bool:
-    """Return whether enough undamaged replicas hold a segment up to the end of its seal."""
+    """Return whether enough undamaged replicas hold a segment's records; True without REP-20."""
     rule, segment_id = cluster.rules.may_seal, tail.segment_id
     if rule is None or (segment := listed_in(cluster.control, segment_id)) is None:
         return True
@@ -51,7 +51,7 @@ def write_back(
     *given: Given.args,
     **_: Given.kwargs,
 ) -> None:
-    """Copy each tail that too few replicas hold to the others, and then run the message `after`."""
+    """Copy last records that too few replicas hold to the others, then run the message `after`."""
     transfers = [
         Transfer(tail.segment_id, tail.source, each, copies[tail.source])
         for tail in tails
@@ -61,10 +61,10 @@ def write_back(
         for each in segment.replica_set
         if each not in copies or copies[each].end < tail.end
     ]
-    _go_on(cluster, tuple(transfers), Task(after.__name__, cluster.name, given))
+    _continue_write_back(cluster, tuple(transfers), Task(after.__name__, cluster.name, given))
 
 
-def _go_on(cluster: Cluster, transfers: tuple[Transfer, ...], after: Task) -> None:
+def _continue_write_back(cluster: Cluster, transfers: tuple[Transfer, ...], after: Task) -> None:
     if transfers:
         cluster.send(tail_is_written_back, transfers, after)
     elif not cluster.is_stale or after.name in ARRIVING:
@@ -75,12 +75,12 @@ def _go_on(cluster: Cluster, transfers: tuple[Transfer, ...], after: Task) -> No
 def tail_is_written_back(cluster: Cluster, transfers: tuple[Transfer, ...], after: Task) -> None:
     """Deliver the next copy of a write-back; after the last, go on with the seal."""
     tail_arrives(cluster, transfers[0])
-    _go_on(cluster, transfers[1:], after)
+    _continue_write_back(cluster, transfers[1:], after)
 
 
 @arrival
 def tail_arrives(cluster: Cluster, sent: Transfer) -> None:
-    """Let a replica add the records that it lacks, unless a fault keeps them from it."""
+    """Let a replica add the records that it lacks, unless a fault prevents the transfer."""
     if not cluster.is_up(sent.target) or sent.source in cluster.surroundings.isolated:
         return
     if cluster.goes_wrong("followers", f"the tail misses {sent.target}"):

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from malachi_model.checker.model.calls.rules import NOW, bring_own
+from malachi_model.checker.model.calls.rules import NOW, view_with_own_command
 from malachi_model.checker.model.defects.seeding import change, defect
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata, active_segment, segments_of
@@ -329,4 +329,4 @@ def refused_applied_locally(
 @defect("D115", "bring", "journal", 2, "a_command_changes_the_view_only_by_its_answer")
 def own_view_comes_back(_: object, *given: object) -> View:
     """[RNG-43] A command's answer carries the frontend's own view, not the control plane's."""
-    return bring_own(*given)  # type: ignore[arg-type] # as bring is called
+    return view_with_own_command(*given)  # type: ignore[arg-type] # as bring is called

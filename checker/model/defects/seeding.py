@@ -10,9 +10,9 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
-from malachi_model.checker.model.calls.rules import Changes, Function, in_raft, with_changes
-from malachi_model.checker.model.scopes.building import model_of
-from malachi_model.checker.model.scopes.naming import findings_in, rules_of, settings_named
+from malachi_model.checker.model.calls.rules import Changes, Function, in_raft_mode, with_changes
+from malachi_model.checker.model.scopes.building import build_model
+from malachi_model.checker.model.scopes.naming import rules_of, settings_named, tolerated_findings
 from malachi_model.checker.search.model import Law, Model, ProgressGoal, StepLaw
 
 Fault = TypeVar("Fault", bound=Function)
@@ -38,8 +38,8 @@ def world_with(
     world = settings_named(scope)
     assert world is not None, f"{scope} names a world"
     chosen = replace(world, **settings)
-    rules = with_changes(in_raft(rules_of(scope)) if is_raft else rules_of(scope), changes)
-    return model_of(scope, chosen, rules, findings, [tempting])
+    rules = with_changes(in_raft_mode(rules_of(scope)) if is_raft else rules_of(scope), changes)
+    return build_model(scope, chosen, rules, findings, [tempting])
 
 
 def judged_by(model: Model, laws: Collection[str]) -> Model:
@@ -121,7 +121,7 @@ class Defect:
 
     def put_into(self, scope: str) -> Model:
         """Return the given scope's model with this defect in it, checked by all its invariants."""
-        return world_with(scope, self.changes, findings=findings_in(scope))
+        return world_with(scope, self.changes, findings=tolerated_findings(scope))
 
 
 SEEDED: list[Defect] = []

@@ -64,7 +64,7 @@ class Assumption:
 def append_behind_the_latch(
     original: Storing, copies: Copies, replica_set: Replicas, base: Offset, *given: object
 ) -> Appending:
-    """[ROL-2] Append to a fenced primary, as if it had checked for a fence just before one came."""
+    """[ROL-2] Append to a fenced primary, as if the fence had arrived just after its check."""
     primary = copies.get(replica_set[0], Log(base))
     opened = copies.set(replica_set[0], replace(primary, latch=None))
     stored, reply = original(opened, replica_set, base, *given)
@@ -146,7 +146,7 @@ def _second_coordinator_rule(step: Step) -> Callable[..., Outcomes]:
 
 
 def without_refreshes(model: Model) -> Model:
-    """Return a model in which views are never refreshed, without the invariants of a refresh."""
+    """Return the model without the step invariants that apply only to a refresh."""
     every, words = all_invariants(), {"a refresh", "a refresh alone"}
     kept = (each for each in model.step_laws if not {*events_of(every[each.name])} <= words)
     return replace(model, step_laws=tuple(kept))
@@ -162,15 +162,15 @@ def with_duplicates(model: Model) -> Model:
     doubled = {step.name: _duplicating_step(step) for step in appending}
     return replace(
         model,
-        initial={**model.initial, **{_copy_name(step): None for step in appending}},
+        initial={**model.initial, **{_duplicate_name(step): None for step in appending}},
         steps=(
             *(doubled.get(step.name, step) for step in model.steps),
-            *map(_redeliver, appending),
+            *map(_redelivery_step, appending),
         ),
     )
 
 
-def _copy_name(step: Step) -> str:
+def _duplicate_name(step: Step) -> str:
     """Return the name of the state variable that holds a batch's duplicate while in transit."""
     return f"{step.reads[0]} once more"
 
@@ -201,11 +201,11 @@ def _duplicating_step(step: Step) -> Step:
             ),
         ]
 
-    copy = _copy_name(step)
+    copy = _duplicate_name(step)
     return replace(step, reads=(*step.reads, copy), writes=(*step.writes, copy), rule=rule)
 
 
-def _redeliver(step: Step) -> Step:
+def _redelivery_step(step: Step) -> Step:
     """Return the step that delivers a batch's duplicate, whose answer nobody waits for."""
 
     def rule(copy: Hashable, *values: Hashable) -> Outcomes:
@@ -216,7 +216,10 @@ def _redeliver(step: Step) -> Step:
             relabel(each, f"{each.label}, once more", (None, *each.values[1:])) for each in found
         ]
 
-    reads, writes = (_copy_name(step), *step.reads[1:]), (_copy_name(step), *step.writes[1:])
+    reads, writes = (
+        (_duplicate_name(step), *step.reads[1:]),
+        (_duplicate_name(step), *step.writes[1:]),
+    )
     return replace(
         step, name=f"{step.name} once more", reads=reads, writes=writes, rule=rule, guard=None
     )

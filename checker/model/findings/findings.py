@@ -140,20 +140,21 @@ class Finding:
 def model_with_invariant(
     law: str, mode: Mode, changes: Changes, bounds: Mapping[str, Any], scope: str, **also: object
 ) -> Model:
-    """Return a scope's model with some rules replaced, and with the extra invariant `law`."""
+    """Return a scope's model with some rules replaced, the extra invariant `law`, and no goals."""
     model = world_with(scope, {**changes, **also}, tempting=law, is_raft=mode == "raft", **bounds)
     return replace(model, goals=())
 
 
-def functions_of(names: Mapping[str, str | bool]) -> Changes:
+def resolve_remedies(names: Mapping[str, str | bool]) -> Changes:
     """Return the mapping with each string value replaced by the remedy function of that name."""
     return {
-        rule: remedy_of(name) if isinstance(name, str) else name for rule, name in names.items()
+        rule: remedy_function(name) if isinstance(name, str) else name
+        for rule, name in names.items()
     }
 
 
-def remedy_of(name: str) -> Callable[..., Any]:
-    """Return the function of this name in `remedies`, or else in `behaviours.rules`.
+def remedy_function(name: str) -> Callable[..., Any]:
+    """Return the function of this name in `remedies`, or else in `rule_variants`.
 
     A function of `behaviours.rules` is wrapped so that it can be called like a remedy.
     """
@@ -175,14 +176,14 @@ def as_remedy(rule: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def finding_of(entry: dict[str, Any]) -> Finding:
-    """Build a `Finding` from its entry in `findings.toml`."""
+    """Build a `Finding` from its entry in `findings.toml`, which is modified in the process."""
     remedy, law = entry.pop("remedy", None), entry["law"]
     mode = entry.setdefault("mode", mode_of(entry["scope"]))
-    without = partial(model_with_invariant, law, mode, functions_of(entry.pop("with", {})), {})
+    without = partial(model_with_invariant, law, mode, resolve_remedies(entry.pop("with", {})), {})
     finding = Finding(**with_tuples(entry), build=lambda: judged_by(without(entry["scope"]), {law}))
     if remedy is None:
         return finding
-    functions, bounds = functions_of(remedy.pop("functions", {})), remedy.pop("bounds", {})
+    functions, bounds = resolve_remedies(remedy.pop("functions", {})), remedy.pop("bounds", {})
     gives_up, leaves = (
         tuple(StillFails(**each) for each in remedy.pop(name, ()))
         for name in ("gives_up", "leaves")
@@ -253,13 +254,13 @@ def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
         report = search(judged_by(model, {law}))
         if report.stopped_by is not None:
             return None
-        if not broken_in(report):
+        if not broken_law_names(report):
             problems.append(f"{law} is declared to fall in {scope}, and holds there")
     problems.extend(
         f"{each.law} is declared to fall in {scope} anyway, and does not"
         for each in remedy.leaves
         if (each.scope or finding.scope) == scope
-        and not broken_in(search(judged_by(remedy.without(scope), {each.law})))
+        and not broken_law_names(search(judged_by(remedy.without(scope), {each.law})))
     )
     return RemedyResult(scope, kept.states, tuple(problems))
 
@@ -269,17 +270,17 @@ def unexpected_results(finding: Finding, scope: str, report: Report) -> Iterator
 
     The expected results are those that `findings.toml` records for the remedy.
     """
-    for law in broken_in(report):
+    for law in broken_law_names(report):
         steps = len(report.trace.moves) if report.trace is not None else 0
         if law == finding.law:
             yield f"{law} is broken in {scope} all the same, after {steps} steps"
         else:
             yield f"it breaks {law} in {scope}, after {steps} steps"
     pinned = None if finding.remedy is None else finding.remedy.states
-    if scope == finding.scope and not broken_in(report) and report.states != pinned:
+    if scope == finding.scope and not broken_law_names(report) and report.states != pinned:
         yield f"{scope} is pinned to {pinned} states with it, and has {report.states}"
 
 
-def broken_in(report: Report) -> tuple[str, ...]:
+def broken_law_names(report: Report) -> tuple[str, ...]:
     """Return the invariants that a search found broken."""
     return tuple(law.name for law in report.laws if law.verdict == "broken")

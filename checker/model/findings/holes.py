@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.clauses import sentence_of
 
@@ -50,7 +50,7 @@ class Hole:
 def repair_in_words(name: str) -> str:
     """Return a description of a repair: its clause, and the other repairs that it needs."""
     repair = REPAIRS[name]
-    needs = " and ".join(each for each in with_needs([name]) if each != name)
+    needs = " and ".join(each for each in with_dependencies([name]) if each != name)
     said = f"{name} ({repair.clause}): {sentence_of(repair.clause)}"
     return f"{said} Adopt it only with {needs}." if needs else said
 
@@ -72,6 +72,6 @@ def hole_of(finding: str) -> Hole | None:
     return next((cause for cause in CAUSES if finding in cause.variants), None)
 
 
-def broken_by_holes(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+def holes_with_invariants(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Return each known hole named in `holes`, with the invariants that it breaks."""
     return tuple((each.name, each.breaks) for each in CAUSES if each.name in holes)

@@ -7,7 +7,12 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, get_args
 
-from malachi_model.checker.model.findings.holes import CAUSES, Hole, Likelihood, broken_by_holes
+from malachi_model.checker.model.findings.holes import (
+    CAUSES,
+    Hole,
+    Likelihood,
+    holes_with_invariants,
+)
 from malachi_model.checker.support.inputs import shipped_toml
 
 Verdict = Literal["reachable", "fixed", "impossible"]
@@ -104,5 +109,5 @@ def holes_open_today(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]
     reachable = {each.name for each in CAUSES if status_of(each).is_reachable}
     return tuple(
         (hole, (*breaks, *_LISTED["also_breaks"].get(hole, ())))
-        for hole, breaks in broken_by_holes(reachable.intersection(holes))
+        for hole, breaks in holes_with_invariants(reachable.intersection(holes))
     )

@@ -105,7 +105,9 @@ def _derive_bindings(invariant: Judgement) -> Iterator[Binding | None]:
         yield _make_binding(invariant, "question", keys, instead.asks)
     if triggers:
         is_of_range = any(key in VALUES and VALUES[key].is_of_range for key in keys)
-        each = each_of("event") or Each(subjects.each_named if is_of_range else subjects.once, ())
+        each = each_of("event") or Each(
+            subjects.each_named_item if is_of_range else subjects.whole_event, ()
+        )
         yield _make_binding(invariant, "event", keys, each, tuple(dict.fromkeys(triggers)))
     if "any change" in words:
         yield _make_binding(invariant, "change", keys, each_of("change"))
@@ -137,22 +139,25 @@ def _make_binding(
     each: Each | None,
     triggers: tuple[Trigger, ...] = (),
 ) -> Binding | None:
+    """Return a `Binding`, or None if the table cannot supply its items or an argument."""
     computed = [key for key in keys if each is None or key not in each.gives]
     if each is None or not all(key in VALUES for key in computed):
         return None
     needs = (*each.needs, *(need for key in computed for need in VALUES[key].needs))
-    select = _event_items(each.subjects, triggers) if triggers else _state_items(each.subjects)
+    select = (
+        _event_selector(each.subjects, triggers) if triggers else _state_selector(each.subjects)
+    )
     calls = frozenset[str]().union(*(one.calls for one in triggers))
     return Binding(invariant, judges, keys, tuple(dict.fromkeys(needs)), select, calls)
 
 
 @cache
-def _state_items(each: Callable[..., Any]) -> Selection:
+def _state_selector(each: Callable[..., Any]) -> Selection:
     return lambda step: [*each(step)]
 
 
 @cache
-def _event_items(each: Callable[..., Any], triggers: tuple[Trigger, ...]) -> Selection:
+def _event_selector(each: Callable[..., Any], triggers: tuple[Trigger, ...]) -> Selection:
     """Return a function that lists the items on which to check an invariant in one step.
 
     The function takes the step's events that match one of `triggers`, and calls `each` to get their

@@ -14,7 +14,7 @@ from itertools import combinations
 from typing import NamedTuple
 
 from malachi_model.checker.model.invariants.projection import block_in, listing_in
-from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, place_of
+from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, as_cursor
 from malachi_model.checker.model.invariants.subjects import Subject, effects_of
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.laws.producing import acknowledged_records_lie_below_the_edge
@@ -137,7 +137,7 @@ def _explain_either_hidden(state: Queries, *pair: Acknowledged | Expired) -> set
     return {found for each in segments if (found := _explain_hidden(state, each)) is not None}
 
 
-def _is_hidden(state: Queries, batch: Acknowledged) -> bool:
+def _is_outside_listed_log(state: Queries, batch: Acknowledged) -> bool:
     listing = listing_in(state.plane, batch.segment_id.range_id)
     return not acknowledged_records_lie_below_the_edge(listing, batch)
 
@@ -162,7 +162,7 @@ def explain_missing_record(it: Subject) -> Found:
     key.
     """
     state, batch = it.after, it["batch"]
-    if _is_hidden(state, batch):
+    if _is_outside_listed_log(state, batch):
         return explain_hidden_batch(it)
     block = block_in(state.plane, it.range_id)
     if block is None:
@@ -228,7 +228,7 @@ def explain_cut_copy(it: Subject) -> Found:
 
 
 def explain_short_copies(it: Subject) -> Found:
-    """Return the finding F39 if all fenced copies of a segment end below its sealed end.
+    """Return F39 if three or more copies of a segment are fenced, all below its sealed end.
 
     In F39 a roll fences the primary and a failover both followers. The primary is then truncated to
     the longer follower, so the two longest copies must also end at the same offset.
@@ -272,7 +272,9 @@ def explain_skipped_records(it: Subject) -> Found:
     if _has_empty_read(it):
         return "F14"
     passage, marks = it["passage"], it.after.marks
-    passed = passage.sources[place_of(passage.asked).source : place_of(passage.page.cursor).source]
+    passed = passage.sources[
+        as_cursor(passage.asked).source : as_cursor(passage.page.cursor).source
+    ]
     if marks is None or not any(_is_end_unknown(it, each) for each in passed):
         return None
     if marks.viewed.get(it.event.frontend) not in {"split_range", "merge_ranges"}:

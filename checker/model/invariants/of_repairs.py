@@ -12,8 +12,8 @@ OF_REPAIRS: Mapping[str, Judgement] = {
 """The invariants of the repairs, by name."""
 
 
-def checked_in(facts: Iterable[Fact]) -> tuple[frozenset[str], frozenset[str]]:
-    """Return the names of those that a step breaks, and of those whose precondition it meets."""
+def repair_verdicts(facts: Iterable[Fact]) -> tuple[frozenset[str], frozenset[str]]:
+    """Return the names of the repair invariants that a step broke, and of all that it checked."""
     found = [each for each in facts if type(each) is Checked]
     broken = frozenset(each.invariant for each in found if not each.holds)
     return broken, frozenset(each.invariant for each in found)

@@ -77,7 +77,7 @@ def topics_in(view: View) -> tuple[TopicName, ...]:
 
 @IdentityCached
 def blocks_in(view: View, topic: TopicName) -> Blocks:
-    """Return the ranges that a view lists for a topic."""
+    """Return the id and the entry of each range that a view lists for a topic."""
     return ranges_of(metadata_of(view, topic), topic)
 
 
@@ -88,7 +88,7 @@ def ranges_in(view: View) -> tuple[RangeId, ...]:
 
 
 def block_in(view: View, range_id: RangeId) -> Range | None:
-    """Return a range's entry in a view: its keys, its state and its ancestors."""
+    """Return a view's entry for a range (its keys, state and ancestors), or None."""
     return metadata_of(view, range_id.topic).ranges.get(range_id)
 
 
@@ -168,7 +168,7 @@ def viewed_in(read: PendingRead) -> Viewed:
     return Viewed(catalog_of(read.view), read.unread, since)
 
 
-def wish_of(
+def placement_rules(
     policies: Mapping[PolicyName, TopicPolicy], front: Frontend, topic: TopicName | None
 ) -> Wish:
     """Return the rules by which a frontend must place the replicas of a topic's segments.

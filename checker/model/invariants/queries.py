@@ -315,13 +315,14 @@ class Queries:
     def _is_in_slice(
         self, front: Frontend, range_id: RangeId, source: RangeId, record: Record
     ) -> bool:
+        """Return whether a record of `source`, the range or an ancestor, belongs to the range."""
         block = None if source == range_id else block_in(front.view, range_id)
         if block is None:
             return True
         return block.key_start <= self.position(record.key, block.keyspace_size) < block.key_end
 
 
-def place_of(cursor: HistoryCursor | ConsumeCursor) -> Cursor:
+def as_cursor(cursor: HistoryCursor | ConsumeCursor) -> Cursor:
     """Return a cursor as a (source, offset) pair; the start cursor becomes (0, 0).
 
     `source` is an index into the list of the range's ancestors followed by the range itself.

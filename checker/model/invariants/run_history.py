@@ -9,7 +9,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.calls.event_recorder import AnyEvent
 from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.invariants.projection import blocks_in, listing_in, segments_in
-from malachi_model.checker.model.invariants.queries import PastFacts, place_of
+from malachi_model.checker.model.invariants.queries import PastFacts, as_cursor
 from malachi_model.checker.model.invariants.subjects import commands_in, effects_of
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.store import Log
@@ -247,7 +247,7 @@ class RunLog:
         """Add the records that an event sends, stores, acknowledges or delivers to the history."""
         self.count += 1
         self._note_sent(event)
-        self.latest = [*map(self._with_times, self._acknowledged_by(event, made_up))]
+        self.latest = [*map(self._with_event_numbers, self._take_acknowledged(event, made_up))]
         for one in self.latest:
             range_id = one.said.segment_id.range_id
             topic = self.of(range_id)
@@ -260,7 +260,7 @@ class RunLog:
         if event.call in READS:
             self._note_consumed(event)
 
-    def _with_times(self, one: AckedBatch) -> AckedBatch:
+    def _with_event_numbers(self, one: AckedBatch) -> AckedBatch:
         first_sent = self.of(one.said.segment_id.range_id).first_sent
         sent_at = min((first_sent.get((it.key, it.value), 0) for it in one.said.records), default=0)
         return one._replace(sent_at=sent_at, acknowledged_at=self.count)
@@ -285,8 +285,8 @@ class RunLog:
                 self.topics[topic].sent[each.key, each.value] += 1
                 self.topics[topic].first_sent.setdefault((each.key, each.value), self.count)
 
-    def _acknowledged_by(self, event: AnyEvent, made_up: Collection[int]) -> Iterator[AckedBatch]:
-        """Yield the batches that a call acknowledges to a client.
+    def _take_acknowledged(self, event: AnyEvent, made_up: Collection[int]) -> Iterator[AckedBatch]:
+        """Yield the batches that a call acknowledges, and remove them from those under way.
 
         A failed `produce` yields none, since it does not say which of its batches are stored. For
         `adopt_offsets`, the result is the batch that a store took at these offsets. If the run does
@@ -318,8 +318,8 @@ class RunLog:
                 self.read_last += found
         if isinstance(event.reply, Page) and isinstance(event.reply.cursor, Cursor):
             range_id, cursor = event.args["range"], event.reply.cursor
-            asked = place_of(event.args["cursor"])
-            given = self.given.setdefault(range_id, {place_of(START)})
+            asked = as_cursor(event.args["cursor"])
+            given = self.given.setdefault(range_id, {as_cursor(START)})
             if asked != cursor or asked in given:  # else the page only repeats a made-up cursor
                 cursors = self.of(range_id).cursors.setdefault(range_id, set())
                 cursors.discard(asked)
@@ -407,7 +407,7 @@ def acknowledged_in_queues(
 ) -> Iterator[tuple[Acknowledged, Queue]]:
     """Yield each acknowledged record of `batches`, with its occurrences in the logs.
 
-    Values are replaced by unique ids. If `is_integer` is False, only the offsets of `batches` are
+    Values are replaced by unique ids. If `is_whole` is False, only the offsets of `batches` are
     read. If it is True, all stored records are read, to find duplicates. A record that was stored
     more often than it was sent then gets the id of the acknowledged original.
     """
@@ -438,7 +438,7 @@ def acknowledged_in_queues(
         yield batch, tuple(by_id[id(queue)].get(batch.records[0].value, ()))
 
 
-def queues_around(
+def queues_before_and_after(
     before: Instant, after: Instant, name: TopicName, topic: TopicHistory
 ) -> Iterator[tuple[Queue, Queue]]:
     """Yield two lists for each key: its records before a step and after it, oldest first.

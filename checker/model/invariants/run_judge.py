@@ -107,7 +107,7 @@ def _run_invariants(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding
         for each in bindings_of(invariant)
         if each.judges != "question"
     ]
-    chosen.sort(key=_check_order)
+    chosen.sort(key=_binding_sort_key)
     return tuple((each, each.as_predicate(each.invariant, otherwise=True)) for each in chosen)
 
 
@@ -127,7 +127,7 @@ def _invariants_due(
     )
 
 
-def _check_order(binding: Binding) -> tuple[bool, bool, int]:
+def _binding_sort_key(binding: Binding) -> tuple[bool, bool, int]:
     told = (TOLD.index(key) for key in binding.keys if key in TOLD)
     return binding.judges == "event", "replicas" in binding.needs, max(told, default=len(TOLD))
 
@@ -187,7 +187,11 @@ class RunJudge:
                     self.broken.add(binding.invariant)
                     name = binding.invariant.__name__
                     found.append(RunViolation(binding.invariant, findings_in(name, subject)))
-        harmed = () if self._answers is None else harm.broken_by(self._answers.of(earlier, state))
+        harmed = (
+            ()
+            if self._answers is None
+            else harm.broken_invariants(self._answers.of(earlier, state))
+        )
         findings = next((each.findings for each in found if each.findings), ())
         for name in filter(harmed.__contains__, harm.INVARIANTS if harmed else ()):
             if harm.INVARIANTS[name] not in self.broken:

@@ -13,12 +13,12 @@ from malachi_model.checker.model.invariants.projection import (
     listing_in,
     topics_in,
 )
-from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, place_of
+from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, as_cursor
 from malachi_model.checker.model.invariants.run_history import (
     Instant,
     RunLog,
     acknowledged_in_queues,
-    queues_around,
+    queues_before_and_after,
     record_at,
     shared,
 )
@@ -111,7 +111,7 @@ class RunState(Queries):
         )
         self.touched = sorted({*touched})
         for segment_id in {*touched, *self._changed_segments(old), *self._changed_segments(new)}:
-            self._follow_records(segment_id)
+            self._count_new_records(segment_id)
 
     def _changed_ranges(self) -> Iterator[RangeId]:
         old, new = self.before.plane, self.plane
@@ -131,7 +131,7 @@ class RunState(Queries):
                 if old.get(each) != new.get(each):
                     yield each
 
-    def _follow_records(self, segment_id: SegmentId) -> None:
+    def _count_new_records(self, segment_id: SegmentId) -> None:
         """Count the records that a segment's primary has newly stored.
 
         Also add the topic to `shaken` if its readable records changed in any other way than by an
@@ -293,7 +293,9 @@ class RunState(Queries):
     def changed_queues(self) -> Iterator[tuple[RangeId, Queue, Queue]]:
         for name, range_id in sorted(self.shaken.items()):
             if name in metadata_of(self.before.plane, name).topics:
-                for pair in queues_around(self.before, self.now, name, self.history.topics[name]):
+                for pair in queues_before_and_after(
+                    self.before, self.now, name, self.history.topics[name]
+                ):
                     yield range_id, *pair
 
     def delivered(self) -> Iterable[Delivered]:
@@ -313,7 +315,7 @@ class RunState(Queries):
             for cursor in sorted(cursors)
         ]
         if self.event.call == "read_consume":
-            asked = place_of(args["cursor"])
+            asked = as_cursor(args["cursor"])
             found += (
                 [(args["range"], asked)] if asked in history.given.get(args["range"], ()) else []
             )

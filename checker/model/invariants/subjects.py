@@ -99,7 +99,7 @@ class StepEvents(dict[Selection, Sequence[Subject]]):
     __slots__ = ("after", "before", "events")
 
     def __init__(self, events: Iterable[AnyEvent], before: Queries, after: Queries) -> None:
-        self.events = [(kind_of(each), each) for each in events]
+        self.events = [(event_kind(each), each) for each in events]
         self.before, self.after = before, after
 
     def __missing__(self, select: Selection) -> Sequence[Subject]:
@@ -127,7 +127,7 @@ def is_unanswered(reply: object) -> bool:
     return isinstance(reply, Failed | Unexpected)
 
 
-def kind_of(event: AnyEvent) -> str:
+def event_kind(event: AnyEvent) -> str:
     """Return the name of an event's call, with `UNANSWERED` if a command got no answer."""
     if not isinstance(event, Event):
         is_lost = event.call.endswith("_plan") and is_unanswered(event.reply)
@@ -138,12 +138,12 @@ def kind_of(event: AnyEvent) -> str:
     return event.call
 
 
-def once(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
+def whole_event(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
     """Return the event as the only item to check, for invariants that concern no one range."""
     return (Subject(step, event),)
 
 
-def each_named(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
+def each_named_item(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
     """Return the segments or ranges that an event names, as items for an invariant to check.
 
     If the event names none, return every range in its frontend's view.
@@ -218,7 +218,7 @@ def each_commit(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
 
 
 def each_range(step: StepEvents) -> Iterable[Subject]:
-    """Return each range that the control plane lists, as an item for an invariant to check."""
+    """Return each listed range that the step may have affected, as an item to check."""
     return [Subject(step, None, each) for each in step.after.ranges()]
 
 
@@ -247,7 +247,7 @@ def each_topic(step: StepEvents) -> Iterator[Subject]:
 
 
 def each_segment(step: StepEvents) -> Iterable[Subject]:
-    """Return each segment that the control plane lists, as an item for an invariant to check."""
+    """Return each listed segment that the step may have affected, as an item to check."""
     return [Subject(step, None, each.range_id, each) for each in step.after.segments()]
 
 
@@ -279,7 +279,7 @@ def each_listed_batch(step: StepEvents) -> Iterable[Subject]:
     return [it for it in each_stored_batch(step) if it["segment"] and it["segment"].replica_set]
 
 
-def each_key(step: StepEvents) -> Iterator[Subject]:
+def each_key_position(step: StepEvents) -> Iterator[Subject]:
     """Yield each acknowledged record, with its key's keyspace position, as an item to check."""
     after = step.after
     for batch in after.batches():
@@ -332,7 +332,7 @@ def each_cursor(step: StepEvents) -> Iterator[Subject]:
             )
 
 
-def each_frontend(step: StepEvents) -> Iterator[Subject]:
+def each_frontend_range(step: StepEvents) -> Iterator[Subject]:
     """Yield each pair of a frontend and a range in its view, as an item to check."""
     for front in step.after.fronts():
         for each in ranges_in(front.view):
@@ -371,7 +371,13 @@ def each_changed_queue(step: StepEvents) -> Iterator[Subject]:
 # Questions that a search asks in every state, because they change nothing
 
 
-def _query(step: StepEvents, front: Frontend, call: str, reply: object, **args: Any) -> Subject:  # noqa: ANN401
+def _query_subject(
+    step: StepEvents,
+    front: Frontend,
+    call: str,
+    reply: object,
+    **args: Any,  # noqa: ANN401
+) -> Subject:
     return Subject(step, Event("", call, args, (), reply, front, front), args.get("range"))
 
 
@@ -381,13 +387,13 @@ def ask_for_fences(step: StepEvents) -> Iterator[Subject]:
     for front in step.after.fronts():
         rolls = rules.fences_to_send(front, NOW, WINDOW)[1]
         for each in ranges_in(front.view):
-            yield _query(
+            yield _query_subject(
                 step, front, "fences_to_send", rolls, range=each, now=NOW, retry_after=WINDOW
             )
 
 
 def ask_what_is_awaited(step: StepEvents) -> Iterator[Subject]:
-    """Call `awaiting_fence` for each frontend and range, and yield the results to be checked."""
+    """Call `is_awaiting_fence` for each frontend and range, and yield the results to check."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
         for each in ranges_in(front.view):
@@ -395,7 +401,9 @@ def ask_what_is_awaited(step: StepEvents) -> Iterator[Subject]:
             reply = sent is not None and rules.is_awaiting_fence(
                 front, each, sent.segment_id, NOW, WINDOW
             )
-            yield _query(step, front, "awaiting_fence", reply, range=each, now=NOW, window=WINDOW)
+            yield _query_subject(
+                step, front, "awaiting_fence", reply, range=each, now=NOW, window=WINDOW
+            )
 
 
 def ask_for_pages(step: StepEvents) -> Iterator[Subject]:
@@ -407,7 +415,7 @@ def ask_for_pages(step: StepEvents) -> Iterator[Subject]:
     for front in step.after.fronts():
         for each in ranges_in(front.view):
             page = rules.read_consume(front, each, START, ONE, lambda *_: Eof())
-            yield _query(step, front, "read_consume", page, range=each)
+            yield _query_subject(step, front, "read_consume", page, range=each)
 
 
 def _store_reader(state: Queries) -> Callable[[Broker, SegmentId, Offset, Count], ReadReply]:
@@ -431,7 +439,9 @@ def ask_for_records(step: StepEvents) -> Iterator[Subject]:
             stretch = {"stretch": state.records_in(front, each, each)}
             for offset in map(Offset, range(front.offsets.get(each, 0) + 1)):
                 reply = rules.read(front, each, offset, ONE, _store_reader(state))
-                asked = _query(step, front, "read", reply, range=each, offset=offset, max=ONE)
+                asked = _query_subject(
+                    step, front, "read", reply, range=each, offset=offset, max=ONE
+                )
                 yield asked.given(stretch)
 
 

@@ -19,13 +19,13 @@ from malachi_model.checker.model.invariants.projection import (
     catalog_of,
     known_by,
     listing_in,
+    placement_rules,
     seen_by,
     segments_in,
     sources_of,
     viewed_in,
-    wish_of,
 )
-from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, place_of
+from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, as_cursor
 from malachi_model.checker.model.invariants.subjects import (
     UNANSWERED,
     Subject,
@@ -103,7 +103,7 @@ def both_names(*calls: str) -> tuple[str, ...]:
     return (*calls, *lost(*calls))
 
 
-def _is_all_or_nothing(it: Subject) -> bool:
+def _is_evenly_answered(it: Subject) -> bool:
     """Return whether a call's commands were either all answered or all unanswered.
 
     It is always False for a failed `produce`, which keeps only some of its updates to the view.
@@ -174,9 +174,9 @@ TRIGGERS: Mapping[Event, Trigger] = {
     "a search for a head": on("active_roll"),
     "a reshape": on(*both_names(*RESHAPING)),
     "a refused reshape": on(*RESHAPING, when=_is_refused),
-    "a command": on(*both_names(*COMMANDING), when=_is_all_or_nothing),
-    "a call": on(*COMMANDING, when=_is_all_or_nothing),
-    "an unanswered call": on(*lost(*COMMANDING), when=_is_all_or_nothing),
+    "a command": on(*both_names(*COMMANDING), when=_is_evenly_answered),
+    "a call": on(*COMMANDING, when=_is_evenly_answered),
+    "an unanswered call": on(*lost(*COMMANDING), when=_is_evenly_answered),
     "a call to produce": on(*both_names("produce", "produce_plan")),
     "a commit": on("commit_offset"),
     "a heal": on(*both_names("apply_heal_reply")),
@@ -225,7 +225,7 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
         "standing": Each(
             subjects.each_batch_with_queue, ("batches", "control", "logs"), ("standing", "batch")
         ),
-        "position": Each(subjects.each_key, ("batches", "control"), ("position",)),
+        "position": Each(subjects.each_key_position, ("batches", "control"), ("position",)),
         "batch": Each(subjects.each_batch, ("batches",), ("batch",)),
         "batches": Each(subjects.each_range_with_batches, ("spans",), ("batches",)),
         "one": Each(subjects.each_batch_pair, ("spans",), ("one", "other")),
@@ -234,7 +234,7 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
         "cursor": Each(
             subjects.each_cursor, ("reader", "control", "past", "consumers"), ("cursor", "end")
         ),
-        "seen": Each(subjects.each_frontend, ("frontends",), ("seen",)),
+        "seen": Each(subjects.each_frontend_range, ("frontends",), ("seen",)),
         "broker": Each(subjects.each_spare, ("control", "spares"), ("broker",)),
         "segment": Each(subjects.each_segment, ("control",)),
         "segment_id": Each(subjects.each_segment, ("control",)),
@@ -305,6 +305,7 @@ def _topic_data(state: Queries, front: Frontend, it: Subject) -> tuple[Blocks, L
 
 
 def _listed_range(it: Subject) -> Range:
+    """Return the control plane's entry for the checked range, or raise NoValueError."""
     block = block_in(it.after.plane, it.range_id)
     if block is None:
         raise NoValueError
@@ -343,7 +344,7 @@ def _commands_and_reply(it: Subject) -> Asked:
     return Asked(commands_in(event), event.reply, tuple(news))
 
 
-def _read_listing(it: Subject) -> Listing:
+def _listing_as_read(it: Subject) -> Listing:
     """Return the segments of the checked range, as a refresh read them from the control plane."""
     read = it.event.args["read"]
     if read.unread and route(read.view, it.range_id.topic) in read.unread:
@@ -363,9 +364,9 @@ def _page_with_records(it: Subject) -> Passage:
     """Return a consumer's page, with every record between its start and end cursors."""
     event, page = it.event, it.event.reply
     sources, asked = sources_of(event.before, it.range_id), event.args["cursor"]
-    if place_of(asked).source >= len(sources):
+    if as_cursor(asked).source >= len(sources):
         raise NoValueError  # no page has ever answered such a cursor
-    stream = it.before.stream(event.before, it.range_id, place_of(asked), place_of(page.cursor))
+    stream = it.before.stream(event.before, it.range_id, as_cursor(asked), as_cursor(page.cursor))
     passed = ideal.passed(tuple(stream), asked, page.cursor)
     return Passage(sources, asked, event.args["max"], page, passed)
 
@@ -382,7 +383,7 @@ def _readable_state(it: Subject) -> Seen:
 
 
 def _stored_records(it: Subject) -> object:
-    """Return the stored records of the range being read.
+    """Return the stored records of the range being read; raise NoValueError if in doubt.
 
     If the call reads the range's history, the records of its ancestors are included.
     """
@@ -425,8 +426,10 @@ VALUES: Mapping[str, ArgumentSource] = {
     "known": of_call(lambda it: known_by(it.event.after)),
     "own listing": of_range(lambda it: segments_in(it.event.before.view, it.range_id.topic)),
     "owed": of_call(lambda it: len(it.event.after.rolling)),
-    "wish": of_call(lambda it: wish_of(it.after.policies, it.event.before, it.event.args["topic"])),
-    "own wish": of_call(lambda it: wish_of({}, it.event.after, None)),
+    "wish": of_call(
+        lambda it: placement_rules(it.after.policies, it.event.before, it.event.args["topic"])
+    ),
+    "own wish": of_call(lambda it: placement_rules({}, it.event.after, None)),
     "counted": of_call(_domain_violations),
     # What the control plane lists
     "listing": of_range(lambda it: listing_in(it.after.plane, it.range_id), "control"),
@@ -492,7 +495,7 @@ VALUES: Mapping[str, ArgumentSource] = {
     "now": from_argument("now", NOW),
     "window": from_argument("window", WINDOW),
     "retry_after": from_argument("retry_after", WINDOW),
-    "read: Listing": of_range(_read_listing),
+    "read: Listing": of_range(_listing_as_read),
     "read: Viewed": of_call(lambda it: viewed_in(it.event.args["read"])),
     # Pages
     "passage": of_range(_page_with_records, "control", "logs", "past"),
@@ -558,6 +561,7 @@ class Overrides(NamedTuple):
 
 
 def _is_of_sent_fence(it: Subject) -> bool:
+    """Return whether no fence is pending in the range, or it is for the checked segment."""
     sent = it.event.before.fencing.get(it.range_id)
     return sent is None or sent.segment_id == it.segment_id
 
@@ -579,7 +583,7 @@ def _is_not_retired(it: Subject) -> bool:
     return _is_active(it.event.after, it.range_id)
 
 
-def _asks_the_primary_now(it: Subject) -> bool:
+def _is_fresh_primary_answer(it: Subject) -> bool:
     """Return whether the answer on where a range ends is current and comes from its primary.
 
     A late answer, or one from a former primary, describes a different log than the invariant sees.
@@ -628,7 +632,7 @@ def _is_not_garbled(it: Subject) -> bool:
     return not any(isinstance(reply, Unexpected) for _, reply in commands_in(it.event))
 
 
-def _has_reply_of(kind: Any) -> Callable[[Subject], bool]:  # noqa: ANN401 # a class
+def _reply_type_test(kind: Any) -> Callable[[Subject], bool]:  # noqa: ANN401 # a class
     return lambda it: isinstance(it.event.reply, kind)
 
 
@@ -646,18 +650,18 @@ EXCEPTIONS: Mapping[str, Overrides] = {
     ),
     "a_heal_is_answered_ok_only_if_every_command_took": Overrides(only=_is_not_garbled),
     "a_history_holds_what_is_listed": Overrides(
-        trigger=on("read_history", when=_has_reply_of(Records)), asks=HISTORIES
+        trigger=on("read_history", when=_reply_type_test(Records)), asks=HISTORIES
     ),
     "a_page_asks_primaries_alone": Overrides({"listing": "own listing"}),
     "a_page_of_a_history_is_further_on": Overrides(
-        trigger=on("stream_history", when=_has_reply_of(HistoryPage))
+        trigger=on("stream_history", when=_reply_type_test(HistoryPage))
     ),
     "a_page_with_room_has_read_to_the_known_end": Overrides({"seen": "readable"}),
     "a_range_whose_end_was_never_learned_is_not_read": FIRST_PAGES,
     "a_read_answers_the_next_listed_record": Overrides(
         trigger=on("read"), asks=Each(subjects.ask_for_records, ("reader",), ("stretch",))
     ),
-    "a_recovery_learns_where_the_range_ends": Overrides(only=_asks_the_primary_now),
+    "a_recovery_learns_where_the_range_ends": Overrides(only=_is_fresh_primary_answer),
     "a_refresh_moves_no_position_back": Overrides(only=_has_no_retired_position),
     "a_requested_roll_is_owed": Overrides(only=_may_roll),
     "a_reshape_moves_no_segment": Overrides(each=Each(subjects.each_listed_range, ())),

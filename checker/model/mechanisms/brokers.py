@@ -15,8 +15,8 @@ from malachi_model.checker.model.mechanisms.stepping import (
     Outcomes,
     done,
     fault,
+    has_budget,
     is_down,
-    is_left,
     is_up,
     step,
 )
@@ -31,8 +31,8 @@ from malachi_model.checker.model.mechanisms.variables import (
     Fence,
     Reader,
     Sent,
-    by_broker,
     copy_name,
+    halves_by_broker,
     segment_of,
     stored_at,
 )
@@ -50,7 +50,7 @@ PAGE = Count(1)
 """The consumer's page size. It is one record, so that reading a page is atomic."""
 
 
-def store_steps(world: World, rules: Rules) -> Iterator[Step]:
+def broker_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield the steps of every storage broker, in a scope that models each broker separately."""
     for slot in world.batch_variables if world.has_brokers else ():
         for seq in range(world.segments):
@@ -140,14 +140,16 @@ class _BrokerAppend:
 
     def reach_all(self, slot: Sent, *parts: Hashable) -> Outcomes:
         """Deliver the batch to the primary, and through it to all followers that are up."""
-        return self._outcomes(slot, parts, is_short=False)
+        return self._append_outcomes(slot, parts, is_short=False)
 
     def reach_some(self, slot: Sent, *parts: Hashable) -> Outcomes:
-        """Deliver the batch to the primary, but not to all followers that are up."""
-        return self._outcomes(slot, parts, is_short=True)
+        """Deliver the batch to the primary, and let at least one live follower miss it."""
+        return self._append_outcomes(slot, parts, is_short=True)
 
-    def _outcomes(self, slot: Sent, parts: tuple[Hashable, ...], *, is_short: bool) -> Outcomes:
-        logs, ups = by_broker(self.world.brokers, parts)
+    def _append_outcomes(
+        self, slot: Sent, parts: tuple[Hashable, ...], *, is_short: bool
+    ) -> Outcomes:
+        logs, ups = halves_by_broker(self.world.brokers, parts)
         held, sent = Map({each: log for each, log in logs.items() if log}), slot.dispatch
         live = [each for each in sent.replica_set[1:] if ups[each]]
         sizes = range(len(live)) if is_short else [len(live)]
@@ -162,12 +164,12 @@ class _BrokerAppend:
             if ups[sent.primary] and is_new and not (is_short and isinstance(reply, Sealed)):
                 same = [each for each in reached if copies.get(each) == held.get(each)]
                 ahead = [each for each in same if each in held and not held[each].fenced]
-                label = self._label(sent, (sent.primary, *reached), same, ahead, reply)
+                label = self._trace_label(sent, (sent.primary, *reached), same, ahead, reply)
                 calls = Recorder(self.rules, self.slot.partition(".")[0])
                 found.append(done(label, values, note_append(calls, sent, reply)))
         return found
 
-    def _label(
+    def _trace_label(
         self,
         sent: Dispatch,
         reached: tuple[Broker, ...],
@@ -243,7 +245,7 @@ class _BrokerFence:
         return [done(label, (Fence(fence.roll, Closed(end, byte_size)), log), calls)]
 
     def bounce(self, front: Frontend, fence: Fence, _: bool) -> Outcomes:
-        """Fail the fence, because the broker is down."""
+        """Fail the fence because the broker is down; the frontend stops waiting for it."""
         label = f"{self.name}'s fence of s{self.seq} finds {self.broker} down"
         calls = Recorder(self.rules, self.name)
         return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
@@ -270,7 +272,7 @@ def read_steps(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def _has_pages_left(consumer: Reader) -> bool:
-    return is_left(consumer.left)
+    return has_budget(consumer.left)
 
 
 class _OtherSegmentError(Exception):
@@ -289,8 +291,8 @@ class _Consume:
     segment_id: SegmentId
 
     def __call__(self, front: Frontend, consumer: Reader, *parts: Hashable) -> Outcomes:
-        """[RDG-17] Deliver the next record to the consumer, if there is one."""
-        logs, ups = by_broker(self.world.brokers, parts)
+        """[RDG-17] Deliver the consumer's next record, if it is read from this segment."""
+        logs, ups = halves_by_broker(self.world.brokers, parts)
         held, asked = Map({each: log for each, log in logs.items() if log}), list[Broker]()
 
         def read(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:

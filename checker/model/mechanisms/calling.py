@@ -21,8 +21,8 @@ from malachi_model.checker.model.mechanisms.orders import (
     Racks,
     Sweep,
     describe,
+    first_range,
     rack_attributes,
-    root_of,
 )
 from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane, without_guesses
 from malachi_model.checker.model.mechanisms.settings import FaultKind, World
@@ -122,7 +122,7 @@ def is_not_made(done: bool) -> bool:
 
 
 def is_ok(reply: CommandReply | Refusal) -> bool:
-    """Return whether a reply says that the command succeeded."""
+    """Return whether a reply reports success: it is neither a refusal nor unexpected."""
     return not isinstance(reply, Refusal | Unexpected)
 
 
@@ -181,7 +181,7 @@ class _CallSteps:
         return [done(label, (called, told, now, *begun), calls)]
 
     def unheard(self, front: Frontend, _: None, view: View) -> Outcomes:
-        """Make the call, and lose its command, or apply the command and lose its answer."""
+        """Return the outcomes in which the call's command, or only its answer, is lost."""
         outcomes = []
         for kind, delivery in (
             (FaultKind.UNTOLD, Delivery.LOST),
@@ -225,7 +225,9 @@ def run_order(  # noqa: PLR0911 - one case for each call
         case Create(topic, bits):
             return rules.create_topic(front, topic, bits, tell)
         case Commit(position, topic):
-            return rules.commit_offset(front, GROUP, topic, Map({root_of(topic): position}), tell)
+            return rules.commit_offset(
+                front, GROUP, topic, Map({first_range(topic): position}), tell
+            )
         case Bind(policy, topic):
             return rules.bind_topic_policy(front, topic, policy, tell)
         case Delete(segment_id):
@@ -312,7 +314,7 @@ class _ConcurrentRefresh:
         return [Outcome(f"{self.name} reads the control plane", (reads.begin(PendingRead(view)),))]
 
     def part(self, reads: Reads, view: View) -> Outcomes:
-        """Begin a read of the control plane in which one vnode (a shard of it) does not answer."""
+        """Begin a read of the control plane that lacks one shard; one outcome for each shard."""
         label = f"{self.name} reads the control plane, and"
         blank = {vnode: view.vnodes.set(vnode, Metadata()) for _, vnode in view.ring}
         return [
@@ -324,7 +326,7 @@ class _ConcurrentRefresh:
         ]
 
     def install(self, front: Frontend, reads: Reads, view: View | None = None) -> Outcomes:
-        """[RFR-2, RFR-3] Finish any one pending refresh: its read becomes the frontend's view."""
+        """[RFR-2, RFR-3] Return an outcome for each pending read, in which it becomes the view."""
         outcomes = []
         for place, begun in enumerate(reads.begun):
             delivery = Delivery.LOST if view is None else Delivery.ANSWERED

@@ -54,12 +54,12 @@ FAILING = Failed("unavailable")
 RESUME = ("committed_offsets",)
 
 
-def reader_steps(world: World, rules: Rules) -> Iterator[Step]:
+def consumer_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step of the consumer and of the frontend that it reads from."""
     if not world.is_read:
         return
     reader, troubles = _ConsumerRules(world, rules), world.troubles
-    idle, busy = {"c1": is_idle}, {"c1": is_waiting}
+    idle, busy = {"c1": awaits_no_page}, {"c1": awaits_page}
     stored, told = ("f1", "control", "logs"), ("f1", "c1", "control", "troubles")
     asks = ("f1", "c1", "control", "logs", "past", "troubles")
     served = ("c1", "troubles") if rules.after_page is None else ("c1", "troubles", "f1")
@@ -86,12 +86,12 @@ def reader_steps(world: World, rules: Rules) -> Iterator[Step]:
         )
 
 
-def is_idle(consumer: Consumer) -> bool:
+def awaits_no_page(consumer: Consumer) -> bool:
     """Return whether no page is on its way to the consumer."""
     return consumer.asked is None
 
 
-def is_waiting(consumer: Consumer) -> bool:
+def awaits_page(consumer: Consumer) -> bool:
     """Return whether a page is on its way to the consumer."""
     return consumer.asked is not None
 
@@ -126,11 +126,13 @@ class _ConsumerRules:
         past: Past,
         troubles: Troubles,
     ) -> Outcomes:
-        """Request a page of up to `budget` records; any of its store reads may fail."""
+        """Request up to `budget` records; a store read may fail if failures are still allowed."""
         shown = self._visible_logs(logs, past)
         asked, (served, *changed), calls = self._serve_page(front, consumer, budget, shown)
         label = f"c1 asks for {budget}"
-        found = [done(f"{label} {_describe(consumer, asked)}", (served, troubles, *changed), calls)]
+        found = [
+            done(f"{label} {_page_label(consumer, asked)}", (served, troubles, *changed), calls)
+        ]
         for place in range(len(asked.reads) if troubles.failures else 0):
             _, (served, *changed), calls = self._serve_page(front, consumer, budget, shown, place)
             values = (served, spend(troubles, "failures"), *changed)
@@ -164,7 +166,7 @@ class _ConsumerRules:
         ]
 
     def refresh(self, front: Frontend, view: View, logs: Logs) -> Outcomes:
-        """Refresh the frontend's view from the control plane, and let it learn its ranges' ends."""
+        """Refresh the frontend's view; it also learns its ranges' ends if the scope says so."""
         calls = self._recorder()
         installed = calls.install(front, view)
         if self.world.is_recovered_at_once:
@@ -172,7 +174,7 @@ class _ConsumerRules:
         return [] if installed == front else [done("f1 refreshes", (installed,), calls)]
 
     def recover(self, front: Frontend, _view: View, logs: Logs) -> Outcomes:
-        """Let the frontend learn the end offset of each range in its view."""
+        """Let the frontend learn its ranges' ends; no outcome if nothing would change."""
         calls = self._recorder()
         recovered = self._recover_if_due(calls, front, logs)
         return [] if recovered == front else [done("f1 recovers", (recovered,), calls)]
@@ -197,7 +199,7 @@ class _ConsumerRules:
     def commit(
         self, front: Frontend, consumer: Consumer, view: View, troubles: Troubles
     ) -> Outcomes:
-        """Commit the consumer's current cursor."""
+        """Commit the consumer's cursor, if it has left the start and a commit is still allowed."""
         if not troubles.commits or consumer.cursor == START:
             return ()
         plane, calls = ControlPlane(self.rules, view), self._recorder()
@@ -210,7 +212,7 @@ class _ConsumerRules:
     def resume(
         self, front: Frontend, consumer: Consumer, _view: View, troubles: Troubles
     ) -> Outcomes:
-        """Restart the consumer from its last committed cursor."""
+        """Restart the consumer from its last committed cursor, if it may still crash."""
         if not troubles.crashes:
             return ()
         calls = self._recorder()
@@ -265,7 +267,7 @@ def cursor_text(cursor: ConsumeCursor) -> str:
     return "its start" if cursor == START else f"source {cursor[0]}, offset {cursor[1]}"
 
 
-def _describe(consumer: Consumer, asked: PageUnderWay) -> str:
+def _page_label(consumer: Consumer, asked: PageUnderWay) -> str:
     at = f"from {cursor_text(consumer.cursor)} of r{consumer.range_id.seq}"
     match asked.answer:
         case Page(records, cursor, skips):

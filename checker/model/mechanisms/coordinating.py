@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from malachi_model.checker.model.calls.event_recorder import Recorder
-from malachi_model.checker.model.calls.rules import NOW, Delivery, Rules, is_not_looked_at
+from malachi_model.checker.model.calls.rules import NOW, Delivery, Rules, ignore_fenced_followers
 from malachi_model.checker.model.invariants.table import lost
 from malachi_model.checker.model.mechanisms.orders import describe
 from malachi_model.checker.model.mechanisms.refreshing import REFRESH
@@ -42,8 +42,8 @@ from malachi_model.checker.model.mechanisms.variables import (
     Probed,
     Scrubbing,
     Sent,
-    by_broker,
     copy_name,
+    halves_by_broker,
     segment_of,
 )
 from malachi_model.checker.search.model import Outcome, Step
@@ -77,7 +77,7 @@ PLANS: Mapping[type, str] = {FailingOver: "failover_plan", Probed: "orphaned_fen
 BEGIN = (*REFRESH, "failover_candidates")
 
 
-def duty_steps(world: World, rules: Rules) -> Iterator[Step]:
+def coordinator_steps(world: World, rules: Rules) -> Iterator[Step]:
     """Yield every step of the coordinator, and the steps that move replicas of active segments."""
     is_moved = world.may(FaultKind.MOVE) or world.may(FaultKind.TURN)
     tasks: tuple[tuple[type[_DutySteps], bool], ...] = (
@@ -132,9 +132,9 @@ class _DutySteps:
 
     def busy(self, kind: type[Pass]) -> Conditions:
         """Return a step condition: the coordinator has a job of type `kind` on this segment."""
-        return {"coordinator": partial(self._is_busy, kind)}
+        return {"coordinator": partial(self._is_job_on_segment, kind)}
 
-    def _is_busy(self, kind: type[Pass], held: Pass) -> bool:
+    def _is_job_on_segment(self, kind: type[Pass], held: Pass) -> bool:
         return held is not None and isinstance(held, kind) and held.segment_id == self.segment_id
 
     def live_brokers(self, ups: Sequence[bool]) -> list[Broker]:
@@ -179,7 +179,7 @@ class _CommandSender:
         """[HEA-29] Send the coordinator's commands, and receive every answer."""
         commands = self.decide(held, front)
         plane = ControlPlane(self.rules, view)
-        return [self._outcome(held, front, commands, plane)] if commands else ()
+        return [self._send_commands(held, front, commands, plane)] if commands else ()
 
     def send_unanswered(self, held: Pass, front: Frontend, view: View) -> Outcomes:
         """Send the coordinator's commands, and lose one of them or its answer."""
@@ -187,7 +187,7 @@ class _CommandSender:
         for missed, command in enumerate(commands):
             for how, fate in ((Delivery.LOST, "is lost"), (Delivery.UNANSWERED, "gets no answer")):
                 plane = ControlPlane(self.rules, view, how, missed)
-                outcome = self._outcome(held, front, commands, plane)
+                outcome = self._send_commands(held, front, commands, plane)
                 label, values = outcome
                 # One by one: there are few, and offsets that nobody knows have no hash.
                 if all(values != each.values for each in found):
@@ -196,7 +196,7 @@ class _CommandSender:
                     )
         return found
 
-    def _outcome(
+    def _send_commands(
         self, held: Pass, front: Frontend, commands: tuple[Command, ...], plane: ControlPlane
     ) -> Outcome:
         calls = Recorder(self.rules, self.name)
@@ -226,7 +226,7 @@ class _FailoverDuty(_DutySteps):
         yield step(
             f"{place} is to fail over", "find dead", reads, own, self.find_dead, IDLE, makes=BEGIN
         )
-        if self.rules.is_shut is not is_not_looked_at:
+        if self.rules.is_shut is not ignore_fenced_followers:
             seen = (*reads, *self.copies.values())
             yield step(
                 f"{place} is shut", "find shut", seen, own, self.find_fenced, IDLE, makes=BEGIN
@@ -272,12 +272,12 @@ class _FailoverDuty(_DutySteps):
         return [done(label, (begun, installed), calls)]
 
     def find_dead(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """Begin a failover because the primary is down."""
+        """Begin a failover if the segment's primary is down."""
         return self.begin(front, view, self.live_brokers(ups))
 
     def find_fenced(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
         """Begin a failover that leaves out the primary, because a follower's copy is fenced."""
-        ups, copies = by_broker(self.world.brokers, parts)
+        ups, copies = halves_by_broker(self.world.brokers, parts)
         segment = metadata_of(view, TOPIC).segments.get(self.segment_id)
         there = Map({broker: log for broker, log in copies.items() if log is not None})
         if segment is None or not self.rules.is_shut(segment.replica_set, there):
@@ -303,7 +303,7 @@ class _FailoverDuty(_DutySteps):
         ]
 
     def fence(self, broker: Broker, held: FailingOver, copy: Copy, _is_up: bool) -> Outcomes:
-        """Fence one broker's copy for the failover, and record where the copy ends."""
+        """Fence a broker's copy and record its end, if the failover still awaits that broker."""
         if not held.waits_for(broker):
             return ()
         calls, log = self.recorder(), copy or Log(held.start)
@@ -399,8 +399,8 @@ class _OrphanedFence(_DutySteps):
         yield step(f"{self.place} is no orphan", "leave", own, own[:1], self.end_job, busy)
 
     def probe(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
-        """[HEA-14, HEA-16] Ask the primary whether it is fenced, without changing its copy."""
-        ups, copies = by_broker(self.world.brokers, parts)
+        """[HEA-14, HEA-16] Refresh, probe the primary, and begin a job to seal if it is fenced."""
+        ups, copies = halves_by_broker(self.world.brokers, parts)
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
         live = [each for each, is_up in ups.items() if is_up]
@@ -443,7 +443,7 @@ class _Overrun(_DutySteps):
     def truncate(
         self, broker: Broker, _: None, copy: Copy, front: Frontend, _is_up: bool, view: View
     ) -> Outcomes:
-        """[HEA-18] Truncate a broker's copy to the segment's sealed end, and fence it."""
+        """[HEA-18] Truncate and fence a broker's copy, if it extends past the sealed end."""
         ends = [(self.segment_id, broker, copy.end)] if copy else []
         overruns = self.rules.sealed_overrun(self.rules.edges(front, view), ends)
         label = f"the coordinator cuts {self.place} at {broker} at"
@@ -462,10 +462,10 @@ class _Removal(_DutySteps):
     kind: type[Expiring | Scrubbing]
 
     def is_next_condition(self, broker: Broker) -> Conditions:
-        """Return a step condition: this broker's copy is the next one to be removed."""
-        return {"coordinator": partial(self._is_next, broker)}
+        """Return a step condition: the coordinator's job may now remove this broker's copy."""
+        return {"coordinator": partial(self._may_remove_at, broker)}
 
-    def _is_next(self, broker: Broker, held: Pass) -> bool:
+    def _may_remove_at(self, broker: Broker, held: Pass) -> bool:
         if not isinstance(held, self.kind) or held.segment_id != self.segment_id:
             return False
         may_go = isinstance(held, Scrubbing) or self.rules.may_remove_copies(held.is_listed)
@@ -538,7 +538,10 @@ class _SelfHealing(_Removal):
 
     def copy(self, held: Healing, *parts: Hashable) -> Outcomes:
         """[HEA-17] Copy the segment up to its sealed end from a live replica to a spare broker."""
-        holders, (copies, _) = self._holders(held, parts), by_broker(self.world.brokers, parts)
+        holders, (copies, _) = (
+            self._copy_sources(held, parts),
+            halves_by_broker(self.world.brokers, parts),
+        )
         if held.holders or not holders:
             return ()
         copied = self.rules.cut(copies[holders[0]] or Log(held.start), held.edge)
@@ -550,7 +553,7 @@ class _SelfHealing(_Removal):
 
     def give_up(self, held: Healing, *parts: Hashable) -> Outcomes:
         """Stop healing if there is no live broker to copy from, or none to copy to."""
-        if held.holders or self._holders(held, parts):
+        if held.holders or self._copy_sources(held, parts):
             return ()
         return [Outcome(f"the coordinator cannot copy {self.place}", (None,))]
 
@@ -563,7 +566,7 @@ class _SelfHealing(_Removal):
         return Scrubbing(held.segment_id, held.dead) if may_go else None
 
     def replica_commands(self, held: Healing, _front: Frontend) -> tuple[Command, ...]:
-        """[HEA-17] Return the command that replaces the dead replica with the new one."""
+        """[HEA-17] Return the command that replaces the dead replica; none if it is too early."""
         if not self.rules.may_name(held):
             return ()
         return (SetSegmentReplicas(self.segment_id, self.rules.healed_set(held)),)
@@ -571,15 +574,15 @@ class _SelfHealing(_Removal):
     def delete_old_copy(
         self, broker: Broker, _: Pass, copy: Copy, _is_up: bool, _view: View, *slots: Hashable
     ) -> Outcomes:
-        """[HEA-7] Delete the copy of a broker that is no longer a replica."""
+        """[HEA-7] Delete a former replica's copy, unless it must wait for a batch in transit."""
         if self.is_awaited(slots):
             return ()
         label = f"{broker} clears {'its copy' if copy else 'nothing'} of {self.place} away"
         return [self.removal_outcome(label, None, broker, copy)]
 
-    def _holders(self, held: Healing, parts: tuple[Hashable, ...]) -> tuple[Broker, ...]:
+    def _copy_sources(self, held: Healing, parts: tuple[Hashable, ...]) -> tuple[Broker, ...]:
         """Return the live replicas that have a full copy; none if the target broker is down."""
-        copies, ups = by_broker(self.world.brokers, parts)
+        copies, ups = halves_by_broker(self.world.brokers, parts)
         return tuple(
             each
             for each in held.replica_set
@@ -637,7 +640,7 @@ class _Retention(_Removal):
     def delist(
         self, held: Expiring, front: Frontend, view: View, expired: frozenset[str], *slots: Hashable
     ) -> Outcomes:
-        """[HEA-23, HEA-29] Remove the expired segment from the control plane."""
+        """[HEA-23, HEA-29] Remove the segment from the control plane; a refusal ends the job."""
         if not held.is_listed:
             return ()
         plane, calls = ControlPlane(self.rules, view), self.recorder()
@@ -646,7 +649,7 @@ class _Retention(_Removal):
             label = f"the coordinator is refused to remove {self.place}"
             return [done(label, (None, removed, plane.view, expired), calls)]
         names = zip(self.world.batch_variables, slots, strict=True)
-        gone = expired | {name for name, slot in names if self._stores_batch(slot)}
+        gone = expired | {name for name, slot in names if self._has_acked_batch(slot)}
         left = replace(held, is_listed=False) if held.brokers else None
         label = f"the coordinator removes {self.place}"
         return [done(label, (left, removed, plane.view, gone), calls)]
@@ -658,7 +661,7 @@ class _Retention(_Removal):
         label = f"{broker} removes its copy of {self.place}"
         return [self.removal_outcome(label, held.without(broker), broker, copy)]
 
-    def _stores_batch(self, slot: Hashable) -> bool:
+    def _has_acked_batch(self, slot: Hashable) -> bool:
         """Return whether this segment stores a batch that is, or soon will be, acknowledged."""
         match slot:
             case Acknowledged(segment_id) | Answered(Dispatch(segment_id=segment_id), Appended()):

@@ -50,7 +50,7 @@ Acked = frozenset[int]
 
 
 def with_ack(pending: Pending, place: int, owner: int | None) -> Pending:
-    """Return a copy of `pending` in which record `place` is being acknowledged to `owner`."""
+    """Return a copy of `pending` in which frontend `owner` awaits the ack of record `place`."""
     return (*pending[:place], owner, *pending[place + 1 :])
 
 
@@ -93,8 +93,8 @@ def fencecore(frontends: int, segments: int, batches: int, *, has_defect: bool =
 def _limits(size: FenceCoreSize) -> Iterator[Limit]:
     for f in range(size.frontends):
         cached, sent, view, offset = f"cached f{f}", f"sent f{f}", f"view f{f}", f"next f{f}"
-        yield Limit("batches", (cached, sent), partial(would_send, size.batches))
-        is_full = partial(would_open, (size.batches, size.segments))
+        yield Limit("batches", (cached, sent), partial(hits_batch_bound, size.batches))
+        is_full = partial(hits_segment_bound, (size.batches, size.segments))
         yield Limit("segments", (cached, sent, view, offset, "cp"), is_full)
 
 
@@ -102,24 +102,25 @@ def _symmetries(size: FenceCoreSize) -> Iterator[Symmetry]:
     names = [name for name in _initial_state(size) if " f" in name]
     steps = [step.name for step in _steps(size)]
     for f in range(size.frontends - 1):
-        exchanged = partial(re.sub, r"\bf(\d)\b", partial(_swapped_name, f))
+        exchanged = partial(re.sub, r"\bf(\d)\b", partial(_swap_frontend_name, f))
         yield Symmetry(
             f"f{f} and f{f + 1} change places",
             {name: exchanged(name) for name in names},
             {name: exchanged(name) for name in steps},
-            partial(_swapped_value, f),
+            partial(_swap_ack_owners, f),
         )
 
 
 def _swapped_number(first: int, f: int) -> int:
+    """Return frontend number `f` after frontends `first` and `first + 1` change places."""
     return {first: first + 1, first + 1: first}.get(f, f)
 
 
-def _swapped_name(first: int, found: re.Match[str]) -> str:
+def _swap_frontend_name(first: int, found: re.Match[str]) -> str:
     return f"f{_swapped_number(first, int(found[1]))}"
 
 
-def _swapped_value(first: int, part: str, value: Hashable) -> Hashable:
+def _swap_ack_owners(first: int, part: str, value: Hashable) -> Hashable:
     if part.startswith("pending") and isinstance(value, tuple):
         return tuple(None if owner is None else _swapped_number(first, owner) for owner in value)
     return value
@@ -221,18 +222,23 @@ def _invariants(size: FenceCoreSize) -> Iterator[Law]:
             "SealedLen",
             f"s{s} is sealed only when its store is fenced, and as long as its store is.",
             ("cp", f"store s{s}"),
-            partial(_is_sealed_length_true, s),
+            partial(_seal_matches_store, s),
             lambda cp, _, s=s: _is_sealed(s, cp),
         )
     yield Law(
-        "tile", "Tile", "Each segment begins where the one before ends.", ("cp",), _is_tiled, bool
+        "tile",
+        "Tile",
+        "Each segment begins where the one before ends.",
+        ("cp",),
+        _is_contiguous,
+        bool,
     )
     yield Law(
         "one_active",
         "OneActive",
         "At most one segment is active.",
         ("cp",),
-        _is_one_active,
+        _at_most_one_active,
         lambda cp: len(cp) > 1,
     )
 
@@ -245,18 +251,18 @@ def _is_ack_below_end(s: int, cp: Segments, acked: Acked) -> bool:
     return not _is_sealed(s, cp) or all(place < cp[s].length for place in acked)
 
 
-def _is_sealed_length_true(s: int, cp: Segments, store: Store) -> bool:
+def _seal_matches_store(s: int, cp: Segments, store: Store) -> bool:
     return not _is_sealed(s, cp) or (store.is_fenced and cp[s].length == store.appended)
 
 
-def _is_tiled(cp: Segments) -> bool:
+def _is_contiguous(cp: Segments) -> bool:
     return not cp or (
         cp[0].start == 0
         and all(left.is_sealed and right.start == left.end for left, right in pairwise(cp))
     )
 
 
-def _is_one_active(cp: Segments) -> bool:
+def _at_most_one_active(cp: Segments) -> bool:
     return sum(not segment.is_sealed for segment in cp) <= 1
 
 
@@ -295,7 +301,7 @@ def register(
     offset: int,
     cp: Segments,
 ) -> list[Outcome]:
-    """Let frontend `f` register a new segment if its view lists no active one.
+    """Let frontend `f` try to register a new segment if its view lists no active one.
 
     The outcome has new values for the state variables `cp` (the control plane), `view` and
     `cached`.
@@ -310,12 +316,12 @@ def register(
     return [Outcome(f"f{f} opens s{len(cp)} at {offset}", (grown, grown, len(cp)))]
 
 
-def would_send(batches: int, cached: Cached, sent: int) -> bool:
+def hits_batch_bound(batches: int, cached: Cached, sent: int) -> bool:
     """Return whether only the bound on batches keeps a frontend from sending."""
     return cached is not None and sent == batches
 
 
-def would_open(
+def hits_segment_bound(
     limits: tuple[int, int], cached: Cached, sent: int, view: Segments, offset: int, cp: Segments
 ) -> bool:
     """Return whether only the bound on segments keeps a frontend from opening a segment."""
@@ -428,7 +434,7 @@ def seal(
     owed: Cached,
     offset: int,
 ) -> list[Outcome]:
-    """Seal a segment at the control plane when its fence's answer arrives.
+    """Deliver a fence's answer, and seal the segment unless it is sealed already.
 
     The outcome has new values for the state variables `answers`, `cp`, `view`, `cached`, `owed`
     and `next`.

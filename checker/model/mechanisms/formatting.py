@@ -31,9 +31,9 @@ from malachi_model.checker.model.mechanisms.variables import (
     Told,
     Troubles,
     listed_ranges,
-    listing_of,
     place,
     stored_at,
+    topic_listing,
 )
 from malachi_model.checker.search.model import Parts
 from malachi_model.reference.calling import Healing, PendingRead
@@ -59,7 +59,7 @@ def _state_formatter(words: Callable[[str, Hashable], Words]) -> Callable[[Parts
     return formatted
 
 
-def _some(words: Iterable[str], nothing: str, comma: str = ", ") -> str:
+def _join_or(words: Iterable[str], nothing: str, comma: str = ", ") -> str:
     return comma.join(words) or nothing
 
 
@@ -68,15 +68,15 @@ def short_name(segment_id: SegmentId) -> str:
     return f"s{segment_id.seq}"
 
 
-def _one_range_words(name: str, value: Hashable) -> Words:
+def _describe_one_range(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
-            yield from _frontend_words(name, value)
+            yield from _describe_frontend(name, value)
         case View():
             yield f"{name} plane lists", _format_listing(value)
         case Copies(primary, majority):
-            yield f"{name} at its primary", log_in_words(primary)
-            yield f"{name} at the others", log_in_words(majority)
+            yield f"{name} at its primary", format_log(primary)
+            yield f"{name} at the others", format_log(majority)
         case Reading(left, view, is_recovering):
             idle = "recovery is due" if is_recovering else f"{left} left"
             yield name, idle if view is None else f"under way: {_format_listing(view)}"
@@ -88,28 +88,30 @@ def _one_range_words(name: str, value: Hashable) -> Words:
             yield f"{name} at its primary", "nothing"
             yield f"{name} at the others", "nothing"
         case frozenset():
-            yield name, _some(sorted(map(short_name, value)), "none")
+            yield name, _join_or(sorted(map(short_name, value)), "none")
         case _ if isinstance(value, int):
             yield f"{name} left", value
         case _:
             yield f"batch {name}", _format_batch(value, short_name)
 
 
-def _copies_words(name: str, value: Hashable) -> Words:
+def _describe_copies(name: str, value: Hashable) -> Words:
     match value:
         case View():
-            yield from _one_range_words(name, value)
-            sets = (f"s{each.seq}: {' '.join(one.replica_set)}" for each, one in listing_of(value))
-            yield f"{name} plane leads to", _some(sets, "no broker")
+            yield from _describe_one_range(name, value)
+            sets = (
+                f"s{each.seq}: {' '.join(one.replica_set)}" for each, one in topic_listing(value)
+            )
+            yield f"{name} plane leads to", _join_or(sets, "no broker")
         case Log():
-            yield _format_copy_name(name), log_in_words(value)
+            yield _format_copy_name(name), format_log(value)
         case FailingOver() | Probed() | Expiring() | Healing() | Scrubbing():
-            yield name, _format_duty(value)
+            yield name, _format_job(value)
         case Reader():
             given = (each.record.value.decode() for each in value.delivered)
-            yield name, _some(given, "was given nothing", " ")
+            yield name, _join_or(given, "was given nothing", " ")
         case frozenset():
-            yield name, _some(sorted(value), "nothing", " ")
+            yield name, _join_or(sorted(value), "nothing", " ")
         case None if name.startswith("coordinator"):
             yield name, "idle"
         case None if ".s" in name:
@@ -117,18 +119,21 @@ def _copies_words(name: str, value: Hashable) -> Words:
         case bool():
             yield name, "up" if value else "down"
         case _:
-            yield from _one_range_words(name, value)
+            yield from _describe_one_range(name, value)
 
 
-def _ranges_words(name: str, value: Hashable) -> Words:
+def _describe_ranges(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
             yield f"{name} counters", _format_counters(value)
             heads = (place(head.id) for _, head in sorted(value.heads.items()))
-            yield f"{name} heads", _some(heads, "none")
+            yield f"{name} heads", _join_or(heads, "none")
             yield f"{name} lists", _format_ranges(value.view)
             if value.journal is not None:
-                yield f"{name} journal", _some((each.tag for each in value.journal), "empty", "; ")
+                yield (
+                    f"{name} journal",
+                    _join_or((each.tag for each in value.journal), "empty", "; "),
+                )
         case View():
             yield f"{name} plane lists", _format_ranges(value)
         case Map():
@@ -143,47 +148,47 @@ def _ranges_words(name: str, value: Hashable) -> Words:
             yield f"batch {name}", _format_batch(value, place)
 
 
-def _reader_words(name: str, value: Hashable) -> Words:
+def _describe_reader(name: str, value: Hashable) -> Words:
     match value:
         case Frontend() if name == "f1":
             yield "f1 counters", _format_counters(value)
             yield "f1 lists", _format_ranges(value.view)
-            unknown = _some((f"r{each.seq}" for each in sorted(value.unrecovered)), "")
+            unknown = _join_or((f"r{each.seq}" for each in sorted(value.unrecovered)), "")
             yield "f1 waits for", f"the ends of {unknown}" if unknown else "nothing"
         case Map() if name == "past":
             entries = (
                 f"{place(each)}: {_records_text(held)}" for each, held in sorted(value.items())
             )
-            yield "ever acknowledged", _some(entries, "nothing", "; ")
+            yield "ever acknowledged", _join_or(entries, "nothing", "; ")
         case Left() | Troubles():
             held = {each.name: getattr(value, each.name) for each in fields(value)}
             left = (f"{name} {number}" for name, number in held.items() if number)
-            yield "left" if isinstance(value, Left) else "may go wrong", _some(left, "nothing")
+            yield "left" if isinstance(value, Left) else "may go wrong", _join_or(left, "nothing")
         case Consumer(range_id, cursor):
             yield "c1 reads", f"r{range_id.seq} at {cursor_text(cursor)}"
             yield "c1 has under way", _format_page(value)
         case _:
-            yield from _ranges_words(name, value)
+            yield from _describe_ranges(name, value)
 
 
-def _calls_words(name: str, value: Hashable) -> Words:
+def _describe_calls(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
             yield f"{name} lists", format_view(value.view)
             if value.journal is not None:
-                yield f"{name} journal", _some(map(describe, value.journal), "empty")
+                yield f"{name} journal", _join_or(map(describe, value.journal), "empty")
             heads = (
                 f"{segment_in_words(head.id)} on {' '.join(head.replica_set)}"
                 for _, head in sorted(value.heads.items())
             )
-            yield f"{name} heads", _some(heads, "none")
+            yield f"{name} heads", _join_or(heads, "none")
             owed = (segment_in_words(roll.segment_id) for _, roll in sorted(value.rolling.items()))
-            yield f"{name} owes", _some(owed, "none")
+            yield f"{name} owes", _join_or(owed, "none")
             yield f"{name} brokers", " ".join(value.options.brokers)
         case View():
             yield f"{name} plane lists", format_view(value)
         case Reads(left, begun):
-            yield name, _some(map(_format_read, begun), f"none under way, {left} left", "; ")
+            yield name, _join_or(map(_format_read, begun), f"none under way, {left} left", "; ")
         case Told(_, reply):
             yield name, reply.name if isinstance(reply, Refusal) else "done"
         case None | False:
@@ -196,38 +201,41 @@ def _calls_words(name: str, value: Hashable) -> Words:
             yield name, describe(value)  # type: ignore[arg-type] # the command that is late
 
 
-def _clients_words(name: str, value: Hashable) -> Words:
+def _describe_clients(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
             yield f"{name} counters", _format_counters(value)
-            yield f"{name} heads", _some(sorted(place(e.id) for e in value.heads.values()), "none")
+            yield (
+                f"{name} heads",
+                _join_or(sorted(place(e.id) for e in value.heads.values()), "none"),
+            )
             yield f"{name} brokers", " ".join(value.options.brokers)
-            yield from _view_words(name, value.view)
+            yield from _describe_view(name, value.view)
             owed = (place(roll.segment_id) for _, roll in sorted(value.rolling.items()))
-            yield f"{name} owes", _some(owed, "none")
+            yield f"{name} owes", _join_or(owed, "none")
             awaited = (place(each.segment_id) for _, each in sorted(value.fencing.items()))
-            yield f"{name} awaits", _some(awaited, "none")
+            yield f"{name} awaits", _join_or(awaited, "none")
         case Map():
             held = ((each, *copy) for each, copies in value.items() for copy in copies.items())
-            yield name, Map((f"{place(each)} at {at}", log_in_words(log)) for each, at, log in held)
+            yield name, Map((f"{place(each)} at {at}", format_log(log)) for each, at, log in held)
         case Surroundings():
             yield "time", value.now
-            yield "brokers down", _some(sorted(value.down), "none")
+            yield "brokers down", _join_or(sorted(value.down), "none")
         case View():
-            yield from _view_words("control plane", value)
+            yield from _describe_view("control plane", value)
         case int():
-            yield from _ranges_words(name, value)
+            yield from _describe_ranges(name, value)
         case _:
             pass  # the steps tell of the script, and of what clients were answered
 
 
-def _view_words(name: str, view: View) -> Words:
+def _describe_view(name: str, view: View) -> Words:
     """Yield the (heading, description) pairs of a view, with each segment described separately.
 
     Scopes with several ranges have too many segments for one line.
     """
     active = (f"r{each.seq}" for each, block in listed_ranges(view) if block.state is State.ACTIVE)
-    yield f"{name} calls active", _some(active, "no range")
+    yield f"{name} calls active", _join_or(active, "no range")
     listed = merged(view).segments.items()
     said = (
         (place(each), f"{_span_text(one)} on {' '.join(one.replica_set)}") for each, one in listed
@@ -252,17 +260,20 @@ def format_one_range(parts: Parts) -> Parts:
         if isinstance(value, Orphan | Expired | frozenset)
     }
     usual = {name: value for name, value in parts.items() if name not in left}
-    return {**_state_formatter(_one_range_words)(usual), **_state_formatter(_one_range_words)(left)}
+    return {
+        **_state_formatter(_describe_one_range)(usual),
+        **_state_formatter(_describe_one_range)(left),
+    }
 
 
-of_copies = _state_formatter(_copies_words)
-of_ranges = _state_formatter(_ranges_words)
-of_reader = _state_formatter(_reader_words)
-of_clients = _state_formatter(_clients_words)
-of_calls = _state_formatter(_calls_words)
+of_copies = _state_formatter(_describe_copies)
+of_ranges = _state_formatter(_describe_ranges)
+of_reader = _state_formatter(_describe_reader)
+of_clients = _state_formatter(_describe_clients)
+of_calls = _state_formatter(_describe_calls)
 
 
-def _frontend_words(name: str, front: Frontend) -> Words:
+def _describe_frontend(name: str, front: Frontend) -> Words:
     seen = seen_by(front, RANGE)
     roll, awaited = seen.owed, seen.awaited
     yield f"{name} counter", seen.counter
@@ -276,7 +287,7 @@ def _frontend_words(name: str, front: Frontend) -> Words:
     yield f"{name} awaits", waits
     yield f"{name} lists", _format_listing(front.view)
     if front.journal is not None:
-        yield f"{name} journal", _some(map(_format_command, front.journal), "empty", "; ")
+        yield f"{name} journal", _join_or(map(_format_command, front.journal), "empty", "; ")
     yield f"{name} end", "known" if seen.is_recovered else "unrecovered"
 
 
@@ -292,8 +303,8 @@ def _span_text(segment: Segment) -> str:
 
 
 def _format_listing(view: View) -> str:
-    entries = (f"{short_name(each)} {_span_text(segment)}" for each, segment in listing_of(view))
-    return _some(entries, "no segment")
+    entries = (f"{short_name(each)} {_span_text(segment)}" for each, segment in topic_listing(view))
+    return _join_or(entries, "no segment")
 
 
 def _format_ranges(view: View) -> str:
@@ -331,12 +342,12 @@ def format_view(view: View) -> str:
         for (group, topic), positions in sorted(flat.committed.items())
         for _, position in sorted(positions.items())
     ]
-    return _some((*topics, *segments, *committed), "nothing", "; ")
+    return _join_or((*topics, *segments, *committed), "nothing", "; ")
 
 
 def _format_counters(front: Frontend) -> str:
     counters = (f"r{each.seq} at {offset}" for each, offset in sorted(front.offsets.items()))
-    return _some(counters, "none")
+    return _join_or(counters, "none")
 
 
 def _values_text(records: Iterable[Record]) -> str:
@@ -347,7 +358,7 @@ def _records_text(records: Iterable[Record]) -> str:
     return " ".join(f"{each.value.decode()} at {each.offset}" for each in records)
 
 
-def log_in_words(log: Log) -> str:
+def format_log(log: Log) -> str:
     """Format a log: its records, its start offset, and whether it is fenced."""
     held = _values_text(log.records) or "no record"
     return f"{held} from {log.start}{', fenced' if log.fenced else ''}"
@@ -358,7 +369,7 @@ def _format_logs(logs: Logs) -> str:
         f"{place(each)}: {_values_text(log.records) or 'nothing'}{', fenced' if log.fenced else ''}"
         for each, log in sorted(logs.items())
     )
-    return _some(entries, "none", "; ")
+    return _join_or(entries, "none", "; ")
 
 
 def _format_batch(slot: Hashable, name_of: Callable[[SegmentId], str]) -> str:  # noqa: PLR0911
@@ -403,7 +414,7 @@ def _format_reshape(work: Reshaping) -> str:
     if not work.is_under_way:
         return f"{work.left} tries left"
     if work.fence is None:
-        return "heads closed: " + _some((f"r{each.seq}" for each in work.ready), "none")
+        return "heads closed: " + _join_or((f"r{each.seq}" for each in work.ready), "none")
     segment_id, closed = work.fence.roll.segment_id, work.fence.closed
     if closed is None:
         return f"fence of {place(segment_id)} under way"
@@ -415,7 +426,7 @@ def _format_copy_name(name: str) -> str:
     return f"{segment} at {broker}"
 
 
-def _format_duty(held: FailingOver | Probed | Expiring | Healing | Scrubbing) -> str:
+def _format_job(held: FailingOver | Probed | Expiring | Healing | Scrubbing) -> str:
     what = short_name(held.segment_id)
     match held:
         case Probed():
@@ -432,7 +443,7 @@ def _format_duty(held: FailingOver | Probed | Expiring | Healing | Scrubbing) ->
             heard = (f"{each.broker} ends at {each.end_offset}" for each in held.answers)
             failed = f", reported: {' '.join(held.failed)}" if held.failed else ""
             asked = f"fails {what} over, asks {' '.join(held.asked)}{failed}"
-            return f"{asked}; heard: {_some(heard, 'nothing')}"
+            return f"{asked}; heard: {_join_or(heard, 'nothing')}"
 
 
 def _format_page(consumer: Consumer) -> str:

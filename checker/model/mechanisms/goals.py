@@ -32,8 +32,8 @@ from malachi_model.checker.model.mechanisms.variables import (
     Told,
     acked_in,
     listed_ranges,
-    listing_of,
     segment_of,
+    topic_listing,
 )
 from malachi_model.checker.search.model import Goal, Parts
 from malachi_model.reference.controlplane import active_segment
@@ -93,7 +93,7 @@ def goal(*kinds: str, name: str = "", **when: When) -> Callable[[Reached], Reach
     return marked
 
 
-def kind_of(world: World) -> str:
+def scope_kind(world: World) -> str:
     """Return the name of a scope's kind, which decides the coverage goals that it must reach.
 
     The kinds are `reshaped` (ranges split or merge), `copied` (each broker is modelled), `consumed`
@@ -112,12 +112,13 @@ def kind_of(world: World) -> str:
 
 def goals_for(world: World, initial: Parts) -> tuple[Goal, ...]:
     """Return the coverage goals (states to reach) that apply to a scope with these settings."""
-    kind = kind_of(world)
+    kind = scope_kind(world)
     rows = [row for row in GOALS if kind in row.when and row.when[kind](world)]
     return tuple(_make_goal(row, world, initial) for row in rows)
 
 
 def _make_goal(row: GoalEntry, world: World, initial: Parts) -> Goal:
+    """Return the `Goal` for an entry, bound to the state variables of one scope."""
     groups = [_variables_of_kind(kind, initial) for kind in row.kinds]
     names = tuple(name for group in groups for name in group)
     ends = accumulate(map(len, groups))
@@ -153,12 +154,12 @@ def every_batch_is_acknowledged(slots: tuple[Hashable, ...]) -> bool:
 @goal("world", "control", shared=always)
 def every_segment_is_opened(world: World, view: View) -> bool:
     """Return whether the control plane lists as many segments as the scope allows."""
-    return len(listing_of(view)) == world.segments
+    return len(topic_listing(view)) == world.segments
 
 
 @goal("control", "frontends", shared=always)
 def a_cached_head_is_sealed(view: View, fronts: Fronts) -> bool:
-    """[RFR-12] Return whether a frontend routes to a segment that somebody else has sealed."""
+    """[RFR-12] Return whether a frontend's cached head is sealed at the control plane."""
     segments = metadata_of(view, TOPIC).segments
     return any(
         (head := front.heads.get(RANGE)) is not None
@@ -203,7 +204,7 @@ def another_frontends_successor_is_adopted(fronts: Fronts) -> bool:
 @goal("control", "frontends", shared=lambda world: world.roll_at and world.segments > CROWD)
 def a_cached_head_is_two_behind(view: View, fronts: Fronts) -> bool:
     """[ROL-7] Return whether a frontend's cached head is at least two segments out of date."""
-    newest = max((segment_id.seq for segment_id, _ in listing_of(view)), default=0)
+    newest = max((segment_id.seq for segment_id, _ in topic_listing(view)), default=0)
     heads = (front.heads.get(RANGE) for front in fronts)
     return any(head is not None and head.id.seq + 1 < newest for head in heads)
 
@@ -234,7 +235,7 @@ def a_conflict_converges(view: View, fronts: Fronts) -> bool:
             segment_id == command.segment_id
             and segment.length is not None
             and segment.length != command.length
-            for segment_id, segment in listing_of(view)
+            for segment_id, segment in topic_listing(view)
         )
         for front in fronts
         for command in front.journal or ()
@@ -290,11 +291,11 @@ def two_lost_fences_are_owed_again(fronts: Fronts, fences: tuple[Fence | None, .
 
 @goal("control", "s0", shared=lambda world: world.may(FaultKind.FAILOVER))
 def a_store_holds_more_than_its_edge(view: View, copies: Copies | None) -> bool:
-    """[ROL-32] Return whether the first segment's primary holds records past the sealed end.
+    """[ROL-32] Return whether the first segment's primary holds records past its sealed end.
 
     Such records belong to a batch that never reached a majority.
     """
-    listed = listing_of(view)
+    listed = topic_listing(view)
     length = listed[0][1].length if listed else None
     return copies is not None and length is not None and len(copies.primary.records) > length
 
@@ -366,7 +367,7 @@ def a_head_follows_what_expired(view: View, gone: frozenset[SegmentId]) -> bool:
     """[RNG-16] Return whether a segment is open after another segment has expired."""
     return bool(gone) and any(
         segment.length is None and segment_id not in gone
-        for segment_id, segment in listing_of(view)
+        for segment_id, segment in topic_listing(view)
     )
 
 
@@ -413,17 +414,19 @@ def every_child_is_written_to(view: View) -> bool:
     return bool(active) and all(listing_in(view, each) for each in active)
 
 
-def has_many_batches(world: World) -> bool:
+def has_over_two_batches(world: World) -> bool:
     """Return whether a scope has more than two batches in total."""
     return sum(map(len, world.batches)) > CROWD
 
 
 @goal(
     "control",
-    reshaped=lambda world: len(world.readers) == len(world.frontends) and has_many_batches(world),
+    reshaped=lambda world: (
+        len(world.readers) == len(world.frontends) and has_over_two_batches(world)
+    ),
 )
 def a_family_is_written_to(view: View) -> bool:
-    """[RNG-47, PRD-3] Return whether each parent range has records, and each child a segment."""
+    """[RNG-47, PRD-3] Return whether each newest child has a segment, and its parents records."""
     blocks = dict(listed_ranges(view))
     parents = {parent for block in blocks.values() for parent in block.parents}
     youngest = [each for each, block in blocks.items() if block.parents and each not in parents]
@@ -436,15 +439,15 @@ def a_family_is_written_to(view: View) -> bool:
     )
 
 
-@goal("control", reshaped=lambda world: world.segments > 1 and has_many_batches(world))
+@goal("control", reshaped=lambda world: world.segments > 1 and has_over_two_batches(world))
 def a_range_goes_on_behind_a_seal(view: View) -> bool:
-    """[RNG-15] Return whether a range opened a new segment after a failed split or merge."""
+    """[RNG-15] Return whether a range has a second segment, as after a failed split or merge."""
     return any(len(listing_in(view, each)) > 1 for each, _ in listed_ranges(view))
 
 
 @goal("works", reshaped=lambda world: world.tries > 1)
 def a_reshape_is_done_at_the_last_try(works: tuple[Reshaping, ...]) -> bool:
-    """[RNG-15] Return whether a split or a merge has succeeded on its last allowed try."""
+    """[RNG-15] Return whether a split or a merge has succeeded, and no try is left."""
     return any(work.is_done and not work.left for work in works)
 
 
@@ -453,7 +456,7 @@ def a_fence_is_orphaned(view: View, logs: Logs, works: tuple[Reshaping, ...]) ->
     """[ROL-39] Return whether a head segment is fenced while nobody is recording its seal."""
     return not any(work.is_under_way for work in works) and any(
         segment.state is State.ACTIVE and (log := logs.get(each)) is not None and log.fenced
-        for each, segment in listing_of(view)
+        for each, segment in topic_listing(view)
     )
 
 
@@ -465,9 +468,9 @@ def every_batch_outlives_every_fault(faults: int, slots: Slots) -> bool:
 
 @goal("control", copied=lambda world: world.has_duty(Duty.FAILOVER))
 def a_failover_moves_the_head(view: View) -> bool:
-    """[HEA-11] Return whether a sealed segment's primary differs from its original primary."""
+    """[HEA-11] Return whether a segment is sealed, and some segment's primary has changed."""
     first = {segment_of(0): "b3", segment_of(1): "b1", segment_of(2): "b1"}
-    listed = listing_of(view)
+    listed = topic_listing(view)
     is_sealed = any(segment.state is State.SEALED for _, segment in listed)
     return is_sealed and any(segment.replica_set[0] != first[each] for each, segment in listed)
 
@@ -479,16 +482,16 @@ def a_failover_moves_the_head(view: View) -> bool:
 )
 def a_pass_is_behind(held: Pass, view: View) -> bool:
     """Return whether the segment that the coordinator is working on is already sealed."""
-    segment = None if held is None else entry_of(listing_of(view), held.segment_id)
+    segment = None if held is None else entry_of(topic_listing(view), held.segment_id)
     return segment is not None and segment.state is State.SEALED
 
 
-def beyond_the_edge(view: View, copies: tuple[Log | None, ...]) -> Iterator[int]:
+def offsets_past_edge(view: View, copies: tuple[Log | None, ...]) -> Iterator[int]:
     """Return how many offsets each copy of the first segment has past the sealed end.
 
     The number is negative for a shorter copy. The result is empty if the segment is not sealed.
     """
-    segment = entry_of(listing_of(view), segment_of(0))
+    segment = entry_of(topic_listing(view), segment_of(0))
     edge = None if segment is None else edge_of(segment)
     return (copy.end - edge for copy in copies if copy is not None and edge is not None)
 
@@ -500,44 +503,45 @@ def beyond_the_edge(view: View, copies: tuple[Log | None, ...]) -> Iterator[int]
 )
 def copies_differ_below_the_edge(view: View, copies: tuple[Log | None, ...]) -> bool:
     """[HEA-10] Return whether some copy of a sealed segment ends before the sealed end."""
-    return any(more < 0 for more in beyond_the_edge(view, copies))
+    return any(more < 0 for more in offsets_past_edge(view, copies))
 
 
 @goal("control", "first copies", copied=lambda world: world.has_duty(Duty.OVERRUNS))
 def a_copy_reaches_above_the_edge(view: View, copies: tuple[Log | None, ...]) -> bool:
     """[HEA-18] Return whether some copy of a sealed segment extends past the sealed end."""
-    return any(more > 0 for more in beyond_the_edge(view, copies))
+    return any(more > 0 for more in offsets_past_edge(view, copies))
 
 
-def page_of(consumer: Consumer) -> Page:
+def pending_page(consumer: Consumer) -> Page:
     """Return the page that is on its way to a consumer, or an empty page if there is none."""
     answer = None if consumer.asked is None else consumer.asked.answer
     return answer if isinstance(answer, Page) else Page((), Cursor(0, Offset(0)), ())
 
 
-def has_room(world: World) -> bool:
+def page_fits_two(world: World) -> bool:
     """Return whether the scope's page size allows two records in a consumer's page."""
     return max(world.budgets) > 1
 
 
 @goal(
-    "c1", consumed=lambda world: has_room(world) and len(world.before.keys + world.future.keys) > 1
+    "c1",
+    consumed=lambda world: page_fits_two(world) and len(world.before.keys + world.future.keys) > 1,
 )
 def a_page_holds_two_records(consumer: Consumer) -> bool:
     """[RDG-17] Return whether the consumer's page holds more than one record."""
-    return len(page_of(consumer).records) > 1
+    return len(pending_page(consumer).records) > 1
 
 
 @goal("c1", consumed=lambda world: world.future.expiries)
 def a_page_lists_a_skip(consumer: Consumer) -> bool:
     """[RDG-20] Return whether the consumer's page reports a skip over expired records."""
-    return bool(page_of(consumer).skips)
+    return bool(pending_page(consumer).skips)
 
 
-@goal("c1", consumed=lambda world: world.future.expiries > 1 and has_room(world))
+@goal("c1", consumed=lambda world: world.future.expiries > 1 and page_fits_two(world))
 def a_page_lists_two_skips(consumer: Consumer) -> bool:
     """[RDG-20] Return whether the consumer's page reports two skips, in one range or in two."""
-    return len(page_of(consumer).skips) > 1
+    return len(pending_page(consumer).skips) > 1
 
 
 @goal("control", "past", consumed=lambda world: world.future.expiries and world.future.shapes)
@@ -552,14 +556,14 @@ def a_range_has_expired_whole(view: View, past: Past) -> bool:
 @goal(
     "c1",
     consumed=lambda world: (
-        has_room(world)
+        page_fits_two(world)
         and world.future.shapes
         and len(world.future.keys) > len({*world.future.keys})
     ),
 )
 def a_page_reads_across_two_ranges(consumer: Consumer) -> bool:
     """[RDG-12] Return whether a page begins in an ancestor range and goes on into a later one."""
-    page = page_of(consumer)
+    page = pending_page(consumer)
     if len(page.records) <= 1 or not isinstance(page.cursor, Cursor):
         return False
     started = consumer.cursor.source if isinstance(consumer.cursor, Cursor) else 0
@@ -570,18 +574,18 @@ def a_page_reads_across_two_ranges(consumer: Consumer) -> bool:
 def a_merged_range_is_read(front: Frontend, consumer: Consumer) -> bool:
     """[RDG-12] Return whether a range with two parents has served a page with records."""
     block = dict(listed_ranges(front.view)).get(consumer.range_id)
-    return block is not None and len(block.parents) > 1 and bool(page_of(consumer).records)
+    return block is not None and len(block.parents) > 1 and bool(pending_page(consumer).records)
 
 
 @goal("control", consumed=lambda world: world.future.spares)
 def an_empty_segment_is_sealed(view: View) -> bool:
     """[RDG-5] Return whether a segment was sealed with no record in it."""
-    return any(segment.length == 0 for _, segment in listing_of(view))
+    return any(segment.length == 0 for _, segment in topic_listing(view))
 
 
 @goal("c1", consumed=lambda world: world.troubles.failures)
 def a_page_fails(consumer: Consumer) -> bool:
-    """[RDG-8] Return whether the consumer's request for a page failed with a store's error."""
+    """[RDG-8] Return whether the consumer's request for a page was answered with an error."""
     return consumer.asked is not None and isinstance(consumer.asked.answer, Refusal)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any
 
 from malachi_model.checker.model.calls.rules import NOW, WINDOW, Rules
-from malachi_model.checker.model.mechanisms.producing import overflow_tests
+from malachi_model.checker.model.mechanisms.producing import segment_bound_tests
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import (
     Fence,
@@ -39,8 +39,8 @@ def scope_limits(world: World, rules: Rules) -> Iterator[Limit]:
 def _frontend_limits(world: World, rules: Rules) -> Iterator[Limit]:
     for name in world.frontends:
         slots = tuple(slot for slot in world.batch_variables if slot.startswith(f"{name}."))
-        yield Limit("batches", slots, all_are_made)
-    yield from (Limit("segments", *each) for each in overflow_tests(world, rules))
+        yield Limit("batches", slots, all_are_started)
+    yield from (Limit("segments", *each) for each in segment_bound_tests(world, rules))
     refreshes = () if world.has_brokers else world.refreshes  # else they refresh with a pass
     for name, reads in zip(world.frontends, refreshes, strict=False):
         yield Limit("refreshes", (f"{name}.read",) if reads else (), no_read_is_left)
@@ -48,7 +48,9 @@ def _frontend_limits(world: World, rules: Rules) -> Iterator[Limit]:
         yield Limit("reshapes", (f"{name}.work",), no_try_is_left)
     for name in () if world.is_reshaped else world.frontends:
         for seq in range(world.segments):
-            yield Limit("fences", (name, f"{name}/s{seq}"), resend_test(rules, segment_of(seq)))
+            yield Limit(
+                "fences", (name, f"{name}/s{seq}"), resend_predicate(rules, segment_of(seq))
+            )
     if world.faults:
         yield Limit("faults", ("faults",), nothing_is_left)
     for name in sorted(world.restarts):
@@ -88,7 +90,7 @@ def _reader_limits(world: World) -> Iterator[Limit]:
     ):
         for bound, name in fields.items():
             if getattr(held, name):
-                yield Limit(bound, (part,), used_up_test(name))
+                yield Limit(bound, (part,), used_up_predicate(name))
 
 
 def _call_limits(world: World) -> Iterator[Limit]:
@@ -96,19 +98,19 @@ def _call_limits(world: World) -> Iterator[Limit]:
         yield Limit(
             "orders",
             tuple(slot for slot in world.calls if slot.startswith(f"{name}.")),
-            all_are_made,
+            all_are_started,
         )
     done = tuple(f"o.{number}" for number, _ in enumerate(world.operator, 1))
     yield Limit("others", done, lambda *others: all(others))
     for name, reads in zip(world.frontends, world.refreshes, strict=True):
-        yield Limit("refreshes", (f"{name}.reads",) if reads else (), no_read_of_several_is_left)
+        yield Limit("refreshes", (f"{name}.reads",) if reads else (), no_overlapping_read_is_left)
     for name in world.readers:
-        yield Limit("reads under way", (f"{name}.reads",), read_bound_test(world.at_once))
+        yield Limit("reads under way", (f"{name}.reads",), read_bound_predicate(world.at_once))
     if world.faults:
         yield Limit("faults", ("faults",), nothing_is_left)
 
 
-def all_are_made(*slots: Hashable) -> bool:
+def all_are_started(*slots: Hashable) -> bool:
     """Return whether all of a frontend's batches or calls have been started."""
     return None not in slots
 
@@ -123,7 +125,7 @@ def no_read_is_left(*readings: Reading) -> bool:
     return all(each.left == 0 and each.view is None for each in readings)
 
 
-def no_read_of_several_is_left(*reads: Reads) -> bool:
+def no_overlapping_read_is_left(*reads: Reads) -> bool:
     """Return whether all control plane reads are used up, in a scope where reads may overlap."""
     return all(each.left == 0 and not each.begun for each in reads)
 
@@ -138,17 +140,19 @@ def no_page_is_left(consumer: Reader) -> bool:
     return consumer.left == 0
 
 
-def used_up_test(name: str) -> Callable[[Any], bool]:
+def used_up_predicate(name: str) -> Callable[[Any], bool]:
     """Return a predicate that tests whether the budget in the field `name` is used up."""
     return lambda held: not getattr(held, name)
 
 
-def read_bound_test(at_once: int) -> Callable[[Reads], bool]:
+def read_bound_predicate(at_once: int) -> Callable[[Reads], bool]:
     """Return a predicate: whether only the bound on concurrent reads prevents another read."""
     return lambda reads: reads.left > 0 and len(reads.begun) == at_once
 
 
-def resend_test(rules: Rules, segment_id: SegmentId) -> Callable[[Frontend, Fence | None], bool]:
+def resend_predicate(
+    rules: Rules, segment_id: SegmentId
+) -> Callable[[Frontend, Fence | None], bool]:
     """Return a predicate: whether a frontend would resend a fence that is still under way."""
 
     def is_hit(front: Frontend, fence: Fence | None) -> bool:

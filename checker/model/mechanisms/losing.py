@@ -8,7 +8,7 @@ from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.mechanisms.refreshing import last_segments
 from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane, is_oldest_sealed
 from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.mechanisms.stepping import Outcomes, done, is_a, is_left, step
+from malachi_model.checker.model.mechanisms.stepping import Outcomes, done, has_budget, is_a, step
 from malachi_model.checker.model.mechanisms.storing import APPEND, LogSlot, log_slots, note_append
 from malachi_model.checker.model.mechanisms.variables import (
     Answered,
@@ -46,7 +46,7 @@ def restart_steps(world: World, rules: Rules) -> Iterator[Step]:
             (*own, "control"),
             own,
             restart,
-            {left: is_left},
+            {left: has_budget},
             makes=["restart"],
         )
         for slot in slots:
@@ -69,7 +69,7 @@ def expiry_steps(world: World, rules: Rules) -> Iterator[Step]:
             parts,
             parts,
             expire,
-            {"expiries": is_left},
+            {"expiries": has_budget},
             makes=["delete_segment", "store_drop"],
         )
 
@@ -89,7 +89,10 @@ class _Restart:
         calls = Recorder(self.rules, self.name)
         fresh = calls.restart(front, view)
         begun = Reading(reading.left, is_recovering=bool(last_segments(fresh)))
-        forgotten = (*map(_as_orphan, own[: self.batches]), *(None for _ in own[self.batches :]))
+        forgotten = (
+            *map(_batch_after_restart, own[: self.batches]),
+            *(None for _ in own[self.batches :]),
+        )
         return [done(f"{self.name} restarts", (fresh, begun, left - 1, *forgotten), calls)]
 
 
@@ -132,10 +135,12 @@ class _RetentionRule:
         left: int,
         *slots: Hashable,
     ) -> Outcomes:
-        """[HEA-20, RNG-20] Remove the oldest segment, and then its copies."""
+        """[HEA-20, RNG-20] Remove the segment and its copies, if it is oldest and may expire."""
         if copies is None or not is_oldest_sealed(front.view, self.segment_id):
             return ()
-        if not self.rules.may_expire(front, self.segment_id) or any(map(self._is_awaited, slots)):
+        if not self.rules.may_expire(front, self.segment_id) or any(
+            map(self._has_pending_ack, slots)
+        ):
             return ()
         plane, calls = ControlPlane(self.rules, view), Recorder(self.rules, self.name)
         after, reply = calls.delete_segment(front, self.segment_id, plane.tell)
@@ -147,7 +152,7 @@ class _RetentionRule:
             calls.add_outer("store_drop", segment=self.segment_id)
         return [done(f"s{self.segment_id.seq} expires, and {self.name} removes it", values, calls)]
 
-    def _is_awaited(self, slot: Hashable) -> bool:
+    def _has_pending_ack(self, slot: Hashable) -> bool:
         """Return whether this segment's acknowledgement of a batch is still under way.
 
         Retention waits for that answer.
@@ -166,7 +171,7 @@ class _RetentionRule:
                 return slot
 
 
-def _as_orphan(slot: Hashable) -> Hashable:
+def _batch_after_restart(slot: Hashable) -> Hashable:
     match slot:
         case Sent(dispatch):
             return Orphan(dispatch)

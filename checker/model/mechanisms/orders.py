@@ -101,7 +101,7 @@ class Racks:
 Order = Create | Commit | Bind | Delete | Heal | Open | Sweep | Members | Racks
 
 
-def root_of(topic: TopicName) -> RangeId:
+def first_range(topic: TopicName) -> RangeId:
     """Return the first range of a topic."""
     return RangeId(topic, Sequence(0))
 
@@ -119,7 +119,7 @@ def describe(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # o
         case Commit(position, topic):
             return f"commits {_format_position(position)} in {topic}"
         case CommitOffset(_, topic, positions):
-            return f"commits {_format_position(positions[root_of(topic)])} in {topic}"
+            return f"commits {_format_position(positions[first_range(topic)])} in {topic}"
         case Bind(policy, topic) | BindTopicPolicy(topic, policy):
             return f"binds {topic} to {policy or 'no policy'}"
         case Delete(segment_id) | DeleteSegment(segment_id):
@@ -148,7 +148,7 @@ def describe(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # o
 
 
 def segment_in_words(segment_id: SegmentId) -> str:
-    """Return the short name of a segment."""
+    """Return a segment's short name: `s1`, or `s1 of u` outside the default range."""
     short = f"s{segment_id.seq}"
     return short if segment_id.range_id == RANGE else f"{short} of {segment_id.range_id.topic}"
 

@@ -51,7 +51,7 @@ def batch_steps(world: World, rules: Rules) -> Iterator[Step]:
         yield from BatchSteps(world, rules, slot, records).steps()
 
 
-def overflow_tests(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
+def segment_bound_tests(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
     """Yield for each batch a test that detects when the bound on segments blocks the batch.
 
     Each item is a pair: the names of the state variables that the test reads, and the test.
@@ -136,13 +136,13 @@ class BatchSteps:
 
         No command is sent to the control plane.
         """
-        if not self._is_next(front, slot, earlier):
+        if not self._may_plan(front, slot, earlier):
             return ()
         plane = offline_plane(self.rules, front.view)
-        planned, sent, calls = self._plan(front, slot, plane)
+        planned, sent, calls = self._plan_batch(front, slot, plane)
         if plane.was_asked or not isinstance(sent, Sent):
             return ()
-        return [done(self._label(sent.dispatch, "sends"), (planned, sent), calls)]
+        return [done(self._send_label(sent.dispatch, "sends"), (planned, sent), calls)]
 
     def open(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
         """Plan the batch, and let the frontend register a new segment at the control plane.
@@ -150,10 +150,10 @@ class BatchSteps:
         In scopes that split or merge ranges, this step also covers plans for an existing active
         segment.
         """
-        if not self._is_next(front, slot, earlier):
+        if not self._may_plan(front, slot, earlier):
             return ()
         plane = ControlPlane(self.rules, view)
-        planned, sent, calls = self._plan(front, slot, plane)
+        planned, sent, calls = self._plan_batch(front, slot, plane)
         if not plane.was_asked and not self.world.is_reshaped:
             return ()
         if not isinstance(sent, Sent):
@@ -164,24 +164,24 @@ class BatchSteps:
         if sent.dispatch.segment_id.seq >= self.world.segments:
             return ()
         verb = "is refused, adopts" if plane.view == view else "opens"
-        return [done(self._label(sent.dispatch, verb), (planned, sent, plane.view), calls)]
+        return [done(self._send_label(sent.dispatch, verb), (planned, sent, plane.view), calls)]
 
     def hits_segment_bound(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> bool:
         """Return whether only the bound on segments keeps the batch from opening a segment."""
         most = self.world.segments
-        if max(front.sequences.values(), default=0) < most or not self._is_next(
+        if max(front.sequences.values(), default=0) < most or not self._may_plan(
             front, slot, earlier
         ):
             return False
-        _, sent, _ = self._plan(front, slot, ControlPlane(self.rules, view))
+        _, sent, _ = self._plan_batch(front, slot, ControlPlane(self.rules, view))
         return isinstance(sent, Sent) and sent.dispatch.segment_id.seq >= most
 
     def open_unheard(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
         """Plan the batch and register a segment, but lose the registration's answer."""
-        if not self._is_next(front, slot, earlier):
+        if not self._may_plan(front, slot, earlier):
             return ()
         plane = ControlPlane(self.rules, view, Delivery.UNANSWERED)
-        planned, _, calls = self._plan(front, slot, plane)
+        planned, _, calls = self._plan_batch(front, slot, plane)
         opened = metadata_of(plane.view, TOPIC).segments
         if plane.view == view or len(opened) > self.world.segments:
             return ()
@@ -201,7 +201,7 @@ class BatchSteps:
                 label = f"{self.name} hears that {self.slot} is {stored_at(dispatch, last)}"
             case Sealed(end):
                 heard = calls.forget_sealed(front, dispatch.range_id, dispatch.segment_id, end)
-                label, fate = self._after_refusal(front, slot, end)
+                label, fate = self._hold_or_fail(front, slot, end)
             case _:
                 heard = give_up_batch(calls, front, dispatch)
                 label = f"{self.name} hears that {self.slot} failed"
@@ -216,7 +216,7 @@ class BatchSteps:
 
     def time_out(self, front: Frontend, slot: Held) -> Outcomes:
         """[ROL-42] Fail a batch that has waited too long for its segment's seal."""
-        waits = self._is_waiting(front, slot.segment_id)
+        waits = self._awaits_fence(front, slot.segment_id)
         if not self.rules.is_let_go(waits, is_sealed(front, slot.segment_id)):
             return ()
         label = f"{self.name} waits for its fence no longer and fails {self.slot}"
@@ -230,16 +230,16 @@ class BatchSteps:
         calls = Recorder(self.rules, self.name)
         return [done(label, (give_up_batch(calls, front, slot.dispatch), Failed()), calls)]
 
-    def _is_next(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
+    def _may_plan(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
         if isinstance(slot, Held):
-            is_waiting = self._is_waiting(front, slot.segment_id)
+            is_waiting = self._awaits_fence(front, slot.segment_id)
             return self.rules.is_released(is_waiting, is_sealed(front, slot.segment_id))
         return slot is None and None not in earlier
 
-    def _is_waiting(self, front: Frontend, segment_id: SegmentId) -> bool:
+    def _awaits_fence(self, front: Frontend, segment_id: SegmentId) -> bool:
         return self.rules.is_awaiting_fence(front, segment_id.range_id, segment_id, NOW, WINDOW)
 
-    def _plan(
+    def _plan_batch(
         self, front: Frontend, slot: Batch, plane: ControlPlane
     ) -> tuple[Frontend, Sent | Planned | Refusal, Recorder]:
         calls = Recorder(self.rules, self.name)
@@ -253,7 +253,7 @@ class BatchSteps:
             case _:
                 return planned, reply, calls
 
-    def _after_refusal(self, front: Frontend, slot: Answered, end: Offset) -> tuple[str, Batch]:
+    def _hold_or_fail(self, front: Frontend, slot: Answered, end: Offset) -> tuple[str, Batch]:
         segment_id = slot.dispatch.segment_id
         label = f"{self.name} hears that {self.world.name_of(segment_id)} is sealed at {end}"
         if self.world.is_reshaped:
@@ -263,7 +263,7 @@ class BatchSteps:
             return f"{label}, and holds {self.slot}", Held(segment_id)
         return f"{label}, and fails {self.slot}", Failed()
 
-    def _label(self, dispatch: Dispatch, verb: str) -> str:
+    def _send_label(self, dispatch: Dispatch, verb: str) -> str:
         place = self.world.name_of(dispatch.segment_id)
         if self.world.is_reshaped:
             return f"{self.name} sends {self.slot} to {place}"

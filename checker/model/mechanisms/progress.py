@@ -25,7 +25,7 @@ from malachi_model.checker.model.mechanisms.variables import (
     Sent,
     copy_name,
     listed_ranges,
-    listing_of,
+    topic_listing,
 )
 from malachi_model.checker.model.scopes.scopes_file import error_at
 from malachi_model.checker.search.model import Model, ProgressGoal
@@ -57,7 +57,7 @@ That setting chooses the liveness properties that a scope is checked for.
 """
 
 
-def with_progress(model: Model, world: World, findings: Collection[str] = ()) -> Model:
+def with_liveness_goals(model: Model, world: World, findings: Collection[str] = ()) -> Model:
     """Return the model with its scope's liveness goals added, tolerating the given findings."""
     if world.settles is None:
         return model
@@ -93,7 +93,7 @@ def held_batch_goals(world: World) -> Iterator[ProgressGoal]:
         "ROL-42",
         "It is planned again or failed once its fence is answered or its window ends. (P4)",
         world.batch_variables,
-        is_nothing_held,
+        no_batch_is_held,
     )
 
 
@@ -109,8 +109,8 @@ def refresh_goals(world: World) -> Iterator[ProgressGoal]:
             "RFR-30",
             f"{name} does not go on with a sealed head for ever, while it refreshes. (P3)",
             (name, "control", f"{name}.read"),
-            is_on_an_open_head,
-            may_read_anew,
+            has_no_sealed_head,
+            may_refresh_head,
         )
         yield _inevitable_goal(
             f"{name}_can_read_its_range_at_last",
@@ -127,8 +127,8 @@ def refresh_goals(world: World) -> Iterator[ProgressGoal]:
             "RFR-32",
             f"A range of {name} does not stay unreadable behind a produce that was answered. (P6)",
             (name, slot, "faults"),
-            is_answered,
-            is_sure_to_be_heard,
+            needs_no_answer,
+            ack_will_arrive,
         )
 
 
@@ -144,7 +144,7 @@ def reshape_goals(world: World) -> Iterator[ProgressGoal]:
         "ROL-39",
         "No store stays fenced under a head that is listed as active.",
         ("control", "logs"),
-        no_head_is_closed,
+        no_head_is_fenced,
     )
     yield ProgressGoal(
         "a_refused_reshape_can_be_tried_again",
@@ -177,7 +177,7 @@ def write_goals(world: World) -> Iterator[ProgressGoal]:
         "possible",
         ("control", *world.brokers, *copies),
         partial(is_writable, world),
-        but_for=(("F36", partial(is_open_at_the_primary_alone, world)),),
+        but_for=(("F36", partial(only_followers_are_fenced, world)),),
     )
     yield writable
     name, said = "a_range_takes_writes_again", "A range is never closed for good."
@@ -192,7 +192,9 @@ def write_goals(world: World) -> Iterator[ProgressGoal]:
         )
 
 
-def replicas_of_head(world: World, view: View, *parts: Hashable) -> list[tuple[bool, bool]] | None:
+def head_replica_states(
+    world: World, view: View, *parts: Hashable
+) -> list[tuple[bool, bool]] | None:
     """Return (is up, is unfenced) for each replica of the range's active segment, primary first.
 
     Return None if no segment is active.
@@ -214,16 +216,16 @@ def is_writable(world: World, view: View, *parts: Hashable) -> bool:
 
     It can if it has no head, or if the head's primary and a majority are up and unfenced.
     """
-    replicas = replicas_of_head(world, view, *parts)
+    replicas = head_replica_states(world, view, *parts)
     return replicas is None or (all(replicas[0]) and 2 * sum(map(all, replicas)) > len(replicas))
 
 
-def is_open_at_the_primary_alone(world: World, view: View, *parts: Hashable) -> bool:
+def only_followers_are_fenced(world: World, view: View, *parts: Hashable) -> bool:
     """Return whether all replicas of the active segment are up, and only its followers are fenced.
 
     Finding F36 leads to this state.
     """
-    return replicas_of_head(world, view, *parts) == [(True, True), (True, False), (True, False)]
+    return head_replica_states(world, view, *parts) == [(True, True), (True, False), (True, False)]
 
 
 def consumer_goals(_: World) -> Iterator[ProgressGoal]:
@@ -234,7 +236,7 @@ def consumer_goals(_: World) -> Iterator[ProgressGoal]:
         "Whatever expired or failed, some way leads the consumer to the end of its range.",
         "possible",
         ("f1", "control", "logs", "past", "c1"),
-        is_at_the_end,
+        has_read_to_end,
     )
     yield possible
     name = "a_consumer_reaches_the_end_at_last"
@@ -242,7 +244,9 @@ def consumer_goals(_: World) -> Iterator[ProgressGoal]:
     yield replace(possible, name=name, sentence=said, kind="inevitable")
 
 
-def is_at_the_end(front: Frontend, view: View, logs: Logs, _past: Past, consumer: Consumer) -> bool:
+def has_read_to_end(
+    front: Frontend, view: View, logs: Logs, _past: Past, consumer: Consumer
+) -> bool:
     """[RDG-32] Return whether the consumer has read its range and all ancestors to the end."""
     cursor, sources = consumer.cursor, sources_of(front, consumer.range_id)
     if not isinstance(cursor, Cursor) or cursor.source < len(sources) - 1:
@@ -282,7 +286,7 @@ def has_no_pending_roll(front: Frontend) -> bool:
     return not front.rolling
 
 
-def is_nothing_held(*slots: Batch) -> bool:
+def no_batch_is_held(*slots: Batch) -> bool:
     """[ROL-42] Return whether no batch waits for the seal of a segment that its frontend fenced.
 
     A batch waits in this way at most once.
@@ -290,14 +294,14 @@ def is_nothing_held(*slots: Batch) -> bool:
     return not any(isinstance(slot, Held) for slot in slots)
 
 
-def is_on_an_open_head(front: Frontend, view: View, _reading: Reading) -> bool:
-    """[RFR-30] Return whether the control plane has sealed none of the frontend's cached heads."""
+def has_no_sealed_head(front: Frontend, view: View, _reading: Reading) -> bool:
+    """[RFR-30] Return whether the frontend caches no head that the control plane has sealed."""
     head = front.heads.get(RANGE)
     segment = None if head is None else metadata_of(view, TOPIC).segments.get(head.id)
     return segment is None or segment.state is State.ACTIVE
 
 
-def may_read_anew(front: Frontend, _view: View, reading: Reading) -> bool:
+def may_refresh_head(front: Frontend, _view: View, reading: Reading) -> bool:
     """[RFR-30] Return whether the frontend caches a head, and can still begin a refresh."""
     return RANGE in front.heads and reading.left > 0
 
@@ -312,27 +316,27 @@ def may_recover(_front: Frontend, reading: Reading, faults: int) -> bool:
     return faults == 0 and reading.left > 0
 
 
-def is_answered(front: Frontend, slot: Batch, _faults: int) -> bool:
-    """[RFR-32] Return whether a batch's answer can teach the frontend nothing more.
+def needs_no_answer(front: Frontend, slot: Batch, _faults: int) -> bool:
+    """[RFR-32] Return whether the frontend need not learn the range's end from this batch.
 
     That is so if the frontend knows the range's end, or if the batch is not for its cached head.
     """
     head = front.heads.get(RANGE)
-    return RANGE not in front.unrecovered or head is None or head.id != _segment_of(slot)
+    return RANGE not in front.unrecovered or head is None or head.id != _answering_segment(slot)
 
 
-def is_sure_to_be_heard(front: Frontend, slot: Batch, faults: int) -> bool:
-    """[RFR-32] Return whether a batch's answer is sure to reach the frontend.
+def ack_will_arrive(front: Frontend, slot: Batch, faults: int) -> bool:
+    """[RFR-32] Return whether a batch's acknowledgement is sure to reach the frontend.
 
     The answer must be under way from the frontend's cached segment, with no fault left that could
     lose it.
     """
     head = front.heads.get(RANGE)
     is_there = isinstance(slot, Answered) and isinstance(slot.reply, Appended)
-    return faults == 0 and is_there and head is not None and head.id == _segment_of(slot)
+    return faults == 0 and is_there and head is not None and head.id == _answering_segment(slot)
 
 
-def _segment_of(slot: Batch) -> SegmentId | None:
+def _answering_segment(slot: Batch) -> SegmentId | None:
     match slot:
         case Answered(dispatch):
             return dispatch.segment_id
@@ -342,14 +346,14 @@ def _segment_of(slot: Batch) -> SegmentId | None:
             return None
 
 
-def no_head_is_closed(view: View, logs: Logs) -> bool:
+def no_head_is_fenced(view: View, logs: Logs) -> bool:
     """[ROL-39] Return whether no active segment is fenced.
 
     Each range then takes writes, or was split or merged.
     """
     return not any(
         segment.state is State.ACTIVE and (log := logs.get(each)) is not None and log.fenced
-        for each, segment in listing_of(view)
+        for each, segment in topic_listing(view)
     )
 
 

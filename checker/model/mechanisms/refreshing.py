@@ -28,7 +28,7 @@ def refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
     """
     for name in () if world.is_commanded else world.readers:
         slot, refresh = f"{name}.read", _RefreshRules(world, rules, name)
-        both, read = (name, slot), {slot: has_read}
+        both, read = (name, slot), {slot: has_pending_read}
         stored, due = (*both, *world.places), {slot: is_recovering}
         yield step(
             f"{name} begins to read",
@@ -69,7 +69,7 @@ def may_begin_read(reading: Reading) -> bool:
     return reading.left > 0 and reading.view is None and not reading.is_recovering
 
 
-def has_read(reading: Reading) -> bool:
+def has_pending_read(reading: Reading) -> bool:
     """Return whether a frontend has read the control plane, but not yet replaced its view."""
     return reading.view is not None
 
@@ -113,13 +113,13 @@ class _RefreshRules:
     def recover(self, front: Frontend, reading: Reading, *stores: Hashable) -> Outcomes:
         """[RFR-29] Learn the range's end from its last segment's seal, or from its primary."""
         held = primary_logs(self.world, stores)
-        (end,) = (end_of(each, held) for each in last_segments(front))
+        (end,) = (range_end(each, held) for each in last_segments(front))
         label = f"{self.name} recovers that the range ends at {end}"
         calls = Recorder(self.rules, self.name)
         return [done(label, (recover_ends(calls, front, held), Reading(reading.left)), calls)]
 
     def fail_recovery(self, front: Frontend, reading: Reading) -> Outcomes:
-        """[RFR-29] Fail to learn the range's end, as its last segment's primary does not answer."""
+        """[RFR-29] Fail to learn the range's end: its active segment's primary does not answer."""
         ((segment_id, segment),) = last_segments(front)
         if edge_of(segment) is not None:
             return ()
@@ -132,7 +132,7 @@ class _RefreshRules:
 def recover_ends(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Frontend:
     """[RFR-29] Return the frontend after it has learned the end of each range in its view."""
     return rules.recover(
-        front, tuple((each[0], end_of(each, held)) for each in last_segments(front))
+        front, tuple((each[0], range_end(each, held)) for each in last_segments(front))
     )
 
 
@@ -142,7 +142,7 @@ def last_segments(front: Frontend) -> Listing:
     return calling.last_segments(metadata_of(front.view, TOPIC))
 
 
-def end_of(last: tuple[SegmentId, Segment], held: Mapping[SegmentId, Log]) -> Offset:
+def range_end(last: tuple[SegmentId, Segment], held: Mapping[SegmentId, Log]) -> Offset:
     """Return a range's end: its last segment's sealed end, or else the end of the primary's log."""
     segment_id, segment = last
     edge = edge_of(segment)

@@ -123,7 +123,7 @@ class _ReshapeSteps:
         No fence is sent if that range has no active segment.
         """
         parent = next((each for each in self.parents if each not in work.ready), None)
-        if parent is None or self._is_due(work) or not (work.is_under_way or work.left):
+        if parent is None or self._is_command_due(work) or not (work.is_under_way or work.left):
             return ()
         if not work.is_under_way:
             work = Reshaping(work.left - 1, is_under_way=True)
@@ -156,7 +156,7 @@ class _ReshapeSteps:
         return act(front, work, ControlPlane(self.rules, view))
 
     def fail(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
-        """Run the frontend's action `act`, and lose its command or the answer."""
+        """Return the outcomes of action `act` in which its command or the answer is lost."""
         return [
             relabel(each, f"{each.label}, {delivery.value}", each.values)
             for delivery in (Delivery.LOST, Delivery.UNANSWERED)
@@ -178,8 +178,8 @@ class _ReshapeSteps:
         return [done(label, (recorded, after, plane.view), calls)]
 
     def reshape(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
-        """Send the command that splits the one parent range, or merges the two."""
-        if not self._is_due(work):
+        """Send the command that splits one range or merges two, once the parents are ready."""
+        if not self._is_command_due(work):
             return ()
         calls = Recorder(self.rules, self.name)
         reshaped, reply = calls.reshape(front, self.parents, plane.tell)
@@ -189,7 +189,7 @@ class _ReshapeSteps:
         act = f"{self.name} {'splits' if len(self.parents) == 1 else 'merges'} {names}"
         return [done(f"{act}: {_reply_text(reply)}", (reshaped, after, plane.view), calls)]
 
-    def _is_due(self, work: Reshaping) -> bool:
+    def _is_command_due(self, work: Reshaping) -> bool:
         return work.is_under_way and self.rules.is_due(self.parents, work.ready)
 
 

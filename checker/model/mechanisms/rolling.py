@@ -113,7 +113,7 @@ class _FenceSteps:
             )
 
     def send(self, front: Frontend, _fence: None) -> Outcomes:
-        """[ROL-47] Send the fence of a pending roll, or resend it after its timeout."""
+        """[ROL-47] Send or resend the fence of this segment's pending roll, if it is due."""
         calls = Recorder(self.rules, self.name)
         marked, rolls = calls.fences_to_send(front, NOW, WINDOW)
         if not rolls or rolls[0].segment_id != self.segment_id:
@@ -137,7 +137,7 @@ class _FenceSteps:
     def record(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
         """[ROL-46] Record the fence's answer as a seal at the control plane."""
         plane = ControlPlane(self.rules, view)
-        recorded, end, calls = self._record(front, fence, plane)
+        recorded, end, calls = self._record_answer(front, fence, plane)
         if not plane.was_asked:
             return ()
         label = f"{self.name} records that {self.place.part} ends at {end}"
@@ -148,7 +148,7 @@ class _FenceSteps:
         found: list[Outcome] = []
         for delivery in (Delivery.LOST, Delivery.UNANSWERED):
             plane = ControlPlane(self.rules, view, delivery)
-            recorded, _, calls = self._record(front, fence, plane)
+            recorded, _, calls = self._record_answer(front, fence, plane)
             # Compared one by one: a view of unknown integers has no hash.
             if plane.was_asked and plane.view not in [each.values[-1] for each in found]:
                 label = f"{self.name} seals {self.place.part}, and the command is {delivery.value}"
@@ -161,7 +161,7 @@ class _FenceSteps:
         No command is sent.
         """
         plane = offline_plane(self.rules, front.view)
-        settled, _, calls = self._record(front, fence, plane)
+        settled, _, calls = self._record_answer(front, fence, plane)
         if plane.was_asked:
             return ()
         label = f"{self.name} hears of its fence of {self.place.part}, which it knows is sealed"
@@ -196,7 +196,7 @@ class _FenceSteps:
         )
         return [done(label, (calls.add("wait", {"range": range_id}, front, later),), calls)]
 
-    def _record(
+    def _record_answer(
         self, front: Frontend, fence: Fence, plane: ControlPlane
     ) -> tuple[Frontend, Offset, Recorder]:
         assert fence.closed is not None, "it is recorded once it is answered"
@@ -239,7 +239,7 @@ class _AgeSweep:
     name: str
 
     def __call__(self, front: Frontend, view: View) -> Outcomes:
-        """Request a roll of the range's head segment at the frontend."""
+        """Ask the frontend to roll the segment that the control plane lists as active."""
         listed = active_segment(metadata_of(view, TOPIC), RANGE)
         if listed is None:
             return ()

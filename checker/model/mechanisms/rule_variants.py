@@ -2,7 +2,7 @@
 
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, Delivery, Rules
-from malachi_model.checker.model.mechanisms.variables import Copies, listing_of
+from malachi_model.checker.model.mechanisms.variables import Copies, topic_listing
 from malachi_model.reference import store, vnodes
 from malachi_model.reference.calling import Healing
 from malachi_model.reference.controlplane import segments_of
@@ -21,13 +21,13 @@ PAST = Millis(-1)
 
 
 def keep_the_newest(front: Frontend, segment_id: SegmentId) -> bool:
-    """Return whether a segment may expire: a range keeps its last one, to remember its end."""
-    return listing_of(front.view)[-1][0] != segment_id
+    """Return whether a segment is not the last in the view: only then may it expire."""
+    return topic_listing(front.view)[-1][0] != segment_id
 
 
 def keep_the_latch(copies: Copies) -> Copies | None:
-    """Delete the records of a segment's copies, but keep whether and where each was fenced."""
-    return Copies(_emptied_log(copies.primary), _emptied_log(copies.majority))
+    """Return a segment's copies without their records, each fenced at its end."""
+    return Copies(_empty_fenced_log(copies.primary), _empty_fenced_log(copies.majority))
 
 
 def register_above_the_listed(view: View, request: Command) -> tuple[View, CommandReply]:
@@ -41,11 +41,11 @@ def register_above_the_listed(view: View, request: Command) -> tuple[View, Comma
 
 def is_oldest_sealed(view: View, segment_id: SegmentId) -> bool:
     """Return whether a segment is sealed, and is the oldest segment of its range in the view."""
-    listing = listing_of(view)
+    listing = topic_listing(view)
     return bool(listing) and listing[0][0] == segment_id and edge_of(listing[0][1]) is not None
 
 
-def _emptied_log(log: Log) -> Log:
+def _empty_fenced_log(log: Log) -> Log:
     closed, _, _ = store.fence(log)
     return Log(closed.end, (), closed.latch)
 
@@ -157,7 +157,7 @@ def give_up_batch(calls: Recorder, front: Frontend, dispatch: Dispatch) -> Front
 
 
 def restart_without_journal(calls: Recorder, front: Frontend, view: View) -> Frontend:
-    """[RFR-28] Return a restarted frontend that keeps no journal of the commands that it sends.
+    """[RFR-28] Restart a frontend and record the event; return it without a command journal.
 
     A frontend needs no journal if each of its refreshes is one atomic step.
     """

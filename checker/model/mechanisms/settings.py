@@ -289,7 +289,7 @@ class World:
     def records(self) -> Mapping[str, tuple[Record, ...]]:
         """The records of each batch, by the batch's name."""
         return {
-            f"{name}.{number}": _records_of(name, number, batch)
+            f"{name}.{number}": _batch_records(name, number, batch)
             for name, batches in zip(self.frontends, self.batches, strict=False)
             for number, batch in enumerate(batches, start=1)
         }
@@ -304,7 +304,7 @@ class World:
         return ByteSize(self.roll_at * encoded_size(record_of("f1", 1, 1)))
 
     def dead_rules(self, *, is_raft: bool = False) -> Iterator[str]:
-        """Yield the names of the rules that can never fire with these settings."""
+        """Yield the names of the rules that are expected never to fire with these settings."""
         yield from self.idle
         if self.is_reshaped or self.has_brokers or self.is_read or self.is_commanded:
             return
@@ -333,14 +333,14 @@ class World:
         if self.script is not None:
             return self.script.in_words(self.faults)
         if self.is_read:
-            return self._reading_in_words()
+            return self._describe_consumer_bounds()
         kinds = "; ".join(sorted(fault.value for fault in self.kinds))
-        refreshes = _per_name(self.frontends, map(str, self.refreshes))
+        refreshes = _join_by_name(self.frontends, map(str, self.refreshes))
         faults = f"at most {self.faults}: {kinds}" if self.faults else "none"
         if self.is_commanded:
             orders = (", ".join(map(describe, each)) or "does nothing" for each in self.orders)
             return {
-                "orders": _per_name(self.frontends, orders),
+                "orders": _join_by_name(self.frontends, orders),
                 "others": ", ".join(map(describe, self.operator)) or "do nothing",
                 "refreshes": refreshes,
                 "reads under way": f"at most {self.at_once} of a frontend",
@@ -348,7 +348,7 @@ class World:
                 "stores": "none: no batch is sent",
             }
         if self.is_reshaped:
-            keys = _per_name(
+            keys = _join_by_name(
                 self.frontends, (", ".join(map(str, each)) or "none" for each in self.batches)
             )
             acts = "; ".join(f"{name} {_reshape_text(parents)}" for name, parents in self.reshapers)
@@ -364,16 +364,18 @@ class World:
                 "replicas": "one a segment, whose broker does not stop",
                 "memory": "no frontend restarts",
             }
-        batches = (", ".join(map(_format_records, counts)) or "none" for counts in self.batches)
-        restarts = _per_name(sorted(self.restarts), map(self.restarts.get, sorted(self.restarts)))
+        batches = (", ".join(map(_format_count, counts)) or "none" for counts in self.batches)
+        restarts = _join_by_name(
+            sorted(self.restarts), map(self.restarts.get, sorted(self.restarts))
+        )
         words = {
-            "batches": _per_name(self.frontends, batches),
+            "batches": _join_by_name(self.frontends, batches),
             "segments": f"at most {self.segments}",
-            "size roll": f"at {_format_records(self.roll_at)}" if self.roll_at else "none",
+            "size roll": f"at {_format_count(self.roll_at)}" if self.roll_at else "none",
             **({} if self.has_brokers else {"refreshes": refreshes}),
             "age rolls": ", ".join(self.sweepers) or "none",
             "fences": "for each frontend and segment one message under way",
-            **(self._brokers_in_words() if self.has_brokers else {}),
+            **(self._describe_broker_bounds() if self.has_brokers else {}),
             "faults": faults,
             "time": "the window of a fence has passed, or has not",
             "memory": f"restarts of {restarts}" if restarts else "no frontend restarts",
@@ -383,7 +385,7 @@ class World:
             words["expiry"] = expiry
         return words
 
-    def _brokers_in_words(self) -> Mapping[str, str]:
+    def _describe_broker_bounds(self) -> Mapping[str, str]:
         duties = ", ".join(sorted(duty.value for duty in self.duties or ()))
         is_late = "outlive the copies that they are for"
         return {
@@ -396,7 +398,7 @@ class World:
             "reads": f"{self.reads}, through {self.frontends[0]}" if self.reads else "none",
         }
 
-    def _reading_in_words(self) -> Mapping[str, str]:
+    def _describe_consumer_bounds(self) -> Mapping[str, str]:
         future, troubles = self.future, self.troubles
         is_one = self.budgets[-1] == 1
         return {
@@ -431,17 +433,17 @@ def _format_parents(shape: tuple[int, ...]) -> str:
     return " and ".join(f"r{seq}" for seq in shape)
 
 
-def _records_of(name: str, number: int, batch: int | str) -> tuple[Record, ...]:
+def _batch_records(name: str, number: int, batch: int | str) -> tuple[Record, ...]:
     if isinstance(batch, str):
         return (record_with_key(name, number, batch),)
     return tuple(record_of(name, number, each) for each in range(1, batch + 1))
 
 
-def _format_records(records: int | str) -> str:
+def _format_count(records: int | str) -> str:
     return f"{records} record{'' if records == 1 else 's'}"
 
 
-def _per_name(names: Iterable[str], words: Iterable[object]) -> str:
+def _join_by_name(names: Iterable[str], words: Iterable[object]) -> str:
     return "; ".join(f"{name}: {said}" for name, said in zip(names, words, strict=True))
 
 

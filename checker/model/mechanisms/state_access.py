@@ -21,9 +21,9 @@ from malachi_model.checker.model.mechanisms.variables import (
     acked_in,
     copy_name,
     listed_ranges,
-    listing_of,
     position_of,
     stored_in,
+    topic_listing,
 )
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.support.inputs import shipped_toml
@@ -77,8 +77,10 @@ def variable_names(world: World, rules: Rules, initial: Parts) -> VarNames:
     )
 
 
-def parts_by_need(world: World, layout: VarNames, initial: Parts) -> dict[Need, tuple[str, ...]]:
-    """Return the names of the state variables that hold each kind of data that invariants ask for.
+def variables_by_need(
+    world: World, layout: VarNames, initial: Parts
+) -> dict[Need, tuple[str, ...]]:
+    """Return, for each kind of data that invariants need, the state variables that hold it.
 
     The kinds are the values of `Need`, such as `control` or `frontends`. Kinds that the scope lacks
     are left out.
@@ -107,8 +109,9 @@ def parts_by_need(world: World, layout: VarNames, initial: Parts) -> dict[Need, 
 
 @IdentityCached
 def _queue_at(view: View, logs: Logs, position: Position) -> Queue:
+    """Return the ideal queue of records at one position of the keyspace."""
     copies = {segment_id: projection.copy_of(log) for segment_id, log in logs.items()}
-    return ideal.queue(listed_ranges(view), listing_of(view), copies, position)
+    return ideal.queue(listed_ranges(view), topic_listing(view), copies, position)
 
 
 class SearchedState(Queries):
@@ -254,10 +257,10 @@ class SearchedState(Queries):
         return position_of(key, keyspace_size)
 
 
-def adapter_of(model: Model, world: World, rules: Rules) -> ModelView:
-    """Return the adapter that exposes a scope's states and events to the invariants."""
+def model_view_of(model: Model, world: World, rules: Rules) -> ModelView:
+    """Return the `ModelView` through which invariants see a scope's states and events."""
     layout = variable_names(world, rules, model.initial)
-    parts = parts_by_need(world, layout, model.initial)
+    parts = variables_by_need(world, layout, model.initial)
     return ModelView(model.steps, parts, partial(SearchedState, layout), event_kinds, events_in)
 
 
@@ -274,7 +277,7 @@ def with_invariants(
     violation is tolerated if one of `findings` explains it. A scope with scripted clients also
     keeps its invariants of harm, which are checked on the answers to those clients.
     """
-    source, left_out = adapter_of(model, world, rules), exempt_invariants(model, world, rules)
+    source, left_out = model_view_of(model, world, rules), exempt_invariants(model, world, rules)
     found = [
         as_search_invariant(source, invariant, findings)
         for name, invariant in all_invariants().items()

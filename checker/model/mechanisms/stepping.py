@@ -52,11 +52,11 @@ def fault(
     *,
     makes: Iterable[str] = (),
 ) -> Step:
-    """Return a step, as `step` does, that uses up one fault of the scope's budget.
+    """Return a step that injects a fault; taking it uses up one fault of the scope's budget.
 
     The rule itself neither reads nor writes the budget.
     """
-    left = {**conditions, "faults": is_left}
+    left = {**conditions, "faults": has_budget}
     both = (*reads, "faults"), (*writes, "faults")
     made = step(name, rule_name, *both, rule, left, makes=makes)
     return replace(made, rule=replace(cast("ConditionalRule", made.rule), is_fault=True))
@@ -103,7 +103,7 @@ def done(label: str, values: tuple[Hashable, ...], calls: Recorder) -> Outcome:
 
 
 def relabel(outcome: Outcome, label: str, values: tuple[Hashable, ...]) -> Outcome:
-    """Return a copy of a step's outcome with a new label and new values, keeping its events."""
+    """Return a copy of an outcome with the given label and values, keeping its events."""
     if not isinstance(outcome, Done):
         return Outcome(label, values)
     other = Done(label, values)
@@ -117,7 +117,7 @@ def event_kinds(step: Step) -> frozenset[str]:
 
 
 def events_in(step: Step, before: Parts, after: Parts) -> Sequence[AnyEvent]:
-    """Return the events that a step emitted on its way from state `before` to state `after`.
+    """Return the events that a step emitted between two states, or raise ModelError.
 
     If `after` does not carry the step's outcome, the step's rule is run again to get them.
     """
@@ -159,7 +159,7 @@ def owner_of(rule: Callable[..., object]) -> object:
 
 
 def with_owner(rule: Function, owner: object) -> Function:
-    """Return a step's rule rebound to the object `owner`, keeping its conditions."""
+    """Return the method of `owner` that has the rule's name, with the rule's conditions."""
     if isinstance(rule, ConditionalRule):
         return replace(rule, rule=with_owner(rule.rule, owner))
     if isinstance(rule, partial):
@@ -168,7 +168,7 @@ def with_owner(rule: Function, owner: object) -> Function:
     return cast("Function", getattr(owner, getattr(rule, "__name__", "__call__")))
 
 
-def is_left(number: int) -> bool:
+def has_budget(number: int) -> bool:
     """Return whether a budget, such as that of faults, is not used up yet."""
     return number > 0
 

@@ -117,10 +117,10 @@ class _PrimaryAppend:
             return self._no_quorum_outcomes(slot, held, Copies(primary, copies.majority))
         else:
             stored = Copies(primary, Log(primary.start, primary.records))
-        return [self._outcome(self._label(slot, reply), slot, reply, held, stored)]
+        return [self._append_outcome(self._trace_label(slot, reply), slot, reply, held, stored)]
 
     def store_alone(self, slot: Sent, held: Hashable) -> Outcomes:
-        """Store the batch at the primary only, without a majority."""
+        """Store the batch at the primary only; no outcome if any copy is fenced."""
         copies = self.place.copies(held, slot.dispatch.segment_id, slot.dispatch.base_offset)
         primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
         if copies.majority.fenced or isinstance(reply, Sealed):
@@ -130,9 +130,9 @@ class _PrimaryAppend:
     def _no_quorum_outcomes(self, slot: Sent, held: Hashable, copies: Copies) -> Outcomes:
         where = self.world.name_of(slot.dispatch.segment_id)
         label = f"{self.slot} reaches the primary of {where} and no majority"
-        return [self._outcome(label, slot, NO_QUORUM, held, copies)]
+        return [self._append_outcome(label, slot, NO_QUORUM, held, copies)]
 
-    def _outcome(
+    def _append_outcome(
         self, label: str, slot: Sent, reply: ReplicateReply, held: Hashable, copies: Copies
     ) -> Outcome:
         answered = Answered(slot.dispatch, reply, slot.is_again)
@@ -140,7 +140,7 @@ class _PrimaryAppend:
         calls = Recorder(self.rules, self.slot.partition(".")[0])
         return done(label, (answered, stored), note_append(calls, slot.dispatch, reply))
 
-    def _label(self, slot: Sent, reply: Appended | Sealed) -> str:
+    def _trace_label(self, slot: Sent, reply: Appended | Sealed) -> str:
         where = self.world.name_of(slot.dispatch.segment_id)
         if isinstance(reply, Sealed):
             if self.world.is_reshaped:

@@ -56,7 +56,7 @@ def segment_of(seq: int) -> SegmentId:
 
 
 def stored_at(sent: Dispatch, last: Offset) -> str:
-    """Format a batch's offsets as `stored at 2` or `stored at 2 to 4`; `last` is the highest."""
+    """Format a batch's offsets as `stored at 2` or `stored at 2 to 4`; `last` is the last one."""
     # Strings are compared, because comparing symbolic integers would split a path of a proof.
     ends = dict.fromkeys((f"{last - sent.count + 1}", f"{last}"))
     return f"stored at {' to '.join(ends)}"
@@ -67,7 +67,7 @@ def listed_ranges(view: View) -> Blocks:
     return blocks_in(view, TOPIC)
 
 
-def listing_of(view: View) -> Listing:
+def topic_listing(view: View) -> Listing:
     """Return the segments that a view lists for all ranges of the topic."""
     return segments_in(view, TOPIC)
 
@@ -200,7 +200,7 @@ def place(segment_id: SegmentId) -> str:
 
 
 def record_with_key(frontend: str, batch: int, key: str) -> Record:
-    """Return a record with a unique value, and with its keyspace position as its key."""
+    """Return a record with the given key, whose value is unique to this frontend and batch."""
     return Record(key=key.encode(), value=f"{frontend}.{batch}".encode())
 
 
@@ -306,7 +306,7 @@ class Reader:
     delivered: tuple[Delivered, ...] = ()
 
 
-def by_broker(
+def halves_by_broker(
     brokers: tuple[Broker, ...], values: tuple[Any, ...]
 ) -> tuple[dict[Broker, Any], dict[Broker, Any]]:
     """Split `values` into two halves, and return each half as a dict keyed by broker.

@@ -170,7 +170,7 @@ class _TopicChanges:
                     yield "recover", self.recover
 
     def produce(self, topic: Topic, left: Left) -> Iterator[Outcome]:
-        """Produce the next record, which is stored and acknowledged."""
+        """Yield the outcome in which the next record is stored and acknowledged, if it can be."""
         key, *later = left.keys
         record = Record(str(key).encode(), f"{len(later)}".encode())
         for after, sent, calls in self._plan(topic, record):
@@ -201,23 +201,23 @@ class _TopicChanges:
             yield done(label, after._replace(logs=after.logs.set(sent.segment_id, log)), calls)
 
     def roll(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """Fence a head segment, and record its seal."""
+        """Yield for each head segment the outcome in which it is fenced and sealed."""
         for head in _heads_of(topic.view):
             seq, calls = head.range_id.seq, Recorder(self.rules, "f2")
-            yield done(f"f2 rolls r{seq}", _seal(calls, _refresh(calls, topic), seq), calls)
+            yield done(f"f2 rolls r{seq}", _seal_head(calls, _refresh(calls, topic), seq), calls)
 
     def reshape(self, topic: Topic, left: Left) -> Iterator[Outcome]:
         """Seal the head segments of the next parent ranges, and split or merge those ranges."""
         calls = Recorder(self.rules, "f2")
-        return self._reshape(calls, _refresh(calls, topic), left.shapes[0])
+        return self._seal_and_reshape(calls, _refresh(calls, topic), left.shapes[0])
 
     def reshape_here(self, topic: Topic, left: Left) -> Iterator[Outcome]:
         """Run a split or a merge on the consumer's frontend, whose view may be stale."""
-        return self._reshape(Recorder(self.rules, "f1"), topic, left.own[0])
+        return self._seal_and_reshape(Recorder(self.rules, "f1"), topic, left.own[0])
 
     def expire(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """[HEA-22] Remove a sealed segment, and its copies at once or later."""
-        for each in self._expirable(topic.view):
+        """[HEA-22] Yield two outcomes for each expirable segment: its copies go, or they stay."""
+        for each in self._expirable_segments(topic.view):
             calls = Recorder(self.rules)
             after = topic._replace(view=calls.command_as_other(topic.view, DeleteSegment(each))[0])
             label, more = (
@@ -275,19 +275,21 @@ class _TopicChanges:
         if isinstance(reply, Planned):
             yield topic._replace(front=planned, view=plane.view), reply.dispatches[0], calls
 
-    def _reshape(self, calls: Recorder, topic: Topic, shape: tuple[int, ...]) -> Iterator[Outcome]:
+    def _seal_and_reshape(
+        self, calls: Recorder, topic: Topic, shape: tuple[int, ...]
+    ) -> Iterator[Outcome]:
         blocks, parents = dict(listed_ranges(topic.view)), tuple(map(range_of, shape))
         if any(each not in blocks or blocks[each].state is State.SEALED for each in parents):
             return
         for seq in shape:
-            topic = _seal(calls, topic, seq)
+            topic = _seal_head(calls, topic, seq)
         plane = ControlPlane(self.rules, topic.view)
         reshaped, _ = calls.reshape(topic.front, parents, plane.tell)
         names = " and ".join(f"r{seq}" for seq in shape)
         label = f"{calls.name} {'splits' if len(shape) == 1 else 'merges'} {names}"
         yield done(label, topic._replace(front=reshaped, view=plane.view), calls)
 
-    def _expirable(self, view: View) -> Iterator[SegmentId]:
+    def _expirable_segments(self, view: View) -> Iterator[SegmentId]:
         for range_id, _ in listed_ranges(view):
             listed = listing_in(view, range_id)
             sealed = tuple(each for each, segment in listed if edge_of(segment) is not None)
@@ -304,8 +306,8 @@ def _refresh(calls: Recorder, topic: Topic) -> Topic:
     return topic._replace(front=calls.install(topic.front, topic.view))
 
 
-def _seal(calls: Recorder, topic: Topic, seq: int) -> Topic:
-    """Fence the head segment that the frontend knows for a range, and record its seal."""
+def _seal_head(calls: Recorder, topic: Topic, seq: int) -> Topic:
+    """Fence and seal the frontend's head of range `seq`, if it has a log; return the new state."""
     roll = calls.active_roll(topic.front, range_of(seq))
     if roll is None or roll.segment_id not in topic.logs:
         return topic

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.invariants.projection import block_in, listing_in, sources_of
-from malachi_model.checker.model.invariants.queries import place_of
+from malachi_model.checker.model.invariants.queries import as_cursor
 from malachi_model.checker.model.invariants.run_history import AckedBatch, RunLog, record_at, shared
 from malachi_model.checker.model.invariants.run_state import RunState
 from malachi_model.checker.model.invariants.subjects import effects_of
@@ -62,7 +62,7 @@ class ClientAnswers:
         self._consumers: dict[tuple[RangeId, Cursor], ConsumerProgress] = {}
 
     def of(self, before: RunState, after: RunState) -> Iterator[Answer]:
-        """Yield the answers that clients get in the step between two states."""
+        """Yield the answers that clients get in one step, and track each consumer's progress."""
         yield from self._replica_counts(after)
         event = after.event
         if after.is_made_up:
@@ -74,10 +74,10 @@ class ClientAnswers:
             and isinstance(event.reply, Page)
             and sources_of(event.before, event.args["range"])
         ):
-            yield self._consumed_page(before)
+            yield self._take_page(before)
 
     def _replica_counts(self, state: RunState) -> Iterator[Holding]:
-        """Yield the number of replicas that hold each acknowledged batch the last event affected.
+        """Yield how many replicas hold each acknowledged batch that the last event affected.
 
         A batch is affected if it is new, or if a copy of its segment lost records.
         """
@@ -102,6 +102,7 @@ class ClientAnswers:
                 yield Holding(fewest, len(segment.replica_set))
 
     def _produce_receipt(self, state: RunState) -> Receipt:
+        """Return the offsets that a produce reported, and those at which it really stored."""
         reported = (
             (each.range_id, offset)
             for each in state.event.reply.placements
@@ -118,8 +119,8 @@ class ClientAnswers:
         )
         return Receipt(frozenset(reported), frozenset(stored))
 
-    def _consumed_page(self, state: RunState) -> Consumed:
-        """Return the page that a consumer just read, in the form that the invariants check.
+    def _take_page(self, state: RunState) -> Consumed:
+        """Add a page to its consumer's progress, and return it in the form for the invariants.
 
         The result also has the consumer's earlier records, if the page repeats them or has more
         records of their key.
@@ -128,8 +129,8 @@ class ClientAnswers:
         assert isinstance(event, Event), "a frontend serves pages"
         range_id, asked, cursor = (
             event.args["range"],
-            place_of(event.args["cursor"]),
-            place_of(page.cursor),
+            as_cursor(event.args["cursor"]),
+            as_cursor(page.cursor),
         )
         sources, block = sources_of(event.before, range_id), block_in(event.before.view, range_id)
         assert block is not None, "it has sources"
@@ -155,7 +156,7 @@ class ClientAnswers:
         order = set()
         for each in new:
             last = consumer.last.get(each.record.key)
-            if last is not None and self._is_before(each, last):
+            if last is not None and self._is_acked_before(each, last):
                 order.add((each.value, last.value))
             consumer.given.add(each.value)
             consumer.last[each.record.key] = each
@@ -169,7 +170,7 @@ class ClientAnswers:
             range_id,
             range(block.key_start, block.key_end),
             tuple(each.record for each in (*earlier.values(), *new)),
-            tuple(_single_skips(page.skips, passed)),
+            tuple(_split_skips(page.skips, passed)),
             "paused",
         )
         stored = frozenset((*read.values(), *earlier.values())) | expired
@@ -186,14 +187,14 @@ class ClientAnswers:
             it.said.segment_id in self.history.gone for it in batches
         )
 
-    def _is_before(self, one: Written, other: Written) -> bool:
+    def _is_acked_before(self, one: Written, other: Written) -> bool:
         """Return whether one record was certainly acknowledged before another was sent."""
         first, second = (self._batches_at(each.range_id, each.offset) for each in (one, other))
         is_known = len(first) == len(second) == 1 and first[0].is_stored and second[0].is_stored
         return is_known and first[0].acknowledged_at < second[0].sent_at
 
 
-def _single_skips(skips: tuple[Skip, ...], passed: list[tuple[RangeId, Passed]]) -> Iterator[Skip]:
+def _split_skips(skips: tuple[Skip, ...], passed: list[tuple[RangeId, Passed]]) -> Iterator[Skip]:
     """Split a page's skips (reports of lost offsets) into one skip for each lost record.
 
     Only records that the run has seen count, because a recorded run may begin above offset 0. A

@@ -14,18 +14,18 @@ def on_sent(observer: Observation, fact: facts.Sent) -> None:
     size = sent.get(fact.segment_id, 0) + size_of(fact.records)
     observer.expose(observer.name, sent=sent.set(fact.segment_id, size))
     if size >= observer.configuration.options.segment_max_bytes:
-        expect_closed(observer, fact.segment_id)
+        require_seal(observer, fact.segment_id)
 
 
 def on_swept(observer: Observation, fact: facts.Swept) -> None:
     """Require a seal for each segment of the topic that is old enough to be rolled by age."""
     for segment_id, opened_at in observer.history.opened_at.items():
         if segment_id.range_id.topic == fact.topic and opened_at <= fact.opened_by:
-            expect_closed(observer, segment_id)
+            require_seal(observer, segment_id)
 
 
 def on_fence_sent(observer: Observation, fact: facts.FenceSent) -> None:
-    """Tell the invariants that a fence was sent, and whether its segment was due to close."""
+    """Record a sent fence, and tell the invariants whether its segment was due to close."""
     history = observer.history
     observer.answers.append(Closure(fact.segment_id in history.closed_by, is_failing=False))
     observer.note(fencing=history.fencing | {(observer.name, fact.segment_id)})
@@ -37,10 +37,10 @@ def on_failover_began(observer: Observation, fact: facts.FailoverBegan) -> None:
 
 
 def on_fenced(observer: Observation, fact: facts.Fenced) -> None:
-    """Allow requests to other frontends to fail until this fence's seal is recorded."""
+    """Require a seal of the fenced segment; until then, other frontends may fail requests."""
     history, own = observer.history, {(fact.who, fact.segment_id)}
     observer.note(fencing=history.fencing - own, closing=history.closing | own)
-    expect_closed(observer, fact.segment_id)
+    require_seal(observer, fact.segment_id)
     excuse_pending(observer)
 
 
@@ -56,7 +56,7 @@ def on_fence_ended(observer: Observation, fact: facts.FenceEnded) -> None:
     observer.note(fencing=history.fencing - own, closing=closing)
 
 
-def expect_closed(observer: Observation, segment_id: SegmentId) -> None:
+def require_seal(observer: Observation, segment_id: SegmentId) -> None:
     """Record that a segment must be sealed by the time the cluster has settled."""
     history = observer.history
     if segment_id not in history.closed_by or segment_id in history.forgotten:
@@ -65,13 +65,13 @@ def expect_closed(observer: Observation, segment_id: SegmentId) -> None:
 
 
 def on_clock_jumped(observer: Observation, fact: facts.ClockJumped) -> None:
-    """Widen the interval in which the frontends' clocks have been."""
+    """Update how far behind, and how far ahead, any frontend's clock has been."""
     behind, ahead = observer.history.skews
     observer.note(skews=(min(behind, fact.skew), max(ahead, fact.skew)))
 
 
 def on_retaining(observer: Observation, fact: facts.Retaining) -> None:
-    """Work out which records the limits cover, and tell the invariants what was chosen."""
+    """Tell the invariants what retention chose, and record which records it may remove."""
     history, stored = observer.history, dict(fact.stored)
     sizes = {each: size_of(records) for each, records in stored.items()}
     is_late = fact.is_overlapped or BACKLOG.applies(observer, observer.name)

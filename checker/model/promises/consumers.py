@@ -13,8 +13,8 @@ from malachi_model.spec.vocabulary import Count, Offset, Record, Skip
 
 
 def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
-    """Tell the invariants which records a consumer got from a topic, and which it must get."""
-    streams = tuple(stream_of(observer, fact, each) for each in fact.ranges)
+    """Record a consumer's pages, and tell the invariants what it got and what it must get."""
+    streams = tuple(extend_stream(observer, fact, each) for each in fact.ranges)
     if not fact.is_judged:
         return
     history = observer.history
@@ -41,18 +41,18 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
             fact.budget,
             longest,
             promised,
-            deleted_in(observer, fact.ranges),
+            deleted_records(observer, fact.ranges),
         )
     )
 
 
-def stream_of(observer: Observation, fact: facts.Consuming, got: facts.Pages) -> Stream:
+def extend_stream(observer: Observation, fact: facts.Consuming, got: facts.Pages) -> Stream:
     """Add new pages to what a consumer has received from one range, and return all of it."""
     key = (fact.consumer, got.range_id)
     mark = observer.history.bookmarks.get(key, Bookmark())
     records = [one for page in got.pages for one in page.records]
-    new = tuple(told_apart(observer, records, mark)) if records else ()
-    skips = tuple(above_the_start(observer, [one for page in got.pages for one in page.skips]))
+    new = tuple(mark_duplicates(observer, records, mark)) if records else ()
+    skips = tuple(clip_skips(observer, [one for page in got.pages for one in page.skips]))
     cursor = got.pages[-1].cursor if got.pages else mark.cursor
     mark = Bookmark(cursor, mark.records + new, mark.skips + skips)
     if fact.consumer:
@@ -74,8 +74,8 @@ def stream_of(observer: Observation, fact: facts.Consuming, got: facts.Pages) ->
     )
 
 
-def deleted_in(observer: Observation, ranges: Iterable[facts.Pages]) -> frozenset[Written]:
-    """Return a deleted topic's records in the ranges that were read, unless the ids are reused."""
+def deleted_records(observer: Observation, ranges: Iterable[facts.Pages]) -> frozenset[Written]:
+    """Return the records of deleted topics in the ranges read, except in reused range ids."""
     history = observer.history
     if not history.deleted:
         return history.deleted
@@ -84,7 +84,7 @@ def deleted_in(observer: Observation, ranges: Iterable[facts.Pages]) -> frozense
     return frozenset(each for each in history.deleted if each.range_id in read)
 
 
-def told_apart(
+def mark_duplicates(
     observer: Observation, records: Iterable[Record], mark: Bookmark
 ) -> Iterator[Record]:
     """Yield the delivered records, with a suffix on the value of each network duplicate."""
@@ -100,7 +100,7 @@ def told_apart(
             yield record
 
 
-def above_the_start(observer: Observation, skips: Iterable[Skip]) -> Iterator[Skip]:
+def clip_skips(observer: Observation, skips: Iterable[Skip]) -> Iterator[Skip]:
     """Yield the skips (reported gaps), without any offsets below the topic's first offset."""
     for skip in skips:
         below = observer.configuration.first_offset - skip.from_offset

@@ -23,31 +23,32 @@ class Excuse(NamedTuple):
     """Takes the observation, a frontend's name and perhaps a range. True if the excuse applies."""
 
 
-def _has_fault(observer: Observation, name: str) -> bool:
+def _is_hit_by_fault(observer: Observation, name: str) -> bool:
     return observer.history.is_disturbed or (observer.has_failed and name == observer.name)
 
 
 def _is_overlapped(observer: Observation, name: str) -> bool:
+    """Return whether the frontend's view is stale, or another's fence awaits its seal."""
     closing = observer.history.closing
     return observer.exposures[name].is_behind or any(who != name for who, _ in closing)
 
 
-def _has_no_end(observer: Observation, name: str, range_id: RangeId) -> bool:
+def _lacks_confirmed_end(observer: Observation, name: str, range_id: RangeId) -> bool:
     told = observer.exposures[name]
     return range_id not in told.ends or range_id in told.unconfirmed
 
 
-def _has_an_old_view(observer: Observation, name: str) -> bool:
-    return observer.exposures[name].is_behind or _has_fault(observer, name)
+def _may_be_stale(observer: Observation, name: str) -> bool:
+    return observer.exposures[name].is_behind or _is_hit_by_fault(observer, name)
 
 
-def _has_an_older_end(observer: Observation, name: str, range_id: RangeId) -> bool:
+def _has_heard_an_end(observer: Observation, name: str, range_id: RangeId) -> bool:
     told = observer.exposures[name]
     return range_id in told.ends or range_id in told.old_ends
 
 
-def _has_a_backlog(observer: Observation, name: str) -> bool:
-    return _has_an_old_view(observer, name) or None in observer.history.closed_by.values()
+def _retention_may_lag(observer: Observation, name: str) -> bool:
+    return _may_be_stale(observer, name) or None in observer.history.closed_by.values()
 
 
 FAULT = Excuse(
@@ -55,7 +56,7 @@ FAULT = Excuse(
     "a fault hit the request, or has left its trace: a stopped broker, a lost answer",
     "the request succeeds",
     "the cluster has settled",
-    _has_fault,
+    _is_hit_by_fault,
 )
 OVERLAP = Excuse(
     "overlap",
@@ -69,28 +70,28 @@ NO_END = Excuse(
     "no recovery has reached the range's primary, or silent replicas left its end unconfirmed",
     "a read gets no `metadata_unavailable`",
     "a recovery hears that end from a majority, or from all replicas",
-    _has_no_end,
+    _lacks_confirmed_end,
 )
 UNHEARD = Excuse(
     "unheard",
     "another frontend took the record or the command, or its answer was lost",
     "the answer is up to date",
     "the frontend has refreshed and recovered",
-    _has_an_old_view,
+    _may_be_stale,
 )
 MUTE_PRIMARY = Excuse(
     "mute primary",
     "the primary did not answer a recovery, and the frontend has an end from another answer",
     "the answer is up to date",
     "the primary answers a later recovery",
-    _has_an_older_end,
+    _has_heard_an_end,
 )
 BACKLOG = Excuse(
     "backlog",
     "a fence or a removal is under way or met a fault, or a restart lost an owed roll",
     "retention removes all that is over its limit",
     "the cluster has settled; for a lost roll, after the next roll by age",
-    _has_a_backlog,
+    _retention_may_lag,
 )
 EXCUSES = (FAULT, OVERLAP, NO_END, UNHEARD, MUTE_PRIMARY, BACKLOG)
 
@@ -102,7 +103,7 @@ def may_fail(observer: Observation, name: str = "") -> bool:
 
 
 def excuse_pending(observer: Observation, *, everybody: bool = False) -> None:
-    """Let the pending produces fail at each frontend that has an excuse now, or at all of them."""
+    """Allow pending produces to fail: at frontends that have an excuse, or at `everybody`."""
     for name, told in observer.exposures.items():
         if told.unexcused and (everybody or may_fail(observer, name)):
             observer.expose(name, unexcused=frozenset())
@@ -127,7 +128,7 @@ def on_window_passed(observer: Observation, _: facts.WindowPassed) -> None:
 
 
 def on_changed(observer: Observation, fact: facts.Changed) -> None:
-    """Mark a frontend's view as stale if it does not know of a change at the control plane."""
+    """Mark the frontends that missed a control plane change as stale, and excuse their produces."""
     for name, told in observer.exposures.items():
         if name != observer.name or not fact.is_known:
             reads = {at: each._replace(is_overtaken=True) for at, each in told.reads.items()}
@@ -144,7 +145,7 @@ def on_settled(observer: Observation, fact: facts.Settled) -> None:
 
 
 def on_service_due(observer: Observation, fact: facts.ServiceDue) -> None:
-    """End every excuse: each frontend owes all records and all settings, and takes requests."""
+    """End every excuse: each frontend must now serve all records, settings and requests."""
     on_settled(observer, facts.Settled(fact.now))
     history = observer.history
     for name in observer.exposures:

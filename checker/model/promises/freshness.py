@@ -43,7 +43,7 @@ def on_read_ended(observer: Observation, fact: facts.ReadEnded) -> None:
 def on_recovery_began(observer: Observation, fact: facts.RecoveryBegan) -> None:
     """Record which records the frontend must deliver once it learns where its ranges end."""
     told = observer.exposure
-    asked_for = told.listed | awaiting_an_end(observer)
+    asked_for = told.listed | due_without_end(observer)
     observer.expose(observer.name, recoveries=told.recoveries.set(fact.number, asked_for))
 
 
@@ -57,9 +57,9 @@ def on_recovery_ended(observer: Observation, fact: facts.RecoveryEnded) -> None:
     stale = {each for each in fact.mute if MUTE_PRIMARY.applies(observer, observer.name, each)}
     covered = {each for each in told.recoveries[fact.number] if each.range_id not in stale}
     heard = fact.answered | fact.unconfirmed
-    postpone(
+    defer_records(
         observer,
-        [each for each in awaiting_an_end(observer) - covered if each.range_id in heard],
+        [each for each in due_without_end(observer) - covered if each.range_id in heard],
     )
     observer.expose(
         observer.name,
@@ -77,7 +77,7 @@ def on_recovery_discarded(observer: Observation, fact: facts.RecoveryDiscarded) 
     observer.expose(observer.name, recoveries=observer.exposure.recoveries.delete(fact.number))
 
 
-def awaiting_an_end(observer: Observation) -> frozenset[Written]:
+def due_without_end(observer: Observation) -> frozenset[Written]:
     """[RFR-22] Return the records that are due in ranges whose end the frontend never learned.
 
     The primaries did not answer, so the frontend must refuse reads instead of leaving them out.
@@ -87,8 +87,8 @@ def awaiting_an_end(observer: Observation) -> frozenset[Written]:
     return frozenset(each for each in told.due if each.range_id not in known)
 
 
-def postpone(observer: Observation, records: Iterable[Written]) -> None:
-    """[RFR-23] Make records that were awaiting an end due only after the next recovery.
+def defer_records(observer: Observation, records: Iterable[Written]) -> None:
+    """[RFR-23] Let the frontend withhold these records until its next recovery has ended.
 
     The first end that the frontend learns may be older than the unanswered question. It keeps
     that end, exactly as if the answer had come first. Records in later segments stay due,

@@ -18,7 +18,7 @@ JUDGES: Mapping[type, tuple[Judgement, ...]] = {
 """For each type of answer that a client can get, the invariants that check it."""
 
 
-def verdicts_on(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[str]]:
+def broken_and_met(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[str]]:
     """Check answers to clients, and return two sets of invariant names.
 
     The first has the invariants that some answer breaks, the second those whose precondition some
@@ -34,7 +34,7 @@ def verdicts_on(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[st
     return frozenset(broken), frozenset(met)
 
 
-def broken_by(answers: Iterable[Answer]) -> frozenset[str]:
+def broken_invariants(answers: Iterable[Answer]) -> frozenset[str]:
     """Return the names of the invariants that some answer breaks."""
     return frozenset(
         [each.__name__ for answer in answers for each in JUDGES[type(answer)] if not each(answer)]

@@ -151,7 +151,7 @@ class History:
     """The holes (known flaws of the documented protocol) that this run has triggered."""
 
 
-def first_history(
+def initial_history(
     configuration: Configuration, frontends: Iterable[str], topics: Iterable[TopicName]
 ) -> History:
     """Return the observer's initial history, in which all frontends know the given empty topics."""
@@ -179,7 +179,7 @@ def flattened(history: History) -> list[Hashable]:
     return found
 
 
-def history_of(values: Sequence[Any], frontends: Iterable[str]) -> History:
+def unflattened(values: Sequence[Any], frontends: Iterable[str]) -> History:
     """Rebuild a history from the values that `flattened` returned."""
     own, each = len(OF_HISTORY), len(OF_EXPOSURE)
     exposures = {

@@ -48,7 +48,7 @@ def observe(
 
     `is_wrong` says that the step's request has to be refused.
     """
-    own, exposures = editable(history)
+    own, exposures = editable_copies(history)
     observer = Observer(configuration, own, exposures, is_wrong=is_wrong)
     observer.take(happened)
     told = history.exposures
@@ -58,16 +58,16 @@ def observe(
     return Observed(History(told, **vars(own)), tuple(observer.answers), tuple(observer.phrases))
 
 
-def editable(history: History) -> tuple[Any, dict[str, Any]]:
+def editable_copies(history: History) -> tuple[Any, dict[str, Any]]:
     """Return copies of a history and of its exposures that an `Observer` can change in place."""
     exposures = {
-        name: _editable(OF_EXPOSURE, VALUES_OF_EXPOSURE(each))
+        name: _namespace(OF_EXPOSURE, VALUES_OF_EXPOSURE(each))
         for name, each in sorted(history.exposures.items())
     }
-    return _editable(OF_HISTORY, VALUES_OF_HISTORY(history)), exposures
+    return _namespace(OF_HISTORY, VALUES_OF_HISTORY(history)), exposures
 
 
-def _editable(names: Iterable[str], values: Iterable[object]) -> SimpleNamespace:
+def _namespace(names: Iterable[str], values: Iterable[object]) -> SimpleNamespace:
     """Return an object that has these attributes, and can be changed in place."""
     found = SimpleNamespace()
     vars(found).update(zip(names, values, strict=True))
@@ -89,7 +89,7 @@ def on_acting(observer: Observation, fact: facts.Acting) -> None:
 
 
 def on_hole_opened(observer: Observation, fact: facts.HoleOpened) -> None:
-    """Record that a known hole was triggered, so that it may explain later violations."""
+    """Record that a known hole was triggered, unless the frontend knows the given range's end."""
     if (
         fact.unless_heard
         and fact.unless_heard in observer.exposure.ends | observer.exposure.old_ends

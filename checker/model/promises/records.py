@@ -2,9 +2,9 @@
 
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.excuses import excuse_pending, may_fail
-from malachi_model.checker.model.promises.freshness import awaiting_an_end, postpone
+from malachi_model.checker.model.promises.freshness import defer_records, due_without_end
 from malachi_model.checker.model.promises.observation import DUPLICATE, Observation
-from malachi_model.checker.model.promises.requests import on_set, wish_for
+from malachi_model.checker.model.promises.requests import on_set, topic_placement
 from malachi_model.spec.answers import Holding, Receipt, Response, Written
 from malachi_model.spec.laws.placing import domains_of
 from malachi_model.spec.maps import Map
@@ -13,7 +13,7 @@ from malachi_model.spec.vocabulary import Offset
 
 
 def on_requested(observer: Observation, fact: facts.Requested) -> None:
-    """Record the order in which newly produced records must be delivered, for each key.
+    """Record each key's delivery order, and that the produce must succeed unless excused.
 
     They come after the acknowledged records of their key, and keep their order within the
     batch.
@@ -25,7 +25,7 @@ def on_requested(observer: Observation, fact: facts.Requested) -> None:
         earlier.append((record.key, record.value))
     if pairs:
         observer.note(order=history.order | pairs)
-    wish = wish_for(observer, fact.topic)
+    wish = topic_placement(observer, fact.topic)
     has_no_place = wish.is_hard and domains_of(wish.brokers, wish) < (wish.min_domains or 0)
     if not (may_fail(observer) or has_no_place):
         values = {each.value for each in fact.records}
@@ -33,7 +33,7 @@ def on_requested(observer: Observation, fact: facts.Requested) -> None:
 
 
 def on_stored(observer: Observation, fact: facts.Stored) -> None:
-    """Record where records are stored. Those in a topic that is being wiped go with it."""
+    """Record where records are stored; those of a topic being wiped count as deleted."""
     history, segment_id = observer.history, fact.segment_id
     position, keyspace = (
         observer.configuration.options.position_fun,
@@ -59,7 +59,7 @@ def on_stored(observer: Observation, fact: facts.Stored) -> None:
 
 
 def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
-    """Record that the frontend must deliver these records, and check their offsets."""
+    """Record that the frontend must deliver these records; give the invariants the receipt."""
     observer.answers.append(Response("", may_fail(observer), observer.is_wrong))
     history, told = observer.history, observer.exposure
     values = {each.value for each in fact.records}
@@ -73,8 +73,8 @@ def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
     newest = frozenset(each for each in history.newest | added if each[2] not in followed)
     observer.note(acknowledged=history.acknowledged | values, newest=newest)
     heard = {each.range_id for each in stored} - told.ends
-    if waiting := {each for each in awaiting_an_end(observer) if each.range_id in heard}:
-        postpone(
+    if waiting := {each for each in due_without_end(observer) if each.range_id in heard}:
+        defer_records(
             observer,
             [
                 each
@@ -98,7 +98,7 @@ def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
 
 
 def on_disks(observer: Observation, fact: facts.OnDisks) -> None:
-    """Tell the invariants of the acknowledged record that is closest to losing its majority.
+    """Give the invariants the copy count of the acknowledged record that is most at risk.
 
     A copy that an operator's move has named counts as if it were still there.
     """
@@ -110,25 +110,25 @@ def on_disks(observer: Observation, fact: facts.OnDisks) -> None:
         for each in history.acknowledged - history.covered
     ]
     if holdings:
-        observer.answers.append(min(holdings, key=_margin))
+        observer.answers.append(min(holdings, key=_majority_margin))
 
 
-def _margin(holding: Holding) -> tuple[int, int]:
+def _majority_margin(holding: Holding) -> tuple[int, int]:
     return 2 * holding.copies - holding.replication_factor, holding.copies
 
 
 def on_removal_asked(observer: Observation, fact: facts.RemovalAsked) -> None:
-    """Allow the records to go that an operator has asked to remove."""
+    """Record that these records may be removed, because an operator has asked for it."""
     observer.note(covered=observer.history.covered | {each.value for each in fact.records})
 
 
 def on_deletion_asked(observer: Observation, fact: facts.DeletionAsked) -> None:
-    """Allow this topic to go, and no later one of its name."""
+    """Record that this topic may be deleted; a later topic of the same name may not."""
     observer.note(doomed=observer.history.doomed | {fact.topic})
 
 
 def on_move_asked(observer: Observation, fact: facts.MoveAsked) -> None:
-    """Allow a segment to lose as many copies as an operator's move has left out."""
+    """Allow a segment to lose one copy for each replica that an operator's move drops."""
     if fact.dropped:
         dropped, segment_id = observer.history.dropped, fact.segment_id
         observer.note(dropped=dropped.set(segment_id, dropped.get(segment_id, 0) + fact.dropped))
@@ -151,7 +151,7 @@ def on_expired(observer: Observation, fact: facts.Expired) -> None:
 
 
 def on_topic_deleted(observer: Observation, fact: facts.TopicDeleted) -> None:
-    """Release the records of a topic, if its deletion was asked for. Otherwise they stay owed."""
+    """Stop requiring a deleted topic's records and settings, if its deletion was requested."""
     history = observer.history
     if fact.topic not in history.doomed:
         return

@@ -25,7 +25,7 @@ def on_turned_away(observer: Observation, fact: facts.TurnedAway) -> None:
 
 
 def on_aimed(observer: Observation, fact: facts.Aimed) -> None:
-    """Tell the invariants whether the frontend retries a segment that it knows is sealed."""
+    """Tell the invariants whether a batch goes to a segment that has refused this frontend."""
     if refusing := observer.exposure.refusing:
         observer.answers.append(Retry(fact.segment_id in refusing))
 
@@ -106,7 +106,7 @@ def on_counted(observer: Observation, fact: facts.Counted) -> None:
 
 
 def on_informed(observer: Observation, fact: facts.Informed) -> None:
-    """Record the brokers or racks that the frontend must use to place new segments."""
+    """Record the frontend's new brokers or racks, and allow its pending produces to fail."""
     told = observer.exposure
     racks = told.racks if fact.racks is None else fact.racks
     brokers = fact.brokers or told.brokers
@@ -124,15 +124,17 @@ def placement_rules(observer: Observation, spread_by: str | None) -> Wish:
     return Wish(told.brokers, replicas, spread_by, told.racks, least, is_hard)
 
 
-def wish_for(observer: Observation, topic: TopicName) -> Wish:
+def topic_placement(observer: Observation, topic: TopicName) -> Wish:
     """Return the rules by which this step's frontend must place the replicas of a topic."""
-    policy = observer.configuration.policies.get(PolicyName(str(policies_of(observer, topic)[0])))
+    policy = observer.configuration.policies.get(
+        PolicyName(str(known_policies(observer, topic)[0]))
+    )
     return placement_rules(
         observer, observer.configuration.options.spread_by if policy is None else policy.spread_by
     )
 
 
-def policies_of(observer: Observation, topic: TopicName) -> tuple[Hashable, ...]:
+def known_policies(observer: Observation, topic: TopicName) -> tuple[Hashable, ...]:
     """Return the policies of a topic that this step's frontend may know, oldest first."""
     key = (topic, "policy")
     return observer.history.settings.get(key, (None,))[observer.exposure.versions.get(key, 0) :]
@@ -145,8 +147,10 @@ def on_opened(observer: Observation, fact: facts.Opened) -> None:
     """
     topic = fact.segment_id.range_id.topic
     observer.note(opened_at=observer.history.opened_at.set(fact.segment_id, fact.now))
-    if fact.replica_set is not None and len(policies_of(observer, topic)) == 1:
-        observer.answers.append(Spread(tuple(sorted(fact.replica_set)), wish_for(observer, topic)))
+    if fact.replica_set is not None and len(known_policies(observer, topic)) == 1:
+        observer.answers.append(
+            Spread(tuple(sorted(fact.replica_set)), topic_placement(observer, topic))
+        )
 
 
 def on_healed(observer: Observation, fact: facts.Healed) -> None:

@@ -12,22 +12,22 @@ from malachi_model.checker.model.calls.todays_rules import OF_TODAY
 from malachi_model.checker.model.cluster.model import scripted, unmet_faults
 from malachi_model.checker.model.cluster.scripts import mistakes_in
 from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.findings.holes import broken_by_holes
+from malachi_model.checker.model.findings.holes import holes_with_invariants
 from malachi_model.checker.model.findings.today import holes_open_today
 from malachi_model.checker.model.invariants.known_findings import Tolerance
-from malachi_model.checker.model.mechanisms.brokers import read_steps, store_steps
+from malachi_model.checker.model.mechanisms.brokers import broker_steps, read_steps
 from malachi_model.checker.model.mechanisms.calling import (
     call_steps,
     initial_call_state,
     overlapping_refresh_steps,
 )
-from malachi_model.checker.model.mechanisms.consuming import reader_steps
-from malachi_model.checker.model.mechanisms.coordinating import duty_steps
+from malachi_model.checker.model.mechanisms.consuming import consumer_steps
+from malachi_model.checker.model.mechanisms.coordinating import coordinator_steps
 from malachi_model.checker.model.mechanisms.goals import goals_for
 from malachi_model.checker.model.mechanisms.limits import scope_limits
 from malachi_model.checker.model.mechanisms.losing import expiry_steps, restart_steps
 from malachi_model.checker.model.mechanisms.producing import batch_steps
-from malachi_model.checker.model.mechanisms.progress import with_progress
+from malachi_model.checker.model.mechanisms.progress import with_liveness_goals
 from malachi_model.checker.model.mechanisms.refreshing import refresh_steps
 from malachi_model.checker.model.mechanisms.reshaping import reshape_steps
 from malachi_model.checker.model.mechanisms.rolling import roll_steps
@@ -58,12 +58,20 @@ from malachi_model.spec.values import replace
 REFUSALS = ("no_request_fails_without_a_cause", "a_consumer_is_never_stuck")
 """What an open hole may also break beside some repairs, as a repair turns losses into errors."""
 BEHAVIOURS = (
-    *(batch_steps, roll_steps, store_steps, duty_steps, read_steps, reshape_steps, refresh_steps),
+    *(
+        batch_steps,
+        roll_steps,
+        broker_steps,
+        coordinator_steps,
+        read_steps,
+        reshape_steps,
+        refresh_steps,
+    ),
     *(
         restart_steps,
         expiry_steps,
         writer_steps,
-        reader_steps,
+        consumer_steps,
         call_steps,
         overlapping_refresh_steps,
     ),
@@ -71,7 +79,7 @@ BEHAVIOURS = (
 """The functions that yield each behaviour's steps, in the order in which the search tries them."""
 
 
-def model_of(
+def build_model(
     name: str,
     world: World,
     rules: Rules = REFERENCE,
@@ -87,7 +95,7 @@ def model_of(
     if world.script is not None:
         for line, reason in mistakes_in(world.script):
             raise error_at(name, line, reason)
-        breaches = holes_open_today if world.script.callers == "today" else broken_by_holes
+        breaches = holes_open_today if world.script.callers == "today" else holes_with_invariants
         tolerance = Tolerance(breaches(findings))
         if rules.repairs - (OF_TODAY if world.script.callers == "today" else set()):
             tolerance = tolerance.also(REFUSALS)
@@ -108,12 +116,12 @@ def model_of(
         expected_dead=frozenset(world.dead_rules(is_raft=rules.is_raft)),
     )
     also = {"a_delivered_record_lies_below_the_edge"} if world.is_sure else ()
-    return with_progress(
+    return with_liveness_goals(
         with_invariants(model, world, rules, {*also, *tempting}, findings), world, findings
     )
 
 
-def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
+def reject_impossible_faults(name: str, world: World, rules: Rules) -> None:
     """Raise an error if a scope's script asks for a fault that cannot happen in any run.
 
     A script asks for a fault with a line of the form `..., but FAULT`.
@@ -125,7 +133,7 @@ def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
 
 
 def _with_more_reads(step: Step, parts: tuple[str, ...]) -> Step:
-    """Add `parts` to the state variables that a step reads, if it can affect consumers.
+    """Return the step with `parts` added to its reads, if it can affect consumers.
 
     Such a step stores records, or changes the control plane. The invariants need these variables to
     check it.

@@ -45,7 +45,7 @@ class Counts(NamedTuple):
         return f"{self.judged} cases, {self.met} with the precondition{but_for}"
 
 
-def counts_of(law: LawReport) -> Counts:
+def invariant_counts(law: LawReport) -> Counts:
     """Return how often a search evaluated an invariant, and how often its precondition held.
 
     A count is `-` if the search does not keep it, as for a progress goal (a liveness property).
@@ -55,14 +55,14 @@ def counts_of(law: LawReport) -> Counts:
     return Counts(judged, met, law.but_for)
 
 
-def counts_in(report: Report) -> dict[str, Counts]:
+def report_counts(report: Report) -> dict[str, Counts]:
     """Return a search's counts in the form of `counts.txt`, by the name of an invariant or hole.
 
     For an invariant, they say how often it was evaluated. For a known hole, they say how many
     violations it explained.
     """
     holes = {f"{HOLE}{name}": Counts(str(times), "", ()) for name, times in report.known}
-    return {law.name: counts_of(law) for law in report.laws} | holes
+    return {law.name: invariant_counts(law) for law in report.laws} | holes
 
 
 @cache
@@ -91,23 +91,23 @@ def recorded_counts() -> Mapping[str, Mapping[str, Counts]]:
     return found
 
 
-def is_counted(scope: Scope, report: Report) -> bool:
+def is_comparable(scope: Scope, report: Report) -> bool:
     """Return whether a report is comparable with `counts.txt`: a full search of a default scope."""
     is_whole = report.trace is None and report.stopped_by is None and not report.is_reduced
     return is_whole and scope.level is Level.QUICK and scope.size is not None
 
 
 def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | None:
-    """Return a message naming invariants whose evaluation counts differ from the record, or None.
+    """Return a message about evaluation counts that differ from the record, or None.
 
     The record is `counts.txt`. If the scope's number of states has changed (`is_resized`),
     different counts are expected. The message then names only invariants that are no longer
     evaluated, or whose precondition is no longer met.
     """
-    if not is_counted(scope, report):
+    if not is_comparable(scope, report):
         return None
     old = recorded_counts().get(scope.name, {})
-    new = counts_in(report)
+    new = report_counts(report)
     if scope.without:  # fewer invariants, and so fewer breaches
         old, new = (
             {
@@ -117,8 +117,10 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
             }
             for each in (old, new)
         )
-    lost = dict(_missing(old, new))
-    moved = [] if is_resized else [text for name, text in _differing(old, new) if name not in lost]
+    lost = dict(_lost_coverage(old, new))
+    moved = (
+        [] if is_resized else [text for name, text in _changed_counts(old, new) if name not in lost]
+    )
     found = [*lost.values(), *moved]
     if not found:
         return None
@@ -127,7 +129,9 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
     return f"{named} (if that is meant: malachi-model check --record)"
 
 
-def _missing(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
+def _lost_coverage(
+    old: Mapping[str, Counts], new: Mapping[str, Counts]
+) -> Iterator[tuple[str, str]]:
     for name, was in old.items():
         if name.startswith(HOLE):
             yield from () if name in new else [(name, f"{name} no longer shows")]
@@ -137,7 +141,9 @@ def _missing(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[t
             yield name, f"the precondition of {name} is no longer met"
 
 
-def _differing(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
+def _changed_counts(
+    old: Mapping[str, Counts], new: Mapping[str, Counts]
+) -> Iterator[tuple[str, str]]:
     for name, now in new.items():
         if name not in old:
             yield name, f"{name} has no counts on record"
@@ -146,15 +152,15 @@ def _differing(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator
 
 
 def record_counts(scope: Scope, report: Report) -> None:
-    """Write to `counts.txt` how often a search evaluated each invariant.
+    """Write a full search's evaluation counts to `counts.txt`, if it is of a default scope.
 
     Invariants that the user left out with `--without` keep their old counts.
     """
-    if not is_counted(scope, report):
+    if not is_comparable(scope, report):
         return
     record = dict(recorded_counts())
     kept = {name: one for name, one in record.get(scope.name, {}).items() if name in scope.without}
-    record[scope.name] = kept | counts_in(report)
+    record[scope.name] = kept | report_counts(report)
     rows: dict[str, list[str]] = {}
     for name in (each.name for each in SCOPES if each.level is Level.QUICK):
         for invariant, (judged, met, findings) in record.get(name, {}).items():

@@ -7,12 +7,12 @@ from itertools import chain
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
-from malachi_model.checker.model.calls.rules import REFERENCE, Rules, in_raft
+from malachi_model.checker.model.calls.rules import REFERENCE, Rules, in_raft_mode
 from malachi_model.checker.model.calls.todays_rules import with_todays_behaviour
 from malachi_model.checker.model.cluster.settings import CHOICES, IN_OPEN, KINDS_OF_ACTS, Script
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.mechanisms.calling import COMMANDED
-from malachi_model.checker.model.mechanisms.goals import kind_of
+from malachi_model.checker.model.mechanisms.goals import scope_kind
 from malachi_model.checker.model.mechanisms.rule_variants import (
     LATCHED,
     REMEMBERED,
@@ -206,16 +206,16 @@ def rules_of(name: str) -> Rules:
     settings for callers and for reads from a majority.
     """
     world, rules = settings_named(name), STORES.get(parse_name(name).stores, REFERENCE)
-    if is_today(world):
-        return with_todays_behaviour(in_raft(rules), parse_name(name).repairs)
+    if has_todays_callers(world):
+        return with_todays_behaviour(in_raft_mode(rules), parse_name(name).repairs)
     if world is not None and world.is_sure:
         rules = replace(rules, serve=serve_what_a_majority_holds)
     return add_repairs(
-        in_raft(rules) if mode_of(name) == "raft" else rules, parse_name(name).repairs
+        in_raft_mode(rules) if mode_of(name) == "raft" else rules, parse_name(name).repairs
     )
 
 
-def findings_in(name: str) -> tuple[str, ...]:
+def tolerated_findings(name: str) -> tuple[str, ...]:
     """Return the names of the findings whose violations a scope tolerates.
 
     Normally `scopes.toml` lists them. An open search, which follows no fixed script, tolerates
@@ -226,7 +226,7 @@ def findings_in(name: str) -> tuple[str, ...]:
     if (
         world is not None
         and world.script is not None
-        and (world.script.acts or (parse_name(name).repairs and not is_today(world)))
+        and (world.script.acts or (parse_name(name).repairs and not has_todays_callers(world)))
     ):
         repairs = rules_of(name).repairs
         return tuple(it.name for it in CAUSES if not (it.repairs and {*it.repairs} <= repairs))
@@ -236,7 +236,7 @@ def findings_in(name: str) -> tuple[str, ...]:
         each["findings"]
         for other, each in _no_sizes().items()
         if "findings" in each and mode_of(other) == mode_of(name)
-        if kind_of(settings_named(other) or world) == kind_of(world)
+        if scope_kind(settings_named(other) or world) == scope_kind(world)
     )
     return tuple(dict.fromkeys(chain.from_iterable(alike)))
 
@@ -260,8 +260,8 @@ def settings_named(name: str) -> World | None:
     if world is None or parse_name(stem).world != stem or (repairs and (mode != "raft" or stores)):
         return None
     if world.script is not None:
-        world = _resize_script(replace(world, is_sure=False) if repairs else world, settings)
-        return None if is_today(world) and (mode != "raft" or stores) else world
+        world = _with_script_settings(replace(world, is_sure=False) if repairs else world, settings)
+        return None if has_todays_callers(world) and (mode != "raft" or stores) else world
     if repairs:  # the invariants of the other worlds describe the documented rules
         return None
     if world.duties is not None:
@@ -270,10 +270,12 @@ def settings_named(name: str) -> World | None:
         world = replace(world, idle=frozenset()) if settings else world
     elif (world.settles and settings) or (stores and world.retainer is None):
         return None
-    return resize(replace(world, idle=frozenset(entry_of(name).get("idle", world.idle))), name)
+    return with_name_settings(
+        replace(world, idle=frozenset(entry_of(name).get("idle", world.idle))), name
+    )
 
 
-def _resize_script(world: World, settings: str) -> World | None:
+def _with_script_settings(world: World, settings: str) -> World | None:
     """Apply the settings in a scope's name to its script; return None if one is invalid.
 
     Every script accepts `faults` and the keys of `CHOICES`. An open script, whose acts the
@@ -298,7 +300,7 @@ def _resize_script(world: World, settings: str) -> World | None:
     return world
 
 
-def is_today(world: World | None) -> bool:
+def has_todays_callers(world: World | None) -> bool:
     """Return whether a scope models the real callers of today's Malachi (`callers=today`)."""
     return bool(world and world.script and world.script.callers == "today")
 
@@ -315,7 +317,7 @@ def is_fixed_script(name: str) -> bool:
     return bool(world and world.script and not (world.script.acts or parse_name(name).repairs))
 
 
-def resize(world: World | None, name: str) -> World | None:
+def with_name_settings(world: World | None, name: str) -> World | None:
     """Apply the settings after the colon in a scope's name; return None if one does not apply."""
     settings = parse_name(name).settings
     for setting in settings[1:].split(",") if settings else ():
@@ -332,7 +334,7 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
     """Return `world` with one numeric setting changed, or None if the setting does not apply."""
     match name, numbers:
         case _, (number,) if world.is_read:
-            return _with_count(world, name, number)
+            return _with_budget(world, name, number)
         case "orders", _ if world.further and len(numbers) == len(world.orders):
             known = zip(world.orders, world.further.orders, numbers, strict=True)
             return replace(
@@ -367,7 +369,7 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
             return None
 
 
-def _with_count(world: World, name: str, number: int) -> World | None:
+def _with_budget(world: World, name: str, number: int) -> World | None:
     """Return the settings of a scope with a consumer, with the budget `name` set to `number`.
 
     Return None if the scope has no such budget.
@@ -401,13 +403,13 @@ def model_named(name: str, rules: Rules | None = None, findings: tuple[str, ...]
 
     The model runs `rules` if they are given, and otherwise the rules that the name selects.
     """
-    from malachi_model.checker.model.scopes.building import model_of  # noqa: PLC0415 - a list of scopes does not wait for it
+    from malachi_model.checker.model.scopes.building import build_model  # noqa: PLC0415 - a list of scopes does not wait for it
 
     world = settings_named(name)
     assert world is not None, f"{name} names a world"
-    return model_of(name, world, rules or rules_of(name), findings)
+    return build_model(name, world, rules or rules_of(name), findings)
 
 
 def model_of_scope(name: str) -> Model:
     """Return the model for a scope's name, tolerating the findings that the scope lists."""
-    return model_named(name, findings=findings_in(name))
+    return model_named(name, findings=tolerated_findings(name))

@@ -69,18 +69,20 @@ class Searches(ExitStack):
 
     @cached_property
     def _verdicts(self) -> VerdictCache | None:
+        """The cache of search results; None if it is off or, with a warning, unusable."""
         if not self._is_cached:
             return None
-        from malachi_model.checker.model.scopes.building import model_of  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.model.scopes.building import build_model  # noqa: PLC0415 - slow to import
 
         try:
-            return VerdictCache((model_of_scope, model_of), RULES)
+            return VerdictCache((model_of_scope, build_model), RULES)
         except UnknownValueError as error:
             self._warn_uncached(str(error))
             return None
 
     @cached_property
     def _watching(self) -> VerdictCache | None:
+        """The cache or None; the first access prunes it and starts to record calls."""
         if self._verdicts is not None:
             remove_oldest()
             self.enter_context(self._verdicts.recording_calls())
@@ -93,7 +95,7 @@ class Searches(ExitStack):
             complain(f"verdicts are not cached: {reason}")
 
     def cached(self, job: Job) -> Report | None:
-        """Return the cached report of a job, or None."""
+        """Return a job's cached report or None, and remember the job's key for storing one."""
         if self._verdicts is None:
             return None
         try:
@@ -105,7 +107,7 @@ class Searches(ExitStack):
         return None if stored is None else replace(stored, is_cached=True)
 
     def run_job(self, job: Job, how: Callable[[Model], Report]) -> Report:
-        """Run an uncached job in this process, store its report in the cache, and return it."""
+        """Run a job in this process and return its report, caching it if `cached` was tried."""
         report, reason = self._run_and_cache(job, how)
         self._warn_uncached(reason)
         return report
@@ -122,7 +124,7 @@ class Searches(ExitStack):
         return report, verdicts.write(key, report)
 
     def all(self, jobs: Sequence[Job], workers: int) -> Generator[tuple[int, Report], None, None]:
-        """Run the jobs in parallel, starting in order; yield (index, report) as each completes."""
+        """Yield (index, report) for cached jobs, then run the rest; omit stopped searches."""
         with collector_paused():
             stored = [self.cached(job) for job in jobs]
         yield from ((at, report) for at, report in enumerate(stored) if report is not None)

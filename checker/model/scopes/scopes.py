@@ -187,6 +187,7 @@ def settings_of(base: str) -> tuple[str, ...]:
 
 
 def _settings_of_script(base: str) -> str:
+    """Return the part of an error message that lists the settings of a scripted scope."""
     settings = (
         "faults=N, callers=today, leaders=alternating, messages=apart, repairs=NAME+NAME,"
         " without=NAME after -repaired"

@@ -120,7 +120,7 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
         yield "", "a setting comes before the heading of the first scope"
         return
     yield from _type_mistakes(entry, KEYS)
-    yield from _misspelt("level", [entry.get("level", Level.QUICK)], [*map(str, Level)])
+    yield from _unknown_words("level", [entry.get("level", Level.QUICK)], [*map(str, Level)])
     if "size" in entry and len(entry["size"]) != len(fields(Size)):
         yield "size", "`size` has to be [states, transitions, depth]"
     if "level" in entry and "sentence" not in entry:
@@ -146,7 +146,9 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
     yield from _type_mistakes(restarts, dict.fromkeys(restarts, 0))
     for key, kind in (("kinds", FaultKind), ("duties", Duty)):
         named = [str(each).lower() for each in world.get(key, ())]
-        yield from _misspelt(kind.__name__.lower(), named, [each.name.lower() for each in kind])
+        yield from _unknown_words(
+            kind.__name__.lower(), named, [each.name.lower() for each in kind]
+        )
 
 
 def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
@@ -156,30 +158,32 @@ def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
     if not world.segments:
         yield "segments", "`segments` has to be 1 or more"
     named = [*world.sweepers, *world.restarts, *filter(None, [world.retainer])]
-    yield from _misspelt("frontend", named, world.frontends)
+    yield from _unknown_words("frontend", named, world.frontends)
 
 
 def _script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
-    yield from _misspelt("unreliable part", script.unreliable, UNRELIABLE)
+    yield from _unknown_words("unreliable part", script.unreliable, UNRELIABLE)
     for key, words in CHOICES.items():
-        yield from _misspelt(f"choice of {key}", [getattr(script, key)], words)
+        yield from _unknown_words(f"choice of {key}", [getattr(script, key)], words)
     for key, most in (("frontends", 9), ("brokers", 9), ("replicas", 9), ("vnodes", 2)):
         if not 1 <= getattr(script, key) <= most:
             yield key, f"`{key}` has to be from 1 to {most}"
     if script.brokers <= script.replicas // 2:
         yield "replicas", f"{script.replicas} replicas never have a majority: set more `brokers`"
-    yield from _open_mistakes(script) if script.acts else _fixed_mistakes(script, faults)
+    yield from (
+        _open_script_mistakes(script) if script.acts else _fixed_script_mistakes(script, faults)
+    )
 
 
-def _open_mistakes(script: Script) -> Iterator[tuple[str, str]]:
-    yield from _misspelt("kind of act", script.anytime, KINDS_OF_ACTS)
+def _open_script_mistakes(script: Script) -> Iterator[tuple[str, str]]:
+    yield from _unknown_words("kind of act", script.anytime, KINDS_OF_ACTS)
     if script.together or script.last != Script().last:
         yield "acts", "an open script has `first` alone: take out `together` and `last`"
     if script.frontends > MOST_IN_OPEN:
         yield "frontends", f"an open script has at most {MOST_IN_OPEN} frontends"
 
 
-def _fixed_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
+def _fixed_script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
     if script.anytime:
         yield "anytime", "`anytime` is for an open script: say how many may begin, as in `acts = 3`"
     if faults and not (script.unreliable and any(script.together)):
@@ -190,14 +194,14 @@ def _fixed_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, s
         yield "last", "nothing happens: put an act into `first`, `together` or `last`"
 
 
-def _misspelt(
+def _unknown_words(
     kind: str, words: Collection[str], known: Collection[str]
 ) -> Iterator[tuple[str, str]]:
     return ((each, unknown(kind, each, known)) for each in words if each not in known)
 
 
 def _type_mistakes(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
-    yield from _misspelt("setting", table, examples)
+    yield from _unknown_words("setting", table, examples)
     for key, value in table.items():
         if not _has_type_of(value, examples[key]):
             yield key, f"`{key}` has to be a {_type_name(examples[key])}"

@@ -17,7 +17,7 @@ LAYERS = re.compile(r"^(\S+)((?: \d+)+) *$", re.MULTILINE)
 SIZE = re.compile(r"^size *=.*\n", re.MULTILINE)
 
 
-def _all_layers() -> dict[str, tuple[int, ...]]:
+def _read_layers_file() -> dict[str, tuple[int, ...]]:
     path = FOLDER / "layers.txt"
     text = path.read_text("utf-8") if path.exists() else ""
     return {name: tuple(map(int, counts.split())) for name, counts in LAYERS.findall(text)}
@@ -28,11 +28,11 @@ def recorded_layers(scope: Scope) -> tuple[int, ...]:
 
     The result is empty if the counts do not add up to the scope's recorded number of states.
     """
-    layers = _all_layers().get(scope.name, ())
+    layers = _read_layers_file().get(scope.name, ())
     return layers if scope.size is not None and sum(layers) == scope.size.states else ()
 
 
-def first_depth_differing(scope: Scope, report: Report) -> str:
+def depth_mismatch_text(scope: Scope, report: Report) -> str:
     """Return a message that names the first depth whose number of states differs from the record.
 
     The record is `layers.txt`. The result is an empty string if no depth differs.
@@ -48,7 +48,7 @@ def record_sizes(reports: Mapping[str, Report]) -> list[str]:
     """Record the sizes from complete searches of listed scopes, and return those scopes' names."""
     path = FOLDER / "scopes.toml"
     tables = re.split(r"(?m)^(?=\[)", path.read_text("utf-8"))
-    before, lines, recorded = _all_layers(), [HEADING], []
+    before, lines, recorded = _read_layers_file(), [HEADING], []
     for place, table in enumerate(tables):
         name = table.partition("]")[0].strip('["')
         layers, report = before.get(name), reports.get(name)

@@ -24,7 +24,7 @@ REFUSALS: tuple[tuple[Callable[[World], object], str], ...] = (
 """The settings that rule out a symbolic search, as pairs of a predicate and a reason."""
 
 
-def why_refused(scope: Scope) -> str | None:
+def why_not_symbolic(scope: Scope) -> str | None:
     """Return why a scope cannot be searched with symbolic integers, or None if it can."""
     world = settings_named(scope.name)
     if world is None:

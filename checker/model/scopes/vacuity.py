@@ -21,7 +21,7 @@ def idle_reasons() -> Mapping[tuple[str, str], str]:
     return found
 
 
-def why_idle(scope: str, law: str) -> str:
+def why_vacuous(scope: str, law: str) -> str:
     """Return why an invariant's precondition is never met in a scope, or an empty string.
 
     The reason comes from `idle.toml`.
@@ -29,7 +29,7 @@ def why_idle(scope: str, law: str) -> str:
     return idle_reasons().get((scope, law), "")
 
 
-def why_unmet(law: str) -> str:
+def why_never_met(law: str) -> str:
     """Return why it is acceptable that no scope meets an invariant's precondition.
 
     The reason is declared with the invariant. The result is an empty string if there is none.
@@ -38,7 +38,7 @@ def why_unmet(law: str) -> str:
     return "" if premise is None else premise.never
 
 
-def idle_problems(scope: Scope, report: Report) -> Iterator[str]:
+def coverage_problems(scope: Scope, report: Report) -> Iterator[str]:
     """Yield a message for each difference between what a search covered and what is recorded.
 
     There are three kinds. A finding that the scope lists did not occur. A precondition was never
@@ -53,8 +53,12 @@ def idle_problems(scope: Scope, report: Report) -> Iterator[str]:
     if is_scripted(scope.name):
         return  # a script is about few things; a test sees that each law speaks in one of them
     for law in report.laws:
-        is_listed = bool(why_idle(scope.name, law.name))
-        if scope.level is Level.QUICK and law.met == 0 and not (is_listed or why_unmet(law.name)):
+        is_listed = bool(why_vacuous(scope.name, law.name))
+        if (
+            scope.level is Level.QUICK
+            and law.met == 0
+            and not (is_listed or why_never_met(law.name))
+        ):
             yield f"the precondition of {law.name} never holds in {scope.name}"
         if law.met and is_listed:
             yield f"the precondition of {law.name} holds in {scope.name}, and is listed as never"

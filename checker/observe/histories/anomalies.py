@@ -31,7 +31,7 @@ ADVICE = " into the header"
 
 
 def brief(text: str) -> str:
-    """Return a string from the user's input, truncated if it is long."""
+    """Return text from the user's input for a report, cut off after `LONGEST` characters."""
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}... ({len(text):,} characters)"
 
 
@@ -188,7 +188,7 @@ class Effort:
         self._left = self.FREE + self.PER_RECORD * records
 
     def spend(self, steps: int = 1) -> None:
-        """Subtract `steps` from the work budget. Raises TooMuchWorkError if none is left."""
+        """Subtract `steps` from the work budget. Raises TooMuchWorkError if it is overdrawn."""
         self._left -= steps
         if self._left < 0:
             raise TooMuchWorkError
@@ -244,7 +244,7 @@ class HistoryVerdict:
         return not self.produced and not self.delivered
 
     def doubts(self) -> Iterable[str]:
-        """Yield the reasons why the verdict is undecided although no anomaly was found."""
+        """Yield the reasons why the verdict would be undecided even without any anomaly."""
         if self.unfinished:
             yield self.unfinished
         yield from self.unclear

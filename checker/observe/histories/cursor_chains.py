@@ -110,8 +110,8 @@ class PageStream:
         self.commits = dict([*others[-1:], (client, line)])
 
     def begin_page(self, line: int, asked: Consume) -> ReadPage:
-        """Return a new, still empty page for a consume call that begins."""
-        reader, parent = asked.client, self._parent(asked)
+        """Return an empty page for a new consume call, and note if it is part of a final read."""
+        reader, parent = asked.client, self._parent_page(asked)
         gaps: tuple[Excuse, ...] = ()
         if asked.origin is None:
             since = parent.line if parent else 0
@@ -126,7 +126,7 @@ class PageStream:
             mark_final_chain(parent)
         return ReadPage(reader, self, line, asked.is_final, parent, gaps)
 
-    def _parent(self, asked: Consume) -> ReadPage | None:
+    def _parent_page(self, asked: Consume) -> ReadPage | None:
         """Return the page that gave a consume call its cursor, preferably the reader's own."""
         origin = asked.origin
         own = self._own[asked.client].get(origin)
@@ -198,7 +198,7 @@ class PageStream:
             parent.is_end = False
 
     def _note_dispute(self, cursor: str, page: ReadPage) -> None:
-        """Note whether another reader reached the same cursor after receiving other records."""
+        """Index a page by its cursor, and note if other records have led to that cursor too."""
         handed = self._handed.setdefault(cursor, page)
         if page.digest is None or self.promise.is_repeating:  # there a cursor is several places
             return
@@ -294,14 +294,14 @@ class ReaderState:
         """
 
     def walk(self, stream: PageStream) -> Iterator[ReadPage]:
-        """Yield each page of a stream, while this object holds what its reader got before it."""
+        """Yield each page of a stream, with this state set to what its reader got before it."""
         stack = [(page, self.state()) for page in reversed(stream.roots)]
         empty = self.state()
         while stack:
             page, state = stack.pop()
             self.restore(state)
             while True:
-                self._enter(page)
+                self._note_gaps(page)
                 yield page
                 if len(page.children) != 1:
                     break
@@ -310,7 +310,7 @@ class ReaderState:
             stack += ((each, state) for each in reversed(page.children))
         self.restore(empty)
 
-    def _enter(self, page: ReadPage) -> None:
+    def _note_gaps(self, page: ReadPage) -> None:
         """Note the gaps that a page reports, before its records are added."""
         if page.gaps:
             self.gaps = self.gaps | dict.fromkeys(page.gaps, page.line)
@@ -322,7 +322,7 @@ class ReaderState:
             self.gapless = len(self.got)
 
     def next_copy(self, record: HistoryRecord, page: ReadPage) -> RecordCopy | None:
-        """Match a delivered record to the earliest of its stored copies that it can be.
+        """Return the earliest stored copy that a delivered record can be, or None.
 
         Each attempt to send the record may store one copy. Returns None if no copy is left.
         """
@@ -354,7 +354,7 @@ class ReaderState:
         return is_sent and missing is not None and missing.excuse is not None
 
     def add(self, copy: RecordCopy, page: ReadPage) -> DeliveredCopy:
-        """Note that the reader received a copy of a record in a page, and return that."""
+        """Note that the reader received a copy of a record, and return the `DeliveredCopy`."""
         queue, at = copy.record.queue, len(self.got)
         previous, latest, oldest = self.last.get(queue), copy, copy.ended
         if at >= self.gapless and oldest < self.oldest:

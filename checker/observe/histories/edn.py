@@ -123,7 +123,7 @@ def parse_batch(source: HistoryFile, piece: list[tuple[int, str]]) -> Iterator[t
 
 
 def parse_forms(text: str) -> list[Any]:
-    """Parse a text into the list of its top-level EDN values. Raises ValueError."""
+    """Parse a text into its EDN values, registering its tags as ignored. Raises ValueError."""
     for tag in set(TAG.findall(text)) - BUILT_IN:
         edn_format.add_tag(tag, untagged)
     try:
@@ -140,7 +140,7 @@ def untagged(element: object) -> object:
     return element
 
 
-def name_of(term: object) -> str:
+def term_text(term: object) -> str:
     """Convert an EDN keyword, symbol or number to a string, so that `:ok` equals JSON's `"ok"`."""
     if isinstance(term, edn_format.Keyword):
         return str(term.name)

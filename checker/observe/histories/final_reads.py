@@ -95,11 +95,11 @@ class EndChecker:
         self._reading.missing[missing.copy] = missing
         missing.excuse = self._reading.excuse(missing.copy, missing.page)
         if missing.excuse is None:
-            self._keep(missing)
+            self._keep_missing(missing)
         elif missing.page.leads_to_final or missing.excuse is Excuse.RETENTION:
             self._excused[missing.excuse].add(missing.copy)
 
-    def _keep(self, missing: Missing) -> None:
+    def _keep_missing(self, missing: Missing) -> None:
         """Remember a missing record, and charge that to the work budget."""
         self.missing.append(missing)
         self._effort.spend(Effort.KEPT)
@@ -132,14 +132,14 @@ class EndChecker:
         known = self._reading.missing.get(copy)
         if known is not None:
             if known.excuse is None:
-                self._keep(Missing(copy, page))
+                self._keep_missing(Missing(copy, page))
         elif copy.due < page.began:
             self.note_missing(Missing(copy, page))
         elif copy.due == NEVER and copy.begun < page.began and not self._reading.excuse(copy, page):
             self._disputed.add(copy)
 
     def judge_unplaced(self) -> None:
-        """Decide whether the undelivered records whose stream is unknown are lost.
+        """Note each undelivered record whose stream is unknown as missing or as excused.
 
         Such a record could be in any stream of its topic, so the final pages of all those streams
         are considered together.
@@ -155,14 +155,14 @@ class EndChecker:
                 if copy.due > until or any(copy in each for each in self._excused.values()):
                     continue
                 self._effort.spend(len(gapped))
-                gaps = {gap for end in gapped for gap in end.gaps if may_hide(end, gap, copy)}
+                gaps = {gap for end in gapped for gap in end.gaps if can_excuse(end, gap, copy)}
                 if skips < 1:
                     gaps.discard(Excuse.COUNTED)
                 gap = min(gaps, default=None)
                 if gap is None:
                     for page in last.values():
                         if page.began > copy.due:
-                            self._keep(Missing(copy, page))
+                            self._keep_missing(Missing(copy, page))
                 else:
                     skips -= gap is Excuse.COUNTED
                     self._excused[gap].add(copy)
@@ -218,7 +218,7 @@ class EndChecker:
         )
 
 
-def may_hide(end: StreamEnd, gap: Excuse, copy: RecordCopy) -> bool:
+def can_excuse(end: StreamEnd, gap: Excuse, copy: RecordCopy) -> bool:
     """Return whether `gap`, such as a reported skip, can explain why a reader lacks a record.
 
     `end` is the last page of that reader's read to the end of the stream.

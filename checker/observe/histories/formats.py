@@ -92,13 +92,13 @@ The most specific pattern comes first.
 """
 
 
-def kind_of(source: HistoryFile) -> Kind:
+def detect_format(source: HistoryFile) -> Kind:
     """Detect the format of a file. Raises HistoryError for an unsupported format."""
     head = source.head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
     found = next(objects_in(text), None)
     is_ours = str((found or {}).get("format")).startswith("malachi-") or is_native_json(text)
-    if not is_ours and "\0" not in text and (kind := kind_of_lines(source)):
+    if not is_ours and "\0" not in text and (kind := format_by_lines(source)):
         return kind
     for magic, said in PACKED.items():
         if head.startswith(magic):
@@ -111,16 +111,16 @@ def kind_of(source: HistoryFile) -> Kind:
     if OPERATIONS.match(text) and (":type" in text or len(head) == HEAD):
         return Kind.JEPSEN_EDN
     if ARRAY.match(text):
-        return kind_of_start(source, text)
+        return format_by_start(source, text)
     if found is not None:
-        return kind_of_object(source, found)
+        return format_by_object(source, found)
     if first.startswith(("{", "[")):
-        return kind_of_start(source, text)
-    raise unsupported_error(source, kind_of_text(text))
+        return format_by_start(source, text)
+    raise unsupported_error(source, guess_text_format(text))
 
 
-def kind_of_lines(source: HistoryFile) -> Kind | None:
-    """Return the tool whose lines a file has, whatever other lines are among them, or None.
+def format_by_lines(source: HistoryFile) -> Kind | None:
+    """Return the format of the Kafka or Jepsen events among a file's lines; None if it has none.
 
     Raises HistoryError if several lines are of a second tool: they would not be judged.
     """
@@ -133,7 +133,7 @@ def kind_of_lines(source: HistoryFile) -> Kind | None:
 
 
 def is_native_json(text: str) -> bool:
-    """Return whether a text begins as a history of ours in an array, or with indented objects."""
+    """Return whether a text starts as a JSON array or indented object, and names our format."""
     return bool(ARRAY.match(text) or INDENTED.match(text)) and FORMAT in text.replace("\\/", "/")
 
 
@@ -149,8 +149,8 @@ def objects_in(text: str) -> Iterator[dict[str, Any]]:
             yield found
 
 
-def kind_of_object(source: HistoryFile, found: dict[str, Any]) -> Kind:
-    """Detect the format of a file from its first JSON object."""
+def format_by_object(source: HistoryFile, found: dict[str, Any]) -> Kind:
+    """Detect a file's format from its first JSON object. Raises HistoryError if unsupported."""
     if "format" in found and "type" not in found:
         for ours, said in OURS.items():
             if str(found["format"]).startswith(ours):
@@ -167,8 +167,8 @@ def kind_of_object(source: HistoryFile, found: dict[str, Any]) -> Kind:
     )
 
 
-def kind_of_start(source: HistoryFile, text: str) -> Kind:
-    """Detect a file's format from its beginning, `text`, if its first value cannot be parsed.
+def format_by_start(source: HistoryFile, text: str) -> Kind:
+    """Detect a file's format from its start, `text`, without parsing. Raises HistoryError.
 
     That value may be invalid, or longer than `text`.
     """
@@ -183,13 +183,13 @@ def kind_of_start(source: HistoryFile, text: str) -> Kind:
         raise unsupported_error(
             source, "EDN without operations: Jepsen's history is in history.edn"
         )
-    looks = kind_of_text(text)
+    looks = guess_text_format(text)
     if text.startswith("[") and looks != "plain text":
         raise unsupported_error(source, looks)
     return Kind.NATIVE
 
 
-def kind_of_text(text: str) -> str:
+def guess_text_format(text: str) -> str:
     """Guess the format of a text that is neither JSON nor EDN, for the error message."""
     for pattern, said in TEXTS:
         if pattern.search(text):
@@ -214,7 +214,7 @@ def unsupported_error(source: HistoryFile, looks: str) -> HistoryError:
 
 def judge_native(source: HistoryFile) -> HistoryVerdict:
     """Judge a history that has to be in our own format. Raises HistoryError."""
-    if kind_of(source) is not Kind.NATIVE:
+    if detect_format(source) is not Kind.NATIVE:
         raise HistoryError(
             f"{source.name} is a history of another tool, and only {FORMAT} can be traced to "
             "events: judge it with `malachi-model judge FILE`"
@@ -222,11 +222,11 @@ def judge_native(source: HistoryFile) -> HistoryVerdict:
     return judge(events(source))
 
 
-def named_kind(source: HistoryFile, tool: str) -> Kind:
+def format_for_tool(source: HistoryFile, tool: str) -> Kind:
     """Return a file's format when the user has named its tool: `history`, `kafka` or `jepsen`."""
     if tool != "jepsen":
         return Kind.VERIFIABLE if tool == "kafka" else Kind.NATIVE
-    if (kind := kind_of_lines(source)) and kind is not Kind.VERIFIABLE:
+    if (kind := format_by_lines(source)) and kind is not Kind.VERIFIABLE:
         return kind
     head = source.head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
@@ -237,7 +237,7 @@ def judge_files(
     sources: Sequence[HistoryFile], *, is_complete: bool = False, tool: str | None = None
 ) -> HistoryVerdict:
     """Judge a client history, detecting its format unless `tool` names it. Raises HistoryError."""
-    kinds = [named_kind(source, tool) if tool else kind_of(source) for source in sources]
+    kinds = [format_for_tool(source, tool) if tool else detect_format(source) for source in sources]
     if set(kinds) == {Kind.VERIFIABLE}:
         return kafka.judge(sources, is_complete=is_complete)
     pairs = zip(sources, kinds, strict=True)

@@ -107,7 +107,7 @@ def array_entries(text: str) -> Iterator[tuple[int, Any]]:
     at, counted, line, number = text.index("["), 0, 1, 0
     start, window = 0, text[:LINE_BYTES]
     while text[at : at + 1] != "]":
-        at = after_space(text, at + 1)
+        at = skip_space(text, at + 1)
         line, counted = line + text.count("\n", counted, at), at
         number = max(number + 1, line)
         if at - start > LINE_BYTES // 2:
@@ -127,14 +127,14 @@ def array_entries(text: str) -> Iterator[tuple[int, Any]]:
         except ValueError:
             raise UnreadableError("a number has too many digits", line) from None
         yield number, value
-        at = after_space(text, start + end)
+        at = skip_space(text, start + end)
         if text[at : at + 1] not in {",", "]"}:
             raise UnreadableError("not JSON: a comma is missing", line, is_cut_off=at == len(text))
-    if after_space(text, at + 1) < len(text):
+    if skip_space(text, at + 1) < len(text):
         raise UnreadableError("something follows the array", text.count("\n", 0, at) + 1)
 
 
-def after_space(text: str, at: int) -> int:
+def skip_space(text: str, at: int) -> int:
     """Return the index of the next character, from `at` on, that is not whitespace."""
     found = SPACE.match(text, at)
     return found.end() if found else at

@@ -41,7 +41,7 @@ class Positions:
     """The input line on which the last acknowledged commit began, by node and consumer group."""
 
     def begin(self, asked: CommitCall) -> None:
-        """Note that a commit begins."""
+        """Count a commit call that has begun as one that may take effect."""
         self.commits.setdefault((group_of(asked), asked.cursor), Commits()).possible += 1
 
     def end(self, line: int, began: int, asked: CommitCall, outcome: anomalies.Outcome) -> None:
@@ -62,7 +62,7 @@ class Positions:
         return self.own.get((asked.client.node, group_of(asked)), 0)
 
     def check_position(self, line: int, own: int, asked: Committed, cursor: str) -> None:
-        """Check the committed position that a node reports for a consumer group.
+        """Report an anomaly if a node answers with a wrong position for a consumer group.
 
         It must have been committed, and no later commit at the same node may have replaced it.
         """
@@ -111,17 +111,17 @@ class NativeHistory:
                 self._verdict.produced += len(event.records)
                 self._open[event.id] = event, self._ledger.begin(line, event)
             case Consume():
-                self._open[event.id] = event, self._stream(event).begin_page(line, event)
+                self._open[event.id] = event, self._stream_of(event).begin_page(line, event)
             case CommitCall():
                 self._positions.begin(event)
-                self._stream(event).note_commit(event.client.name, line)
+                self._stream_of(event).note_commit(event.client.name, line)
                 self._open[event.id] = event, line
             case Committed():
                 self._open[event.id] = event, self._positions.last_own_commit(event)
             case native.FaultNote(fields):
                 self._verdict.faults += fields.get("phase") != "end"
 
-    def _stream(self, asked: Consume | CommitCall) -> PageStream:
+    def _stream_of(self, asked: Consume | CommitCall) -> PageStream:
         """Return the stream that a call is about, creating it if needed."""
         name = asked.topic, asked.stream
         if name not in self._streams:
@@ -129,7 +129,7 @@ class NativeHistory:
         return self._streams[name]
 
     def _end_call(self, line: int, got: native.CallOutcome) -> None:
-        """Record the outcome of a call, with its page or position."""
+        """Record a call's outcome and page, and check any committed position that it returns."""
         asked, noted = self._open.pop(got.id)
         self._verdict.calls[asked.op][got.outcome] += 1
         if isinstance(noted, Attempt):

@@ -40,9 +40,9 @@ def lines(verdict: anomalies.HistoryVerdict, shown: int = SHOWN) -> Iterator[str
         yield f"seen by {reader}: {format_counts(own)}"
     if len(readers) > shown:
         yield f"and by {len(readers) - shown:,} more readers"
-    yield from reasons(verdict)
+    yield from undecided_reasons(verdict)
     yield from verdict.notes
-    yield from summary(verdict)
+    yield from summary_lines(verdict)
     result = format_counts(counts) or RESULTS[verdict.exit()]
     yield f"{counted(verdict.events, 'event')}: {traffic_sentence(verdict)}; {result}"
 
@@ -53,7 +53,7 @@ def traffic_sentence(verdict: anomalies.HistoryVerdict) -> str:
     return f"{counted(verdict.produced, 'record')} sent, {deliveries} across all readers"
 
 
-def reasons(verdict: anomalies.HistoryVerdict) -> list[str]:
+def undecided_reasons(verdict: anomalies.HistoryVerdict) -> list[str]:
     """Return the reasons why the verdict is undecided.
 
     If there are anomalies, a mere lack of evidence is not listed.
@@ -69,7 +69,7 @@ CALLS_SAID = {
 """How the summary names the calls whose own names are easy to confuse."""
 
 
-def summary(verdict: anomalies.HistoryVerdict) -> Iterator[str]:
+def summary_lines(verdict: anomalies.HistoryVerdict) -> Iterator[str]:
     """Yield summary lines: the outcomes of the calls, and how many records were judged."""
     for op in sorted(verdict.calls, key=lambda each: (each != "produce", each != "consume", each)):
         words = OUTCOMES if op in {"produce", "commit"} else OUTCOMES | {"ok": "answered"}
@@ -123,7 +123,7 @@ def content(verdict: anomalies.HistoryVerdict) -> dict[str, object]:
             "unplaced": verdict.unplaced,
         },
         "anomalies": [anomaly_content(each) for each in verdict.anomalies],
-        "undecided": reasons(verdict),
+        "undecided": undecided_reasons(verdict),
         "notes": [*verdict.notes, *filter(None, [verdict.cut])],
     }
 

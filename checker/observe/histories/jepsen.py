@@ -12,7 +12,7 @@ from typing import Any
 
 from malachi_model.checker.observe.histories import anomalies, history_files, offsets
 from malachi_model.checker.observe.histories.anomalies import HistoryClient, Sighting, Spot, brief
-from malachi_model.checker.observe.histories.edn import name_of, read_forms
+from malachi_model.checker.observe.histories.edn import read_forms, term_text
 from malachi_model.checker.observe.histories.envelopes import Object, split_line
 from malachi_model.checker.observe.histories.history_files import HistoryError, HistoryFile
 from malachi_model.checker.observe.histories.offsets import PolledPage, ReadRun, SentRecord
@@ -57,10 +57,10 @@ def judge_file(source: HistoryFile, *, is_edn: bool, is_complete: bool) -> anoma
 
 
 def edn_operations(found: Iterable[tuple[int, Any]]) -> Iterator[tuple[int, Any]]:
-    """Yield EDN values with their lines. The keys of each operation become strings."""
+    """Yield each EDN value with its line number; a map's keys are converted to strings."""
     for line, form in found:
         is_map = isinstance(form, Mapping)
-        yield line, {name_of(key): value for key, value in form.items()} if is_map else form
+        yield line, {term_text(key): value for key, value in form.items()} if is_map else form
 
 
 class PrintedOperations:
@@ -159,7 +159,7 @@ class JepsenKey:
     """For each process, how far its latest read from the beginning of the key has come."""
 
     def log(self, name: str, *, unlogged: bool) -> offsets.PartitionLog:
-        """Return the sends and reads of this key as a `PartitionLog`.
+        """Mark this key's complete reads as ended; return sends and reads as a `PartitionLog`.
 
         A read counts as complete only if it ended with `EMPTY_POLLS` empty polls after the last
         successful send.
@@ -193,9 +193,9 @@ class JepsenHistory:
         if not isinstance(entry, Mapping):
             raise TypeError("it is not a map")
         self._time += 1
-        who, kind = name_of(entry["process"]), name_of(entry["type"])
+        who, kind = term_text(entry["process"]), term_text(entry["type"])
         is_note = type(entry["process"]) is not int and kind == "info" and who not in self._open
-        if (is_note or who == "nemesis") and name_of(entry.get("f")) not in TRANSACTIONS:
+        if (is_note or who == "nemesis") and term_text(entry.get("f")) not in TRANSACTIONS:
             self._verdict.faults += 1
             return
         if kind == "invoke":
@@ -212,19 +212,19 @@ class JepsenHistory:
     def _end_operation(self, who: str, line: int, kind: str, entry: Operation) -> None:
         """Process the entry that ends a process's open operation."""
         began_line, began, asked = self._open.pop(who)
-        name = name_of(asked["f"])
+        name = term_text(asked["f"])
         if name not in KNOWN:
             self._others.setdefault(name, began_line)
             self._forget_positions(who)
-        elif name_of(entry.get("f", name)) != name:
-            raise ValueError(f"process {who} began {name} and ends {name_of(entry['f'])}")
+        elif term_text(entry.get("f", name)) != name:
+            raise ValueError(f"process {who} began {name} and ends {term_text(entry['f'])}")
         elif name in TRANSACTIONS:
             self._is_kafka = True
             steps = steps_of(asked, entry)
             self._record_sends(Spot(began_line), began, asked, kind, steps, Spot(line))
             if kind != "ok" and name != "send":
                 self._forget_positions(who)
-            if name == "poll" or any(name_of(each[0]) == "poll" for each in steps):
+            if name == "poll" or any(term_text(each[0]) == "poll" for each in steps):
                 self._record_polls(who, Spot(line), began, kind, {**asked, **entry, "value": steps})
             elif any(rebalanced_keys(entry)):
                 self._forget_positions(who)
@@ -239,7 +239,7 @@ class JepsenHistory:
         elif name == "assign" and kind == "ok":
             self._subscribed.discard(who)
             if asked.get("seek-to-beginning?"):
-                self._start_reading(who, client_of(asked), map(name_of, asked["value"]))
+                self._start_reading(who, client_of(asked), map(term_text, asked["value"]))
 
     def _start_reading(self, who: str, reader: HistoryClient, keys: Iterable[str]) -> None:
         """Note that a process starts to read each of these keys from its beginning."""
@@ -265,21 +265,21 @@ class JepsenHistory:
         steps: Sequence[Any],
         end: Spot | None,
     ) -> None:
-        """Record the sends of an operation, with their offsets if the answer has them."""
-        names = {name_of(each[0]) for each in steps} or {name_of(asked["f"])}
+        """Count an operation's calls, and record its sends with any offsets that they got."""
+        names = {term_text(each[0]) for each in steps} or {term_text(asked["f"])}
         for name, op in (("send", "produce"), ("poll", "consume")):
             if name in names:
                 self._verdict.calls[op][OUTCOMES[kind]] += 1
         for at, each in enumerate(steps):
-            name = name_of(each[0])
+            name = term_text(each[0])
             if name == "poll":
                 continue
             if name != "send":
                 raise ValueError(f"{name} is neither send nor poll")
             offset, value = offset_and_value(each[2])
-            sent = SentRecord(client_of(asked), name_of(value), spot, OUTCOMES[kind], offset)
+            sent = SentRecord(client_of(asked), term_text(value), spot, OUTCOMES[kind], offset)
             sent.began, sent.answered, sent.index = began, end, at
-            key = self._keys[name_of(each[1])]
+            key = self._keys[term_text(each[1])]
             key.sent.append(sent)
             if kind == "ok":
                 sent.ended = key.acknowledged = self._time
@@ -292,7 +292,7 @@ class JepsenHistory:
         if kind == "ok":
             consumer.polls.append((began, spot))
             self._last[reader] = Sighting(spot, reader, "")
-        for key, cells in polls(entry):
+        for key, cells in polled_records(entry):
             runs = self._keys[key].runs
             if key in moved:
                 runs += (
@@ -312,7 +312,7 @@ class JepsenHistory:
         """Judge the entries collected so far. Raises HistoryError."""
         for line, began, asked in self._open.values():
             try:
-                if (name := name_of(asked["f"])) in TRANSACTIONS:
+                if (name := term_text(asked["f"])) in TRANSACTIONS:
                     self._is_kafka = True
                     self._record_sends(Spot(line), began, asked, "info", steps_of(asked, {}), None)
                 elif name not in KNOWN:
@@ -359,7 +359,7 @@ def client_of(entry: Operation) -> HistoryClient:
     """Return the process of an operation, with its node if the entry names one."""
     node = entry.get("node")
     return HistoryClient(
-        f"process {name_of(entry['process'])}", None if node is None else name_of(node)
+        f"process {term_text(entry['process'])}", None if node is None else term_text(node)
     )
 
 
@@ -375,19 +375,19 @@ def steps_of(asked: Operation, entry: Operation) -> list[Any]:
     """
     steps, answers = asked.get("value") or (), entry.get("value") or ()
     is_list = isinstance(answers, Sequence) and not isinstance(answers, str)
-    if not is_list and name_of(entry["type"]) != "ok":
+    if not is_list and term_text(entry["type"]) != "ok":
         return list(steps)  # the value is an error
     for step, answer in zip(steps, answers, strict=False):
-        if subject_of(step) != subject_of(answer):
-            raise ValueError(f"it answers {subject_of(answer)}, and not {subject_of(step)}")
+        if describe_step(step) != describe_step(answer):
+            raise ValueError(f"it answers {describe_step(answer)}, and not {describe_step(step)}")
     return [*answers, *steps[len(answers) :]]
 
 
-def subject_of(step: Sequence[Any]) -> str:
-    """Return what a step does, without its result."""
-    name = name_of(step[0])
+def describe_step(step: Sequence[Any]) -> str:
+    """Describe a send or a poll without its result, as in `send KEY VALUE` or `poll`."""
+    name = term_text(step[0])
     return (
-        f"send {name_of(step[1])} {name_of(offset_and_value(step[2])[1])}"
+        f"send {term_text(step[1])} {term_text(offset_and_value(step[2])[1])}"
         if name == "send"
         else name
     )
@@ -397,19 +397,19 @@ def rebalanced_keys(entry: Operation) -> Iterator[str]:
     """Yield the keys that were assigned to or revoked from a process during an operation."""
     for change in entry.get("rebalance-log") or ():
         for name, keys in change.items():
-            if name_of(name) == "keys":
-                yield from map(name_of, keys)
+            if term_text(name) == "keys":
+                yield from map(term_text, keys)
 
 
-def polls(entry: Operation) -> Iterator[tuple[str, list[tuple[int, str]]]]:
-    """Yield each key with its (offset, value) pairs, for each poll of an operation."""
+def polled_records(entry: Operation) -> Iterator[tuple[str, list[tuple[int, str]]]]:
+    """Yield each key for which an operation's polls got records, with (offset, value) pairs."""
     for each in entry.get("value") or ():
-        if name_of(each[0]) == "poll" and len(each) > 1 and each[1]:
+        if term_text(each[0]) == "poll" and len(each) > 1 and each[1]:
             for key, pairs in each[1].items():
                 if pairs:
                     yield (
-                        name_of(key),
-                        [(require_integer(at), name_of(value)) for at, value in pairs],
+                        term_text(key),
+                        [(require_integer(at), term_text(value)) for at, value in pairs],
                     )
 
 

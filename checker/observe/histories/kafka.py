@@ -47,11 +47,11 @@ def judge(sources: Iterable[HistoryFile], *, is_complete: bool) -> HistoryVerdic
     """Judge the logs of producers and consumers together. Raises HistoryError."""
     logs = Logs()
     for source in sources:
-        read(logs, source)
+        read_log_file(logs, source)
     return logs.to_verdict(is_complete=is_complete)
 
 
-def read(logs: "Logs", source: HistoryFile) -> None:
+def read_log_file(logs: "Logs", source: HistoryFile) -> None:
     """Read every event of a file into `logs`. The file may mix the logs of several containers."""
     tools: dict[str, ClientLogParser] = {}
     writers, skipped = Writers(), 0
@@ -82,7 +82,7 @@ def read(logs: "Logs", source: HistoryFile) -> None:
 
 
 def events_in(source: HistoryFile, number: int, line: bytes) -> Iterator[tuple[str, Object]]:
-    """Yield each event of a line, after the context that tells who wrote it.
+    """Yield (context, event) for each event in a line; the context identifies its writer.
 
     The tools log other text between their events. Raises HistoryError for a damaged event, unless
     the file ends in the middle of it.
@@ -168,7 +168,7 @@ class Logs:
                 "the logs of producers alone do not say what was delivered: "
                 "give the log of a VerifiableConsumer that ran with --verbose as well"
             )
-        self._place_uncertain()
+        self._place_failed_sends()
         logs, verdict = [], self.verdict
         unclear: list[str] = []
         for partition in sorted(self.sent.keys() | self.runs.keys()):
@@ -202,7 +202,7 @@ class Logs:
             )
         return verdict
 
-    def _place_uncertain(self) -> None:
+    def _place_failed_sends(self) -> None:
         """Assign each send that ended with an error to the partition where its record was read."""
         if not any(self.uncertain.values()):
             return
@@ -301,7 +301,7 @@ class ClientLogParser:
         self._start_session()
 
     def _start_session(self) -> None:
-        """Give the tool's next session a new number."""
+        """Begin a new session, which is one run of the Kafka tool, by giving it a new number."""
         self._session = self._logs.sessions = self._logs.sessions + 1
 
     def take(self, line: int, found: dict[str, Any]) -> None:
@@ -407,7 +407,7 @@ class ClientLogParser:
         logs.verdict.calls["produce"][sent.outcome] += 1
 
     def _check_totals(self, line: int, found: dict[str, Any]) -> None:
-        """Check a producer's totals against its logged sends, to detect missing lines."""
+        """Raise HistoryError if a producer's totals show missing lines; note unlogged sends."""
         acknowledged, successes = found.get("acked"), self._sends["producer_send_success"]
         self._logs.producers.update(() if self._sends else [self._session])
         if type(acknowledged) is int and acknowledged > successes:
@@ -432,7 +432,7 @@ class ClientLogParser:
         self._unsummed[partition] += 1
 
     def _check_summary(self, line: int, found: dict[str, Any]) -> None:
-        """Check a `records_consumed` summary against the logged records, to find lost lines."""
+        """Count a `records_consumed` event; if it shows missing lines, keep an error for `end`."""
         count = integer_field(found, "count")
         self._counted += count
         self._logs.verdict.calls["consume"]["ok"] += 1

@@ -134,13 +134,13 @@ meaning.
 def events(file: Path | HistoryFile) -> Iterator[tuple[int, Event]]:
     """Yield the events of a file with the numbers of their lines. Raises HistoryError."""
     source = HistoryFile(file, str(file)) if isinstance(file, Path) else file
-    return read(source.values(), source.name)
+    return parse_events(source.values(), source.name)
 
 
-def read(
+def parse_events(
     lines: Iterator[tuple[int, Any]], name: str = "the history"
 ) -> Iterator[tuple[int, Event]]:
-    """Yield the events parsed from JSON values with line numbers. Raises HistoryError."""
+    """Parse numbered JSON values, and yield each event with its line. Raises HistoryError."""
     calls, count, faults = Calls(), -1, 0
     for number, found in lines:
         try:
@@ -228,13 +228,13 @@ class Calls:
 
 
 def parse_event(found: object, calls: Calls) -> Event | int:
-    """Parse a line into an event, or into the count of a footer. Unknown fields are ignored."""
+    """Parse a line into an event or a footer's count, opening or closing its call in `calls`."""
     if not isinstance(found, dict):
         raise HistoryError("it is not an object")
     if "footer" in found:
         return parse_footer(found)
     kinds = KINDS & found.keys()
-    if not kinds and is_fault(found):
+    if not kinds and is_fault_note(found):
         return FaultNote(found)
     if len(kinds) != 1:
         both = " and ".join(each for each in found if each in KINDS)
@@ -258,7 +258,7 @@ def parse_footer(found: dict[str, Any]) -> int:
             raise HistoryError('a footer is {"footer": {"events": COUNT}}')
 
 
-def is_fault(found: dict[str, Any]) -> bool:
+def is_fault_note(found: dict[str, Any]) -> bool:
     """Return whether a line that belongs to no call is a note, for example on a killed node.
 
     Returns False if the line looks like a mistyped start or end of a call.
@@ -272,7 +272,7 @@ def is_fault(found: dict[str, Any]) -> bool:
 
 
 def parse_invoke(found: dict[str, Any], calls: Calls) -> Invoked:
-    """Parse an `invoke` line into the event that begins a call."""
+    """Parse an `invoke` line into its event, and register the call as open in `calls`."""
     if "op" not in found:
         raise HistoryError(missing_field_message("op", found))
     op = found["op"]
@@ -296,13 +296,13 @@ def parse_invoke(found: dict[str, Any], calls: Calls) -> Invoked:
 
 
 def missing_field_message(name: str, found: dict[str, Any]) -> str:
-    """Return the error message for a missing field. It names any field that may be a typo of it."""
+    """Return the error message for a missing field; it also names the first unknown field."""
     strange = next((each for each in found if each not in FIELDS), None)
     return f"{name} is missing" + ("" if strange is None else f", and {quote(strange)} is unknown")
 
 
 def parse_outcome(outcome: Outcome, found: dict[str, Any], calls: Calls) -> CallOutcome:
-    """Parse an `ok`, `fail` or `lost` line into the event that ends a call."""
+    """Parse an `ok`, `fail` or `lost` line into its event, and close the call in `calls`."""
     number = calls.end(outcome, found)
     if outcome != "ok" or len(found) == 1:
         return CallOutcome(outcome, number)

@@ -164,7 +164,7 @@ def judge(
 
 
 def count_earlier(earlier: list[tuple[PartitionLog, int]], verdict: HistoryVerdict) -> None:
-    """Count the records that no send explains, and that no acknowledged record precedes.
+    """Add to the verdict the delivered records that may be left over from an earlier test.
 
     They are left out if their topic is known to be used: one of its partitions has such records
     below an acknowledged one. Otherwise the log of their producer may be missing.
@@ -238,7 +238,7 @@ class PartitionJudge:
                 record.due = min(record.due, page.time)
 
     def _match_unplaced(self, cells: list[Cell]) -> None:
-        """Match records, in the order of their offsets, to the sends whose offset is unknown."""
+        """Match delivered records, in offset order, to the sends whose offset is unknown."""
         begins = {
             value: sorted((each.began for each in attempts if each.outcome != "fail"), reverse=True)
             for value, attempts in self._unplaced.items()
@@ -273,7 +273,7 @@ class PartitionJudge:
         """Report the anomalies. Raises TooMuchWorkError."""
         for run in self._log.runs:
             self._judge_run(run)
-        self._judge_offsets()
+        self._judge_shared_offsets()
         for record in self._records if everybody else ():
             if record.seen is None and not self._found.has("lost", record):
                 self._effort.spend(len(everybody))
@@ -347,14 +347,14 @@ class PartitionJudge:
             elif record.due == NEVER and record.sent and record.sent.began < run.ended:
                 self._disputed.add(record)
 
-    def _judge_offsets(self) -> None:
+    def _judge_shared_offsets(self) -> None:
         """Report a loss where two records have one offset, even if no reader passed it."""
         for _, group in groupby(self._ordered, key=offset_of):
             *others, last = group
             if others and not any(self._found.has("lost", each) for each in (*others, last)):
                 for each in others:
-                    how = f"has the same offset as {self._subject(last)}"
-                    self._report("lost", each, self._witness(last), how)
+                    how = f"has the same offset as {self._affected_record(last)}"
+                    self._report("lost", each, self._first_sighting(last), how)
 
     def _judge_times(self) -> None:
         """Report a record that was read before it was sent, or is stored after a later one.
@@ -368,7 +368,7 @@ class PartitionJudge:
             sent = record.sent
             assert sent
             if record.delivered < record.began:
-                seen = self._witness(record)
+                seen = self._first_sighting(record)
                 how = f"is delivered to {seen.reader} before it was sent"
                 self._report("phantom", record, seen, how)
                 continue
@@ -385,10 +385,10 @@ class PartitionJudge:
                 elif not is_late:
                     is_late, other = True, ahead
             if is_late and other.offset != record.offset:
-                how = f"is stored after {self._subject(other)}, which was sent later"
-                self._report("reordered", record, self._witness(record), how)
+                how = f"is stored after {self._affected_record(other)}, which was sent later"
+                self._report("reordered", record, self._first_sighting(record), how)
 
-    def _witness(self, record: PartitionRecord) -> Sighting:
+    def _first_sighting(self, record: PartitionRecord) -> Sighting:
         """Return where a client learned a record's offset: its first reader, or its producer."""
         sent = record.sent
         assert sent
@@ -417,7 +417,7 @@ class PartitionJudge:
             elif own or (not lost and any(each.seen for each in others)):
                 other = (own or [each for each in others if each.seen])[0]
                 self._report(
-                    "duplicated", record, seen, how + f"is a copy of {self._subject(other)}"
+                    "duplicated", record, seen, how + f"is a copy of {self._affected_record(other)}"
                 )
             elif not lost:
                 self._report("phantom", record, seen, how + "nobody had sent it at that offset")
@@ -442,10 +442,10 @@ class PartitionJudge:
             self._report("lost", record, self._sighting(run, spot), how, seen.spot)
 
     def _sighting(self, run: ReadRun, spot: Spot) -> Sighting:
-        """Return the observation of an anomaly by the reader of `run`, at an input line."""
+        """Return a `Sighting` that names an input line, the reader of `run` and this partition."""
         return Sighting(spot, run.reader, self._log.name)
 
-    def _subject(self, record: PartitionRecord) -> AffectedRecord:
+    def _affected_record(self, record: PartitionRecord) -> AffectedRecord:
         """Return a record with its send, for use in an anomaly."""
         sent = record.sent
         sends = () if sent is None else (Send(sent.client, sent.spot, sent.outcome, sent.answered),)
@@ -455,9 +455,9 @@ class PartitionJudge:
         self, kind: Kind, record: PartitionRecord, seen: Sighting, how: str, *related: Spot
     ) -> None:
         """Report an anomaly of a record."""
-        self._found.add(kind, record, self._subject(record), seen, how, *related)
+        self._found.add(kind, record, self._affected_record(record), seen, how, *related)
 
 
 def offset_of(record: PartitionRecord) -> int:
-    """Return the offset of a record that has one."""
+    """Return a record's offset as a sort key; 0 if it has none."""
     return record.offset or 0

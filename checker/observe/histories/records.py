@@ -27,7 +27,7 @@ class Attempt:
     ended: int = 0
 
     def send(self) -> Send:
-        """Return the attempt as a `Send`, for use in an anomaly."""
+        """Describe this produce call as a `Send`, for the report of an anomaly."""
         ended = Spot(self.ended) if self.ended else None
         return Send(self.client, Spot(self.begun), self.outcome, ended)
 
@@ -54,7 +54,7 @@ class HistoryRecord:
     """
 
     def subject(self) -> AffectedRecord:
-        """Return the record in the form that an anomaly uses."""
+        """Describe this record and its first sends as an `AffectedRecord`, for an anomaly."""
         return AffectedRecord(*self.name, tuple(each.send() for each in self.attempts[:SENDS]))
 
 
@@ -117,7 +117,7 @@ class Ledger:
         self._attempts: list[Attempt] = []
 
     def record(self, topic: str, key: str | None, value: str) -> HistoryRecord:
-        """Return the record with this topic, key and value; a new one has no attempts."""
+        """Return the record with this topic, key and value, adding it to the ledger if new."""
         name = topic, key, value
         record = self.records.get(name)
         if record is None:
@@ -128,11 +128,11 @@ class Ledger:
         return record
 
     def _is_spread(self, name: Name) -> bool:
-        """Return whether a record has no key, and so may go to any stream."""
+        """Return whether a record has no key and the header lets such records go to any stream."""
         return name[1] is None and self._promise.without_key == "spread"
 
     def begin(self, line: int, asked: Produce) -> Attempt:
-        """Note that a produce call begins. The caller sets its outcome."""
+        """Add a produce call and its records; return its `Attempt`, whose outcome is set later."""
         records = [self.record(asked.topic, key, value) for key, value in asked.records]
         attempt = Attempt(asked.client, line, records)
         for record in records:
@@ -158,7 +158,7 @@ class Ledger:
     def settle(self) -> None:
         """Once all deliveries are known, compute by when each copy was certainly stored."""
         for record in self.records.values():
-            self._acknowledge(record)
+            self._mark_acknowledged(record)
             for copy in record.copies:
                 copy.stored = min(copy.due, copy.delivered)
                 if copy.number and self._is_spread(record.name):
@@ -171,7 +171,7 @@ class Ledger:
             if attempt.outcome != "fail" and len(attempt.records) > 1:
                 link_batch(attempt)
 
-    def _acknowledge(self, record: HistoryRecord) -> None:
+    def _mark_acknowledged(self, record: HistoryRecord) -> None:
         """Mark as stored as many copies of a record as its acknowledged sends prove.
 
         Each acknowledged send proves one more copy than had been delivered before it began.
@@ -192,7 +192,7 @@ class Ledger:
 
 
 def link_batch(attempt: Attempt) -> None:
-    """Note the order of the records of one produce call."""
+    """Link each record of a produce call to the previous stored one with the same key."""
     last: dict[KeyQueue, RecordCopy] = {}
     for index, record in enumerate(attempt.records):
         copy = record.copies[0]

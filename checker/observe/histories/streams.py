@@ -58,7 +58,7 @@ class StreamJudge:
         try:
             for stream in streams:
                 for page in reading.walk(stream):
-                    self._collect(page)
+                    self._collect_evidence(page)
             self._ledger.settle()
             self._ends.prepare(streams, self._ledger)
             for stream in streams:
@@ -73,12 +73,12 @@ class StreamJudge:
         if not verdict.unfinished:
             if not self._blamed:  # a reading that goes on shows more clearly what is wrong
                 self._report_missing(self._passed)
-            self._report_forks()
+            self._report_disagreements()
         self._ends.count(streams, self._ledger, self._found, verdict)
         verdict.earlier = len(self._earlier)
         verdict.notes += self._advice
 
-    def _collect(self, page: ReadPage) -> None:
+    def _collect_evidence(self, page: ReadPage) -> None:
         """Record what a page shows of its records: by when they were stored, and in which order."""
         reading, known = self._reading, self._ends.known[page.stream]
         is_ordered = not (self._promise.is_repeating and reading.may_go_back)
@@ -105,7 +105,7 @@ class StreamJudge:
                     self._forks.append((first, got))
 
     def _note_order(self, copy: RecordCopy, previous: cursor_chains.DeliveredCopy) -> None:
-        """Note, once, that a reader got `previous` and `copy` as consecutive records of a key."""
+        """Note that a reader got `copy` right after `previous`, among the records of one key."""
         known = self._reading.followed.get(copy, ())
         self._effort.spend(len(known))
         for each in known:
@@ -169,7 +169,7 @@ class StreamJudge:
         self._advise("a reader may be given again what it had", '"delivery": "at-least-once"')
 
     def _check_predecessors(self, copy: RecordCopy, page: ReadPage) -> None:
-        """Check that a delivered record is in order, and no earlier one of its key is missing."""
+        """Report a record that is out of order, and note missing earlier records of its key."""
         reading = self._reading
         last = reading.last.get(copy.record.queue)
         if last is not None:
@@ -194,7 +194,7 @@ class StreamJudge:
                 self._ends.note_missing(each)
 
     def _skipped_before(self, copy: RecordCopy, page: ReadPage) -> Iterator[Missing]:
-        """Yield the records that the reader lacks, though they must come before `copy`.
+        """Yield the records that the reader lacks before `copy`, and mark them as searched.
 
         They precede it in the same produce call, or in what another reader received.
         """
@@ -269,7 +269,7 @@ class StreamJudge:
                 other = other.parent
 
     def _report_missing(self, missing: list[Missing]) -> None:
-        """Report each missing record that did not come later as lost."""
+        """Report as lost each missing record that its reader did not receive later either."""
         for each in missing:
             if not each.came:
                 self._report_lost(each)
@@ -302,7 +302,7 @@ class StreamJudge:
         if record.name[1] is None and len(self._ends.streams_of(record.queue)) > 1:
             self._advise("records without a key go to any stream", '"without_key": "spread"')
 
-    def _report_forks(self) -> None:
+    def _report_disagreements(self) -> None:
         """Report a lost record where two readers disagree on the next record of a key.
 
         Keys that already have an anomaly are skipped.
@@ -332,7 +332,7 @@ class StreamJudge:
         self._found.add(kind, about or record, record.subject(), page.sighting(), how, *related)
 
     def _advise(self, condition: str, setting: str) -> None:
-        """Suggest a setting for the history's header, and say when it applies."""
+        """Add a note to the verdict: if `condition` holds, the header should have `setting`."""
         self._advice[f"if {condition}, write {setting}{ADVICE}"] = None
 
 

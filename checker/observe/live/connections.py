@@ -131,7 +131,7 @@ class Connection:
         self._waiting[self._correlation] = key, answer, on_push
         correlation = self._correlation
         answer.add_done_callback(lambda _: self._waiting.pop(correlation))
-        self._writer.write(frames.request(key, correlation, fields))
+        self._writer.write(frames.request_frame(key, correlation, fields))
         return answer
 
     async def wait(self, answer: asyncio.Future[Fields]) -> Fields:
@@ -174,7 +174,9 @@ class Connection:
                 head = await reader.readexactly(frames.LENGTH.size)
                 if (size := int.from_bytes(head)) > self._longest:
                     raise FrameError(f"it would have {size:,} bytes")  # noqa: TRY301
-                self._handle_frame(*frames.split(frames.RESPONSE, await reader.readexactly(size)))
+                self._handle_frame(
+                    *frames.split_frame(frames.RESPONSE, await reader.readexactly(size))
+                )
                 self._longest = FRAME_BYTES
         except FrameError as error:
             if head.startswith(TLS_ALERT):
@@ -184,7 +186,7 @@ class Connection:
                 self._node.give_up(f"{said}: is this the client port of a node?")
             self.close("the answer was unreadable")
         except (asyncio.IncompleteReadError, OSError) as error:
-            self.close(reason_of(error))
+            self.close(describe_error(error))
 
     def _handle_frame(self, correlation: int, code: int, payload: bytes) -> None:
         """Pass a frame to the request or the stream that waits for it. Raises FrameError."""
@@ -205,7 +207,7 @@ class Connection:
     def _handle_error(
         self, correlation: int, error: RefusedError, answer: asyncio.Future[Fields] | None
     ) -> None:
-        """Pass a server's error to its request or stream; otherwise close the connection."""
+        """Pass an error to its request or stream; one without an id closes the connection."""
         if error.word == "permission_denied":
             self._node.give_up("answers permission_denied: the user needs `produce` and `consume`")
         if answer is not None:
@@ -249,7 +251,7 @@ class LiveNode:
         self._nodes.trouble = self._nodes.trouble or f"{self.name} {why}"
 
     async def connection(self, lane: Lane) -> Connection:
-        """Return a connection that is logged in. Raises UnsentError."""
+        """Return the connection for reads or writes, logging in if needed. Raises UnsentError."""
         found = self._connections.get(lane)
         if found is not None and not found.ended and not self._lock.locked():
             return found
@@ -278,7 +280,7 @@ class LiveNode:
                     *self.address, ssl=access.tls, server_hostname=access.tls and self._certified
                 )
         except (OSError, ValueError) as error:
-            self.back_off(RETRY_SECONDS, reason_of(error))
+            self.back_off(RETRY_SECONDS, describe_error(error))
             raise UnsentError(self._why) from error
         self._logins.append(monotonic())
         connection = self._connections[lane] = Connection(self, *streams)
@@ -294,7 +296,7 @@ class LiveNode:
             raise UnsentError(connection.ended) from error
 
     async def check(self, advice: str = "check the address, and that the node runs") -> None:
-        """Log in to the node for the first time. Raises CommandError."""
+        """Check that the node accepts a login. Raises CommandError with advice if it does not."""
         try:
             await self.connection("reads")
         except UnsentError as error:
@@ -303,7 +305,7 @@ class LiveNode:
 
     def _explain_failure(self, error: BaseException, advice: str = "") -> str:
         """Return why a connection or a login failed, and what to do."""
-        said, is_plain = self.access.quoted(reason_of(error)), self.access.tls is None
+        said, is_plain = self.access.quoted(describe_error(error)), self.access.tls is None
         if isinstance(error, RefusedError) or said in BUSY:
             word = frames.error_word(str(error))
             return f"refuses the login with {said}: {ADVICE.get(word, 'see its log')}"
@@ -362,7 +364,7 @@ class Nodes:
         self._turns = count()
 
     def at(self, address: Address) -> LiveNode:
-        """Return the node at an address, after translating one that the user has remapped."""
+        """Return the node at an address, translated by `--map`; add the node if it is new."""
         target = self.access.mapped.get(address, address)
         if target not in self.known:
             self.known[target] = LiveNode(self, target, address.host)
@@ -379,7 +381,7 @@ class Nodes:
             each.close()
 
 
-def reason_of(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Return a short description of a connection error."""
     match error:
         case ssl.SSLCertVerificationError():

@@ -50,12 +50,12 @@ class Incident(NamedTuple):
 
     @property
     def seconds(self) -> float:
-        """When a record that is no longer there was sent or last read; else when it was noticed."""
+        """The incident's time: a vanished record's send or last read, else when it was noticed."""
         return self.since if self.symptom in {UNDELIVERED, GONE} else self.until
 
 
 class Diagnosis:
-    """Reads a history that `Recorder` wrote, and explains its anomalies."""
+    """Reads a history that `HistoryRecorder` wrote, and explains its anomalies."""
 
     def __init__(self, path: Path, anomalies: Sequence[Anomaly]) -> None:
         self._times = array("d", [0])
@@ -70,14 +70,14 @@ class Diagnosis:
         """The line and the node of each answer that the topic does not exist."""
         self._ending = 0
         """The line on which the clients begin to look for the topic's end; 0 if they never do."""
-        self._read(path)
-        self.incidents = [self._incident(each) for each in anomalies]
+        self._read_history(path)
+        self.incidents = [self._diagnose(each) for each in anomalies]
         self.symptoms: dict[str, list[Incident]] = {}
         """The incidents of each symptom, the most frequent symptom first."""
         for symptom, _ in Counter(each.symptom for each in self.incidents).most_common():
             self.symptoms[symptom] = [each for each in self.incidents if each.symptom == symptom]
 
-    def _read(self, path: Path) -> None:
+    def _read_history(self, path: Path) -> None:
         """Read a history, and collect its faults and the outcomes of its calls."""
         under_way: dict[int, Fields] = {}
         with path.open("rb") as file:
@@ -103,7 +103,7 @@ class Diagnosis:
             if asked["client"].startswith(AUDITOR):
                 self._audited.add(str(value))
 
-    def _incident(self, anomaly: Anomaly) -> Incident:
+    def _diagnose(self, anomaly: Anomaly) -> Incident:
         """Return an anomaly with its symptom, and the time span in which it arose."""
         sends = anomaly.record.sends if anomaly.record else ()
         since, until = sends[0].spot.line if sends else anomaly.line, anomaly.line
@@ -142,7 +142,7 @@ class Diagnosis:
         return ""
 
     def _faults_during(self, same: Sequence[Incident]) -> str:
-        """Name the faults that coincide with the most of these incidents."""
+        """Return a phrase that names the faults that overlap most of these incidents."""
         counts: Counter[str] = Counter()
         for each in same:
             during = (one.name for one in self._faults if one.overlaps(each.since, each.until))

@@ -105,17 +105,17 @@ def read_plan(path: Path) -> FaultPlan:
 
 
 def _parse_plan(content: Mapping[str, Any]) -> FaultPlan:
-    """Validate the content of a file of faults. Raises ValueError."""
+    """Parse the content of a fault file into a `FaultPlan`. Raises ValueError."""
     tables = {name: each for name, each in content.items() if isinstance(each, dict)}
     shared = {**TIMES, **{name: each for name, each in content.items() if name not in tables}}
-    _check(shared, SETTINGS)
+    _check_settings(shared, SETTINGS)
     if not tables:
         raise ValueError("there is no fault: add a table such as [kill], with `do` and `undo`")
     faults = [_parse_fault(name, table, shared) for name, table in tables.items()]
     return FaultPlan(faults, shared.get("nodes", ()), shared["every"], shared["lasts"])
 
 
-def _check(settings: Mapping[str, Any], known: Sequence[str], where: str = "") -> None:
+def _check_settings(settings: Mapping[str, Any], known: Sequence[str], where: str = "") -> None:
     """Raise ValueError for an unknown setting, or a wrong value of one of `SETTINGS`."""
     for name, value in settings.items():
         if name not in known:
@@ -127,8 +127,8 @@ def _check(settings: Mapping[str, Any], known: Sequence[str], where: str = "") -
 
 
 def _parse_fault(name: str, table: Mapping[str, Any], shared: Mapping[str, Any]) -> LiveFault:
-    """Validate the table of one fault. Raises ValueError."""
-    _check(table, ("do", "undo", *SETTINGS), f"in [{name}], ")
+    """Parse one fault's table, with `shared` as its default settings. Raises ValueError."""
+    _check_settings(table, ("do", "undo", *SETTINGS), f"in [{name}], ")
     nodes, every, lasts, timeout = (table.get(each, shared.get(each)) for each in SETTINGS)
     if not nodes:
         raise ValueError(NO_NODES)
@@ -245,7 +245,7 @@ class Faults:
         self._client.recorder.flush()  # if this process is killed, the history names the fault
         error = ""
         try:
-            error = await self._try(fault.do, variables, self.now)
+            error = await self._run_action(fault.do, variables, self.now)
             if error:
                 self._failed[fault.name] = error
             else:
@@ -277,12 +277,14 @@ class Faults:
         for number in range(UNDO_TRIES) if fault.undo else ():
             assert fault.undo is not None, "there is no try without it"
             await asyncio.sleep(number / 2)
-            if not (error := await self._try(fault.undo, variables, f"the undo of {self.now}")):
+            if not (
+                error := await self._run_action(fault.undo, variables, f"the undo of {self.now}")
+            ):
                 break
         return error
 
-    async def _try(self, action: Action, variables: Mapping[str, str], what: str) -> str:
-        """Run a fault's action; return why it failed, or an empty string on success."""
+    async def _run_action(self, action: Action, variables: Mapping[str, str], what: str) -> str:
+        """Run a fault's action; report and return why it failed, or return "" on success."""
         try:
             await action(variables)
         except FaultError as error:

@@ -343,12 +343,12 @@ def with_length(body: bytes) -> bytes:
     return LENGTH.pack(len(body)) + body
 
 
-def request(key: int, correlation: int, fields: Fields) -> bytes:
+def request_frame(key: int, correlation: int, fields: Fields) -> bytes:
     """Return the frame of a request."""
     return with_length(REQUEST.pack(key, correlation) + LAYOUTS[key][0].write(fields))
 
 
-def success(layout: WireLayout, correlation: int, fields: Fields) -> bytes:
+def success_frame(layout: WireLayout, correlation: int, fields: Fields) -> bytes:
     """Return the frame of a successful response or, with the layout `PUSH`, of a push."""
     return with_length(RESPONSE.pack(correlation, 0) + layout.write(fields))
 
@@ -358,7 +358,7 @@ def error(correlation: int, reason: str) -> bytes:
     return with_length(RESPONSE.pack(correlation, 1) + ERROR.write({"reason": reason}))
 
 
-def split(head: Struct, body: bytes) -> tuple[int, int, bytes]:
+def split_frame(head: Struct, body: bytes) -> tuple[int, int, bytes]:
     """Split a frame body into its two header integers and its payload. Raises FrameError."""
     if len(body) < head.size:
         raise FrameError("it is shorter than a header")

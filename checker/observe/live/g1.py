@@ -10,7 +10,7 @@ from malachi_model.checker.observe.live import clients
 from malachi_model.checker.observe.live.connections import LiveNode
 from malachi_model.checker.observe.live.frames import ApiKey, Fields
 from malachi_model.checker.observe.live.history_recorder import history_records, text_of
-from malachi_model.checker.observe.live.positions import positions_in
+from malachi_model.checker.observe.live.positions import decode_cursor
 
 NOT_STORED = frozenset(
     {clients.NO_TOPIC, "permission_denied", "unroutable", "unknown_api_key", "frame_too_large"}
@@ -48,7 +48,7 @@ class G1(clients.TopicClient):
     async def fetch(
         self, name: str, node: LiveNode, most: int, cursor: str | None, **how: object
     ) -> tuple[list[Fields], str | None]:
-        """Return the records after a cursor, and the next cursor. `how` may name a `group`."""
+        """Fetch a page, recording the call in the history; return its records and next cursor."""
         group = how.get("group")
         origin = text_of(cursor) if cursor is not None else None if group else START
         asked = {"stream": clients.WHOLE, "from": origin, **how}
@@ -66,7 +66,7 @@ class G1(clients.TopicClient):
         return CursorReader(self, name, None)
 
     def auditors(self) -> list[clients.TopicReader]:
-        """Return a reader for each node, for the final check of the topic."""
+        """Return one reader per node, to read the whole topic when the run ends."""
         nodes = enumerate(self.nodes.in_use, 1)
         return [CursorReader(self, f"{clients.AUDITOR} {number}", node) for number, node in nodes]
 
@@ -89,7 +89,7 @@ class G1(clients.TopicClient):
         """
         fields = {"cursor": None, "group": None, "member": None, "max": 1, "wait_ms": 0}
         page = await self.ask(self.nodes.next(), ApiKey.FETCH, **fields)
-        return sorted(positions_in(page["cursor"] or "") or ())
+        return sorted(decode_cursor(page["cursor"] or "") or ())
 
 
 class CursorReader(clients.TopicReader):
@@ -101,7 +101,7 @@ class CursorReader(clients.TopicReader):
         self._cursor: str | None = None
 
     async def read(self, most: int, *, is_final: bool = False) -> bool:
-        """Read one page."""
+        """Read the next page, add its values to `got`, and return whether it was empty."""
         node, how = self._node or self._client.nodes.next(), {"final": True} if is_final else {}
         records, self._cursor = await self._client.fetch(self.name, node, most, self._cursor, **how)
         self.got.update(each["value"] for each in records)

@@ -16,7 +16,7 @@ from malachi_model.checker.observe.live.clients import AUDITOR, GROUP, NO_TOPIC,
 from malachi_model.checker.observe.live.connections import LiveNode, RefusedError, UnsentError
 from malachi_model.checker.observe.live.frames import ApiKey, Fields, Start
 from malachi_model.checker.observe.live.history_recorder import HistoryRecorder, history_records
-from malachi_model.checker.observe.live.positions import BEGINNING, position_in
+from malachi_model.checker.observe.live.positions import BEGINNING, decode_token
 from malachi_model.reference.hashing import position_of
 
 ALIVE = ACTIVE = 0
@@ -72,7 +72,7 @@ class G3(clients.TopicClient):
     # Routes
 
     async def find_brokers(self, node: LiveNode) -> list[LiveNode]:
-        """Ask a node for the cluster's brokers, and return those that it reports as alive."""
+        """Ask a node for the brokers, use them as the run's nodes, and return the live ones."""
         brokers, alive = (await node.ask(ApiKey.CLUSTER_STATE))["brokers"], []
         for each in brokers:
             if each["host"] and each["port"]:
@@ -86,7 +86,7 @@ class G3(clients.TopicClient):
         return alive
 
     async def routes(self) -> Routes:
-        """Return the topic's routing table, reloaded after a failed call. Raises CallError."""
+        """Return the cached routing table, loading it if there is none. Raises CallError."""
         async with self._routing:
             if self._routes is None:
                 await self.recorder.pace()
@@ -106,7 +106,7 @@ class G3(clients.TopicClient):
             return self._routes
 
     @contextmanager
-    def _relying_on(self, routes: Routes) -> Iterator[None]:
+    def _drop_routes_on_error(self, routes: Routes) -> Iterator[None]:
         """Discard the cached routes if the block raises CallError."""
         try:
             yield
@@ -135,7 +135,7 @@ class G3(clients.TopicClient):
         for route, batch in batches.items():
             node, asked = route.primary or self.nodes.next(), {"records": history_records(batch)}
             stream = self._streams.setdefault((node, route.number), AppendStream(node))
-            with self._relying_on(routes):
+            with self._drop_routes_on_error(routes):
                 async with self.recorder.call(name, "produce", node, asked, NOT_STORED):
                     await stream.append(self._route_fields(routes, route), batch)
 
@@ -153,7 +153,7 @@ class G3(clients.TopicClient):
         cursor_of = asked.pop("cursor")
         start = {"kind": Start.EARLIEST if token is None else Start.TOKEN, "token": token}
         limits = {"max": most, "max_bytes": PAGE_BYTES, "wait_ms": 0, "accept": UNCOMPRESSED}
-        with self._relying_on(routes):
+        with self._drop_routes_on_error(routes):
             async with self.recorder.call(name, "consume", node, asked, None) as answer:
                 routed = self._route_fields(routes, route)
                 page: Fields = (
@@ -179,19 +179,21 @@ class G3(clients.TopicClient):
     # The group
 
     async def take_turn(self, name: str, most: int) -> None:
-        """Join the consumer group, read each assigned range from its last commit, and leave."""
+        """Join the group, read and commit a few pages of each assigned range, and leave."""
         node, member = self.nodes.next(), {"group": GROUP, "member": "member"}
         assigned = await self.ask(node, ApiKey.JOIN_GROUP, **member)
         try:
             routes = await self.routes()
             for route in routes.ranges:
                 if route.number in assigned["ranges"]:
-                    await self._resume(name, node, assigned["generation"], routes, route, most)
+                    await self._read_and_commit(
+                        name, node, assigned["generation"], routes, route, most
+                    )
         finally:
             with suppress(connections.CallError):
                 await self.ask(node, ApiKey.LEAVE_GROUP, **member)
 
-    async def _resume(
+    async def _read_and_commit(
         self, name: str, node: LiveNode, generation: int, routes: Routes, route: Route, most: int
     ) -> None:
         """Read a few pages of a range from the group's position, and commit after each."""
@@ -221,11 +223,11 @@ class G3(clients.TopicClient):
         """
         node, start = route.primary or self.nodes.next(), {"kind": Start.COMMIT, "group": GROUP}
         limits = {"window": 1, "max": 1, "max_bytes": 1, "accept": UNCOMPRESSED}
-        with self._relying_on(routes):
+        with self._drop_routes_on_error(routes):
             async with self.recorder.call(name, "committed", node, about, None) as answer:
                 routed = self._route_fields(routes, route)
                 opened = await node.ask(ApiKey.OPEN_CONSUME, **routed, start=start, **limits)
-                _, position = position_in(opened["token"], self.topic) or (0, None)
+                _, position = decode_token(opened["token"], self.topic) or (0, None)
                 # The beginning also means "no commit", which is right for a node that heard none.
                 is_due = position != BEGINNING or (node, route.number) in self._committed
                 answer["cursor"] = position if is_due else None
@@ -266,7 +268,7 @@ class RangeReader(TopicReader):
         self._places, self._cursor, self.got = {}, START, set()
 
     def _follow_routes(self, routes: Routes) -> None:
-        """Carry the reader's positions over to the ranges that replaced theirs, or start again."""
+        """Move the reader's positions to the current ranges; start again if they do not fit."""
         places = {}
         for route in routes.ranges:
             held = (
@@ -296,7 +298,7 @@ class RangeReader(TopicReader):
         except RefusedError as error:
             if error.word != NO_TOPIC:
                 raise
-            return await self._read_nothing(is_final=is_final)
+            return await self._read_missing_topic(is_final=is_final)
         if not routes.ranges:
             raise UnsentError("the topic has no active range")
         self._follow_routes(routes)
@@ -328,8 +330,8 @@ class RangeReader(TopicReader):
         self.got.update(each["value"] for each in page["records"])
         return not page["records"] and not page["backlog"]
 
-    async def _read_nothing(self, *, is_final: bool) -> bool:
-        """Record a `no_such_topic` reply as an empty page, which is what protocol G1 returns."""
+    async def _read_missing_topic(self, *, is_final: bool) -> bool:
+        """Confirm that the topic is missing, record that as an empty page, and return True."""
         client, asked = self._client, self._history_fields(is_final=is_final)
         node = client.nodes.next()
         async with client.recorder.call(self.name, "consume", node, asked, None) as answer:

@@ -34,7 +34,7 @@ class HistoryRecorder:
         return monotonic() - self._began
 
     def begin(self, **header: object) -> None:
-        """Write the header line of the history."""
+        """Restart the history's clock, and write its header line."""
         self._began = monotonic()
         self._write({"format": FORMAT, **header})
 
@@ -67,7 +67,7 @@ class HistoryRecorder:
     async def call(
         self, client: str, op: str, node: LiveNode, asked: Fields, harmless: Collection[str] | None
     ) -> AsyncIterator[Fields]:
-        """Record in the history the call that the `with` block makes.
+        """Wait for the rate limit, and record the `with` block's call in the history.
 
         The block stores the reply in the yielded dict. A call certainly had no effect if it was not
         sent, or was refused with an error in `harmless` (with any error, if that is None). Any

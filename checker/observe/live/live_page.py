@@ -68,14 +68,14 @@ def html(result: LiveResult) -> str:
         result=result,
         timeline=timeline,
         shown=shown,
-        lanes=[_lane(same, timeline.seconds) for same in symptoms],
+        lanes=[_symptom_marks(same, timeline.seconds) for same in symptoms],
         charts=[_throughput_chart(timeline), _latency_chart(timeline)],
         errors=timeline.errors.most_common(ERRORS),
         outcomes=history_report.OUTCOMES,
         times=[at * step for at in range(int(timeline.seconds / step) + 1)],
         x=lambda seconds: f"{seconds / timeline.seconds:.2%}",
         labels={
-            screen: list(labels_of(timeline.faults, timeline.seconds, width))
+            screen: list(fault_labels(timeline.faults, timeline.seconds, width))
             for screen, width in SCREENS.items()
         },
         row=ROW,
@@ -84,7 +84,7 @@ def html(result: LiveResult) -> str:
     )
 
 
-def labels_of(faults: Sequence[FaultSpan], seconds: float, width: int) -> Iterator[Label]:
+def fault_labels(faults: Sequence[FaultSpan], seconds: float, width: int) -> Iterator[Label]:
     """Yield a chart label for each fault, placed in the lowest row that has room for it.
 
     A fault gets no label if no row has room in a chart that is `width` pixels wide.
@@ -99,15 +99,15 @@ def labels_of(faults: Sequence[FaultSpan], seconds: float, width: int) -> Iterat
             yield Label(x / width * seconds, row, text, fault.began)
 
 
-def _lane(same: Sequence[Incident], seconds: float) -> tuple[str, list[float]]:
-    """Return the caption and the seconds of the marks for incidents with one symptom."""
+def _symptom_marks(same: Sequence[Incident], seconds: float) -> tuple[str, list[float]]:
+    """Return a caption for incidents with one symptom, and the times at which to mark them."""
     caption = f"{len(same):,} {same[0].symptom}, marked when {MARKED.get(same[0].symptom, 'seen')}"
     places = {round(each.seconds / seconds * WIDTH) for each in same}
     return caption, [each / WIDTH * seconds for each in sorted(places)]
 
 
 def _round_step(least: float) -> float:
-    """Round up to the next number in the series 1, 2, 5, 10, 20 and so on."""
+    """Round up to the nearest 1, 2 or 5 times a power of ten, as a step for a chart's axis."""
     unit = 10.0 ** floor(log10(least))
     return next(each * unit for each in (1, 2, 5, 10) if each * unit >= least)
 
@@ -151,11 +151,11 @@ def _chart(
     title: str, shares: Mapping[tuple[str, str], Values], ticks: list[tuple[float, str]]
 ) -> Chart:
     """Return a chart of series whose values are fractions of its height."""
-    lines = [(label, style, _path(values)) for (label, style), values in shares.items()]
+    lines = [(label, style, _svg_path(values)) for (label, style), values in shares.items()]
     return Chart(title, lines, [(round(HEIGHT * (1 - at), 1), label) for at, label in ticks])
 
 
-def _path(shares: Values) -> str:
+def _svg_path(shares: Values) -> str:
     """Return an SVG path through values given as fractions of the height; None leaves a gap."""
     steps, is_drawing = [], False
     for at, share in enumerate(shares):

@@ -15,7 +15,12 @@ from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.histories.anomalies import HistoryVerdict, Kind
 from malachi_model.checker.observe.live.diagnosis import UNDELIVERED, Diagnosis, Incident
 from malachi_model.checker.observe.live.live_run import RunFacts
-from malachi_model.checker.support.ci_formats import annotation, case_of, failed, junit_xml
+from malachi_model.checker.support.ci_formats import (
+    case_of,
+    github_annotation,
+    junit_failure,
+    junit_xml,
+)
 from malachi_model.checker.support.exits import Exit
 
 RESULTS = {
@@ -95,13 +100,13 @@ class LiveResult:
     @property
     def doubts(self) -> list[str]:
         """All reasons, other than anomalies, why the run does not pass."""
-        return [*self.ran.problems, *self.caveats, *history_report.reasons(self.verdict)]
+        return [*self.ran.problems, *self.caveats, *history_report.undecided_reasons(self.verdict)]
 
     @property
     def summary(self) -> Iterator[str]:
-        """Yield the counts of calls and records, and divide the losses so that these add up."""
+        """Yield the summary lines: notes, counts of calls and records, and losses by symptom."""
         verdict, losses = self.verdict, self.diagnosis.losses
-        yield from (*verdict.notes, *history_report.summary(verdict))
+        yield from (*verdict.notes, *history_report.summary_lines(verdict))
         lost = losses[UNDELIVERED]
         if (others := verdict.acknowledged - verdict.confirmed - lost) > 0:
             said = f"{lost:,} lost, {others:,} undecided or in reported skips"
@@ -172,15 +177,19 @@ def content(result: LiveResult) -> dict[str, object]:
 
 def junit(result: LiveResult) -> str:
     """Return JUnit XML with a test for each kind of anomaly, and one for the run itself."""
-    doubts = sanitise("; ".join([*result.caveats, *history_report.reasons(result.verdict)]))
-    errors = (failed(sanitise(each), "error/run") for each in result.ran.problems)
+    doubts = sanitise(
+        "; ".join([*result.caveats, *history_report.undecided_reasons(result.verdict)])
+    )
+    errors = (junit_failure(sanitise(each), "error/run") for each in result.ran.problems)
     cases = [case_of("the run is carried out", "live", *errors, seconds=result.ran.seconds)]
     for kind in get_args(Kind):
         cases.append(case := case_of(PROMISES[kind], "live"))
         found = [each for each in result.verdict.anomalies if each.kind == kind]
         if found:
             shown = (f"{each.first.spot}: {each.text}" for each in found[: history_report.SHOWN])
-            case.result = [failed(f"{len(found):,} {kind}", kind, "\n".join(map(sanitise, shown)))]
+            case.result = [
+                junit_failure(f"{len(found):,} {kind}", kind, "\n".join(map(sanitise, shown)))
+            ]
         elif doubts or result.ran.problems:
             case.result = [Skipped(doubts or "the run was not carried out as asked")]
         elif kind == "position" and not result.verdict.calls.get("committed"):
@@ -198,6 +207,6 @@ def markdown(result: LiveResult) -> str:
 def annotations(result: LiveResult) -> Iterator[str]:
     """Yield a GitHub Actions annotation for the cause, and for each anomaly up to a limit."""
     if result.cause:
-        yield annotation("error", sanitise(result.diagnosis.cause), title="likeliest cause")
+        yield github_annotation("error", sanitise(result.diagnosis.cause), title="likeliest cause")
     for each in result.diagnosis.incidents[: ANNOTATIONS - 1]:
-        yield annotation("error", sanitise(result.told(each)), title=each.title)
+        yield github_annotation("error", sanitise(result.told(each)), title=each.title)

@@ -78,7 +78,7 @@ class RunFacts:
     """Messages about problems during the run that the user must fix."""
 
 
-async def generation_of(node: LiveNode, topic: str) -> Generation:
+async def detect_generation(node: LiveNode, topic: str) -> Generation:
     """Detect a node's protocol generation by trying requests, as it does not send its version."""
     if not await _serves_key(node, ApiKey.CLUSTER_STATE, topic):
         return "G1"
@@ -95,12 +95,12 @@ async def _serves_key(node: LiveNode, key: ApiKey, topic: str) -> bool:
 
 
 async def _prepare(nodes: Nodes, recorder: HistoryRecorder) -> tuple[Generation, TopicClient]:
-    """Log in to every node, and create the topic. Raises CommandError."""
+    """Log in and create the topic; return the generation and a client. Raises CommandError."""
     for each in nodes.in_use:
         await each.check()
     node, doing = nodes.in_use[0], "say which protocol it speaks"
     try:
-        generation = await generation_of(node, recorder.topic)
+        generation = await detect_generation(node, recorder.topic)
         client = G3(nodes, recorder) if generation == "G3" else G1(nodes, recorder)
         for each in await client.find_brokers(node) if isinstance(client, G3) else ():
             await each.check("the cluster advertises it; give --map ADVERTISED=HOST:PORT")
@@ -146,7 +146,7 @@ async def run(
 async def _run_workload(
     client: TopicClient, settings: LiveSettings, watcher: Watcher, ran: RunFacts
 ) -> None:
-    """Run the clients and the faults until the time is over or the user interrupts."""
+    """Run the clients and the faults, read the topic to its end, and fill in `ran`."""
     recorder, stop = client.recorder, asyncio.Event()
     workload = Workload(client, settings.seed, settings.text, settings.patience)
     faults = Faults(settings.plan or FaultPlan((), (), 0, 0), client, watcher.complain)

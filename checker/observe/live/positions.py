@@ -23,7 +23,7 @@ MAP, PAIR, BINARY, SMALL, INTEGER = b"\x83t", b"h\2", b"m", b"a", b"b"
 TOKEN = Struct(">BIIHQ")
 
 
-def cursor_of(topic: str, positions: Mapping[int, Position]) -> str:
+def encode_cursor(topic: str, positions: Mapping[int, Position]) -> str:
     """Encode positions, keyed by range number, as a G1 cursor."""
     name = PAIR + BINARY + BYTES.write(topic.encode(errors="surrogateescape"))
     pairs = (
@@ -33,7 +33,7 @@ def cursor_of(topic: str, positions: Mapping[int, Position]) -> str:
     return urlsafe_b64encode(MAP + U32.write(len(positions)) + b"".join(pairs)).decode()
 
 
-def positions_in(cursor: str) -> dict[int, Position] | None:
+def decode_cursor(cursor: str) -> dict[int, Position] | None:
     """Decode a G1 cursor to positions by range number; return None if it is invalid."""
     positions = {}
     try:
@@ -50,18 +50,18 @@ def positions_in(cursor: str) -> dict[int, Position] | None:
     return positions
 
 
-def token_of(topic: str, issuer: int, position: Position) -> bytes:
+def encode_token(topic: str, issuer: int, position: Position) -> bytes:
     """Encode a read position as a token of protocol G3, issued by the range `issuer`."""
     return TOKEN.pack(1, crc32(topic.encode(errors="surrogateescape")), issuer, *position)
 
 
-def position_in(token: bytes, topic: str) -> tuple[int, Position] | None:
-    """Decode a G3 token to its issuing range and its position; None if invalid for the topic."""
+def decode_token(token: bytes, topic: str) -> tuple[int, Position] | None:
+    """Decode a G3 token to (issuing range, position); None if it is not valid for the topic."""
     if len(token) != TOKEN.size:
         return None
     _, _, issuer, source, offset = TOKEN.unpack(token)
     position = source, offset
-    return (issuer, position) if token == token_of(topic, issuer, position) else None
+    return (issuer, position) if token == encode_token(topic, issuer, position) else None
 
 
 def _encode_integer(value: int) -> bytes:

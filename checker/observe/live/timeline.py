@@ -35,7 +35,7 @@ class FaultSpan(NamedTuple):
 
 
 def note_fault(spans: list[FaultSpan], line: Fields) -> None:
-    """Begin a span, or end the last one, as a history's line about a fault says."""
+    """Update `spans` from a history's fault line: add a new span, or end the last one."""
     seconds = line["time"] / 1000
     if line["phase"] == "begin":
         spans.append(FaultSpan(line["fault"], line["node"], seconds, seconds, ""))
@@ -68,7 +68,7 @@ class RecordLife:
 
 
 class Timeline:
-    """Collects the data for the charts in one pass over a history that `Recorder` wrote."""
+    """Collects the data for the charts in one pass over a history that `HistoryRecorder` wrote."""
 
     def __init__(self, path: Path, seconds: float, anomalies: Sequence[Anomaly]) -> None:
         self.seconds = max(seconds, 0.001)
@@ -90,11 +90,11 @@ class Timeline:
             seen = sorted(each.spot for each in anomaly.sightings.values())[:DELIVERIES]
             for line in {each.line for each in (*seen, *anomaly.related)}:
                 self._by_line[line].append(life)
-        self._read(path)
+        self._read_history(path)
         for life in self.lives:
             self._add_faults(life)
 
-    def _read(self, path: Path) -> None:
+    def _read_history(self, path: Path) -> None:
         """Read a history, and collect its calls and faults."""
         under_way: dict[int, Fields] = {}
         with path.open("rb") as file:
@@ -119,14 +119,14 @@ class Timeline:
         else:
             self.errors[asked["op"], outcome, answer["error"]] += 1
 
-    def _lives_in(self, line: Fields) -> Iterator[RecordLife]:
-        """Yield the tracked records that a line of the history holds."""
+    def _tracked_records_in(self, line: Fields) -> Iterator[RecordLife]:
+        """Yield the `RecordLife` of each record in a history line that has an anomaly."""
         for record in line.get("records", ()) if self.lives else ():
             yield from self._by_value.get(record["value"], ())
 
     def _note_start(self, number: int, asked: Fields) -> None:
         """Add the start of a call to each tracked record that it concerns."""
-        for life in self._lives_in(asked):
+        for life in self._tracked_records_in(asked):
             said = f"{asked['client']} sends it to {asked['node']}"
             life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
         for life in self._by_line.get(number, ()) if "cursor" in asked else ():
@@ -136,15 +136,17 @@ class Timeline:
     def _note_end(self, number: int, asked: Fields, outcome: str, answer: Fields) -> None:
         """Add the end of a call to each tracked record that it concerns."""
         seconds = answer["time"] / 1000
-        for life in self._lives_in(asked):
+        for life in self._tracked_records_in(asked):
             error = f" ({answer['error']})" if "error" in answer else ""
             life.moments.append(RecordEvent(number, seconds, ENDS[outcome] + error))
         if asked["op"] == "produce":
             return
         who = f"{asked['client']} through {asked['node']}"
-        copies = Counter(map(id, self._lives_in(answer)))
+        copies = Counter(map(id, self._tracked_records_in(answer)))
         named = self._by_line.get(number, [])
-        for life in {id(each): each for each in (*self._lives_in(answer), *named)}.values():
+        for life in {
+            id(each): each for each in (*self._tracked_records_in(answer), *named)
+        }.values():
             is_named = any(each is life for each in named)
             life.deliveries += bool(copies[id(life)]) and not is_named
             if is_named or life.deliveries <= DELIVERIES:

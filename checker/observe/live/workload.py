@@ -72,7 +72,7 @@ class Workload:
         await self._send(name, "record", keys)
 
     async def _send(self, name: str, noun: str, keys: list[str]) -> list[str]:
-        """Send a new value for each key, and return the values."""
+        """Send a new value for each key, and return them. If that raises, note them as doubtful."""
         values = [f"{noun} {next(self._numbers)}{self._text}" for _ in keys]
         records = [
             {
@@ -100,7 +100,7 @@ class Workload:
         A page is also marked as final if the pages stay empty, and either the markers were
         acknowledged or the cluster says that the topic does not exist.
         """
-        await self._reconnect()
+        await self._wait_for_logins()
         deadline, errors = monotonic() + self._patience, set[str]()
         marked = await asyncio.gather(*(self._write_marker(key, deadline, errors) for key in KEYS))
         markers = {each for each in marked if each is not None}
@@ -121,7 +121,7 @@ class Workload:
             )
         )
 
-    async def _reconnect(self) -> None:
+    async def _wait_for_logins(self) -> None:
         """Wait until each node accepts logins again.
 
         The reconnects after faults may have used up a node's limit of logins per minute.
@@ -130,7 +130,7 @@ class Workload:
         await asyncio.sleep(max([0, *(each.login_at - monotonic() for each in nodes)]))
 
     async def _write_marker(self, key: str, deadline: float, errors: set[str]) -> str | None:
-        """Write a record that marks the end of a key's records; return its value once acknowledged.
+        """Write a key's end marker, retrying until it is acknowledged, and return its value.
 
         If the deadline passes, add the last error to `errors` and return None.
         """
@@ -152,7 +152,7 @@ class Workload:
         while not awaited <= reader.got:
             if monotonic() > deadline:
                 return is_empty
-            is_empty = await self._read_on(reader)
+            is_empty = await self._read_next(reader)
             if most < len(reader.got) <= self._sent:
                 most, deadline = len(reader.got), monotonic() + self._patience
             else:
@@ -162,13 +162,13 @@ class Workload:
     async def _read_to_end(
         self, reader: TopicReader, markers: set[str], late: set[str], *, is_at_end: bool
     ) -> None:
-        """Let a reader read until a page is empty, and record these reads as its final ones."""
+        """Make a reader's final reads, until a page is empty; on failure add a note to `gaps`."""
         if markers <= reader.got:
             is_at_end = await self._catch_up(reader, late)
         deadline = monotonic() + self._patience
         while is_at_end and monotonic() < deadline:
             name, before = reader.name, len(reader.got)
-            if await self._read_on(reader, is_final=True):
+            if await self._read_next(reader, is_final=True):
                 return
             is_at_end = reader.name == name
             if before < len(reader.got) <= self._sent:
@@ -177,8 +177,8 @@ class Workload:
         why = f" ({self._quoted(reader.error)})" if reader.error else ""
         self.gaps.append(f"{reader.name} could not read to the end{why}")
 
-    async def _read_on(self, reader: TopicReader, *, is_final: bool = False) -> bool:
-        """Let a reader read pages of the maximum size; return whether it got only empty ones."""
+    async def _read_next(self, reader: TopicReader, *, is_final: bool = False) -> bool:
+        """Read once; return whether all pages were empty. Keep any error in `reader.error`."""
         reader.error = ""
         try:
             return await reader.read(LARGEST_PAGE, is_final=is_final)

@@ -20,7 +20,7 @@ from malachi_model.checker.observe.logs.log_format import LogEvent, position_of,
 from malachi_model.checker.observe.logs.log_judge import EventLogJudge
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation, LossHint
 from malachi_model.checker.observe.logs.segment_facts import SegmentFacts
-from malachi_model.checker.observe.logs.stamped import first_stamp
+from malachi_model.checker.observe.logs.stamped import stamp_before
 from malachi_model.checker.observe.logs.stamps import EMPTY, read_stamp
 from malachi_model.spec.vocabulary import ConsumeCursor, SegmentId
 from malachi_model.spec.words import rank_of
@@ -95,7 +95,7 @@ class Tracer:
             yield event
 
     def _traced_records(self, records: list[Any]) -> Iterator[tuple[int, Trail]]:
-        """Yield the index and the trail of each of these records that is being traced."""
+        """Yield (index, trail) for each of these records that has a traced anomaly."""
         for at, each in enumerate(records):
             if isinstance(each, dict) and isinstance(each.get("value"), str):
                 yield from ((at, trail) for trail in self._by_value.get(each["value"], ()))
@@ -130,7 +130,7 @@ class Tracer:
             log_format.range_id_of(args.get("range"), "range"),
             POSITION.decode(args.get("cursor"), ""),
         )
-        stamp = first_stamp(event).ranges.get(range_id)
+        stamp = stamp_before(event).ranges.get(range_id)
         block = stamp and stamp.block
         for trail in self._trails if block else ():
             at = trail.position
@@ -151,7 +151,7 @@ class Tracer:
         line = event.fields
         if "after" not in line or "before" not in line:
             return
-        before = first_stamp(event)
+        before = stamp_before(event)
         for name, topic in read_stamp(line["after"], "after").topics.items():
             held = before.topics[name].committed if name in before.topics else EMPTY
             for group, positions in topic.committed.items():
@@ -160,7 +160,7 @@ class Tracer:
                     said = f"group {group!r} is at {parse_cursor(POSITION.encode(at), '')} in "
                     for trail in self._of_groups if at != old else ():
                         if trail.anomaly.text.startswith(said):
-                            note_position(
+                            note_position_cause(
                                 trail, event, is_back=bool(old and rank_of(at) < rank_of(old))
                             )
 
@@ -168,7 +168,7 @@ class Tracer:
         """Yield each anomaly with its cause. Call this after the log is judged."""
         for trail in self._trails:
             at, found = trail.position, cause_of(trail, self._judge.report.impossible)
-            found, where = found or likely_cause(trail, self._judge.report), ""
+            found, where = found or guess_cause(trail, self._judge.report), ""
             if at is not None:
                 verb = "stored" if at.is_certain else "planned"
                 where = f"it was {verb} at offset {at.offset} of {key_text(at.segment_id)}, and "
@@ -178,7 +178,7 @@ class Tracer:
             yield TracedAnomaly(trail.anomaly, place, where + text)
 
 
-def note_position(trail: Trail, event: LogEvent, *, is_back: bool) -> None:
+def note_position_cause(trail: Trail, event: LogEvent, *, is_back: bool) -> None:
     """Record an event as a possible cause of a consumer group's wrong committed position.
 
     The event puts that position into a frontend's view. `is_back` means that it replaces a later
@@ -196,7 +196,7 @@ def note_position(trail: Trail, event: LogEvent, *, is_back: bool) -> None:
         )
 
 
-def likely_cause(trail: Trail, report: LogReport) -> Cause | None:
+def guess_cause(trail: Trail, report: LogReport) -> Cause | None:
     """Guess an anomaly's cause from other losses or suspicious events in the log.
 
     Those in the record's range come first, then those in its topic. This is used when no event

@@ -39,7 +39,7 @@ class BrokerNames:
         self._is_met = False
 
     def rename(self, line: Line) -> bool:
-        """Replace the broker names in an event. Return whether there was one to replace."""
+        """Rewrite an event's broker names in place; return whether any but `node` was changed."""
         self._is_met, kind = False, KIND_OF[line["event"]]
         if type(node := line.get("node", "")) is not str:
             line["node"] = self._name_of(node)
@@ -90,11 +90,11 @@ class BrokerNames:
             elif key in {"replica_set", "brokers"}:
                 self._rename_in_list(each)
             elif key in {"attributes", "broker_attributes"}:
-                term[key] = self._by_name(each)
+                term[key] = self._key_by_broker(each)
             elif key != "records":
                 self._rename_in_term(each)
 
-    def _by_name(self, pairs: Any) -> object:  # noqa: ANN401 # any JSON value
+    def _key_by_broker(self, pairs: Any) -> object:  # noqa: ANN401 # any JSON value
         """Convert a logged list of (broker, value) pairs to an object keyed by broker name."""
         if type(pairs) is not list or any(type(each) is not list for each in pairs):
             return pairs
@@ -111,7 +111,7 @@ class BrokerNames:
                 return
 
     def _name_of(self, term: object) -> object:
-        """Convert a broker name such as `{name, node}` to a string; keep other values."""
+        """Return the string for a name such as `{name, node}`, assigning one on first sight."""
         if not term or not isinstance(term, list | dict):
             return term
         self._is_met, whole = True, json.dumps(term, sort_keys=True, ensure_ascii=False)
@@ -125,7 +125,7 @@ class BrokerNames:
         return self._known.get(whole, whole)
 
     def _check_shared_node(self, node: str) -> None:
-        """Report a store's events that name only a node on which several brokers run."""
+        """Report an ambiguous log if a store is named only by a node that has several brokers."""
         if node in self._shared and node in self._stores:
             said = f"several brokers run on {node:.80}, and a store's event names only that node"
             self._report.add_flaw("stores", Exit.UNDETERMINED, f"{said}: name its broker there")
@@ -137,7 +137,7 @@ def as_list(term: object) -> list[Any]:
 
 
 def node_of(name: object) -> str | None:
-    """Return the Erlang node in a structured name: its last string with an @, or else its last."""
+    """Return the Erlang node in a broker name: the last string with an @, else a final string."""
     parts = list(leaves(name))
     nodes = [each for each in parts if type(each) is str and "@" in each] or parts[-1:]
     return nodes[-1] if nodes and type(nodes[-1]) is str else None

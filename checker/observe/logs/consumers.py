@@ -16,7 +16,7 @@ from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent
 from malachi_model.checker.observe.logs.log_report import LogReport, LossHint
 from malachi_model.checker.observe.logs.logged_calls import LoggedCall
 from malachi_model.checker.observe.logs.segment_facts import SegmentFacts
-from malachi_model.checker.observe.logs.stamped import first_stamp
+from malachi_model.checker.observe.logs.stamped import stamp_before
 from malachi_model.spec.replies import Records
 from malachi_model.spec.vocabulary import Cursor, RangeId, Record
 
@@ -58,7 +58,7 @@ class Consumers:
         self._read: OrderedDict[tuple[RangeId, int], tuple[int, EventPlace]] = OrderedDict()
 
     def _progress_of(self, range_id: RangeId) -> RangeProgress:
-        """Return what is known of a range; check and drop the oldest if too many are kept."""
+        """Return a range's entry, adding it if new; if there are too many, check and drop one."""
         if range_id not in self._sources:
             self._sources[range_id] = RangeProgress()
             if len(self._sources) > RANGES:
@@ -103,7 +103,7 @@ class Consumers:
         """Note the key bounds and ancestors of an event's ranges, and warn if views disagree."""
         if "before" not in event.fields:
             return
-        for range_id, one in first_stamp(event).ranges.items():
+        for range_id, one in stamp_before(event).ranges.items():
             if one.block and one.block.parents:
                 source = self._progress_of(range_id)
                 block = one.block.key_start, one.block.key_end, one.block.parents
@@ -134,7 +134,7 @@ class Consumers:
             source.left, offset = min(source.left or left, left), 0
 
     def end(self, topic: str | None = None) -> None:
-        """Run the final checks on all ranges, or only on those of a deleted `topic`."""
+        """Run the final check on all ranges, or those of a deleted `topic`, and forget them."""
         for each in [one for one in self._sources if topic in {None, one.topic}]:
             self._check_range(each, self._sources.pop(each))
         for at in [one for one in self._read if one[0].topic == topic]:
@@ -157,12 +157,12 @@ class Consumers:
                 return
 
     def _warn(self, place: EventPlace, range_id: RangeId, text: str) -> None:
-        """Report a hint that a consumer passed records of a range."""
+        """Add a hint to the report that consumers may have missed records of a range."""
         self._report.add_hint("passed", LossHint(place, range_id, text))
 
 
 def intervals_read(seen: LoggedCall, source: RangeId) -> list[tuple[int, int]]:
-    """Return the first offset and the end of each read by which a page got records of a range."""
+    """Return the offset intervals (first, end) that a logged call read from a range."""
     return [
         (got.records[0].offset or 0, (got.records[-1].offset or 0) + 1)
         for effect, got in seen.effects

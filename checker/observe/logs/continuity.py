@@ -94,7 +94,7 @@ class UnloggedCalls(NamedTuple):
 
 @cache
 def unlogged_calls(kinds: frozenset[str]) -> UnloggedCalls:
-    """Given the logged kinds of calls, return the others and what they may change in a frontend."""
+    """Return the kinds of calls that are not in `kinds`, with the state that they may change."""
     parts = (
         frozenset(part for kind, parts in table.items() if kind not in kinds for part in parts)
         for table in (SETS, RAISES, CLEARS)
@@ -211,7 +211,7 @@ def can_change_segments(last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -
 
 
 def segments_held(one: RangeStamp) -> list[vocabulary.SegmentId]:
-    """Return the ids of a range's head segment, and of those with an owed or awaited fence."""
+    """Return the ids of a range's head segment and of those whose fence is pending or awaited."""
     owed = [each.segment_id for each in (one.roll, one.fence) if each]
     return [one.head.id, *owed] if one.head else owed
 
@@ -335,7 +335,7 @@ class LastStamps:
         """
 
     def compare(self, event: LogEvent, before: Stamp, learned: set[RangeId]) -> Broken | None:
-        """Check that a call's logged state `before` can follow the frontend's earlier states.
+        """Compare a call's state `before` with earlier ones; update the unlogged call counts.
 
         Returns the first change that no unlogged call explains, or None. `learned` are the ranges
         whose end offsets the frontend knows.
@@ -349,7 +349,7 @@ class LastStamps:
                 continue
             made = calls_between(known.counts, self._counts, may)
             for found in self._mismatches(event, range_id, before, made, range_id in learned):
-                return found.clause, with_calls(found, made), known.place
+                return found.clause, mention_unlogged(found, made), known.place
         if self._journal is None or before.journal is None:
             return None
         held, place = self._journal
@@ -361,12 +361,12 @@ class LastStamps:
             return None
         allowed = f"{least} or more" if before.journal < least else f"{most} at most"
         found = Mismatch("before the call, the length of the journal", allowed, before.journal)
-        return "journal", with_calls(found, made), place
+        return "journal", mention_unlogged(found, made), place
 
     def _mismatches(
         self, event: LogEvent, range_id: RangeId, before: Stamp, made: Counts, is_learned: bool
     ) -> Iterator[Mismatch]:
-        """Yield each change in a range's logged state that no unlogged call explains.
+        """Yield a range's changes that no unlogged call explains; note a seal that explains one.
 
         The `clause` of each mismatch holds the name of the changed part, not a clause id.
         """
@@ -411,7 +411,7 @@ class LastStamps:
             self._ranges.popitem(last=False)
 
     def places(self, stamp: Stamp) -> tuple[EventPlace, ...]:
-        """Return the two latest events that changed any range that this logged state includes."""
+        """Return the last event that changed each range of a logged state; only the latest two."""
         known = {self._ranges[each].place for each in stamp.ranges if each in self._ranges}
         return tuple(sorted(known)[-2:])
 
@@ -433,7 +433,7 @@ def journal_bounds(event: LogEvent, held: int, made: Counts) -> tuple[float, flo
     return 0 if "refresh" in made else held, added + (0 if is_taken else held)
 
 
-def with_calls(found: Mismatch, made: Counts) -> Mismatch:
-    """Add to a mismatch's path which kinds of unlogged calls came before it, for the report."""
+def mention_unlogged(found: Mismatch, made: Counts) -> Mismatch:
+    """Return a mismatch whose text also names the kinds of unlogged calls before it."""
     said = f"behind unlogged calls ({', '.join(sorted(made))}), " if made else ""
     return found._replace(path=said + found.path)

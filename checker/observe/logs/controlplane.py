@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from math import inf
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls.recorded_calls import answer
+from malachi_model.checker.model.calls.recorded_calls import write_reply
 from malachi_model.checker.model.calls.repairs import OF_PLANE, decide_command
 from malachi_model.checker.model.calls.terms import Term, count, field
 from malachi_model.checker.model.calls.wire_codecs import key_text
@@ -126,21 +126,21 @@ class CommandLog:
         entry: Any = [field(line, "command", ""), field(line, "reply", "")]
         index = count(field(line, "index", ""), "index")
         if index <= self.index:
-            self._compare(event, index, entry)
+            self._compare_replicas(event, index, entry)
             return None
         is_move = isinstance(entry[0], list) and entry[0][:1] in (
             ["extract_topic"],
             ["insert_topic"],
         )
         if is_move or line.get("previous", index - 1) != self.index:
-            self._forget()
+            self._forget_state()
         if is_move:
             self.index = index
             self._report.tally["commands", "a topic moved between vnodes: add a snapshot"] += 1
             return None
         command, reply = command_of(entry[0], "command"), command_reply_of(entry[1], "reply")
         self.index, self._repairs = index, event.header.repairs & OF_PLANE
-        if self._is_decided(command, reply):
+        if self._can_predict_reply(command, reply):
             self._check_reply(event, command, reply)
         else:
             self._report.tally["commands", MIDDLE] += 1
@@ -148,7 +148,7 @@ class CommandLog:
         self._keep_version(event.place, entry)
         return command, reply
 
-    def _compare(self, event: LogEvent, index: int, entry: Term) -> None:
+    def _compare_replicas(self, event: LogEvent, index: int, entry: Term) -> None:
         """Check that two replicas of the control plane logged the same entry at one log index."""
         known = self.versions.get(index)
         if known is None or known.entry is None:
@@ -162,26 +162,33 @@ class CommandLog:
             )
 
     def _check_reply(self, event: LogEvent, command: Command, reply: CommandReply) -> None:
-        """Apply a command, and report a violation if its logged reply is not the reference's."""
+        """Apply a command; if its logged reply is wrong, report that and forget the state."""
         due = self._apply(command)
-        is_due = due == reply or answer(due) == answer(reply)
+        is_due = due == reply or write_reply(due) == write_reply(reply)
         if not is_due and self._repairs and not self._has_all_entries:
             self._report.tally["commands", "a repair may remember commands that the log lacks"] += 1
-            self._forget()
+            self._forget_state()
             return
         self._report.tally["commands", ""] += 1
         if is_due:
             return
         about = frozenset(log_format.ids_named_by(event.fields))
-        earlier = [each.place for each in self.versions.values() if is_about(each.entry, command)]
+        earlier = [
+            each.place
+            for each in self.versions.values()
+            if changed_same_target(each.entry, command)
+        ]
         path = f"the reply to {in_brief(event.fields['command'])}"
-        text, clause = str(Mismatch(path, answer(due), answer(reply))), COMMANDS.get(command.tag)
+        text, clause = (
+            str(Mismatch(path, write_reply(due), write_reply(reply))),
+            COMMANDS.get(command.tag),
+        )
         self._report.reject(
             LogViolation(
                 event.place, "commands", clause or "RNG-4", text, tuple(earlier[-2:]), about
             )
         )
-        self._forget()
+        self._forget_state()
 
     def _apply(self, command: Command) -> CommandReply:
         """Apply a command to the replayed control plane, and return the reference's reply.
@@ -228,13 +235,13 @@ class CommandLog:
         return view.vnodes[vnodes.DEFAULT_VNODE], reply
 
     def _update_newest(self, gone: SegmentId) -> None:
-        """Find a range's newest segments again, if one of them was deleted."""
+        """Recompute a range's newest segments if the deleted segment `gone` was one of them."""
         range_id = gone.range_id
         if gone in self._tops.get(range_id, ()):
             listed = controlplane.segments_of(self._metadata, range_id)
             self._tops = self._tops.set(range_id, newest_segments(listed))
 
-    def _is_decided(self, command: Command, reply: CommandReply) -> bool:
+    def _can_predict_reply(self, command: Command, reply: CommandReply) -> bool:
         """Return whether enough of the state is known to determine the reply to a command."""
         known = self._metadata
         topic = getattr(command, "topic", None) or vnodes.topic_of(command)
@@ -285,7 +292,7 @@ class CommandLog:
                 segments=Map(one for one in known.segments.items() if one[1].range_id not in gone),
             )
 
-    def _forget(self) -> None:
+    def _forget_state(self) -> None:
         """Drop all that is known of the control plane's state."""
         self._metadata, self._is_whole, self._tops = Metadata(), False, Map()
         self._has_all_entries = False
@@ -306,7 +313,7 @@ def snapshot_fields(one: Segment | None) -> Term:
     return {"start": one.start_offset, "length": one.length, "replicas": list(one.replica_set)}
 
 
-def is_about(entry: Any, command: Command) -> bool:  # noqa: ANN401 # a command and its reply
+def changed_same_target(entry: Any, command: Command) -> bool:  # noqa: ANN401 # a command and its reply
     """Return whether a log entry changed the segment, range or topic that a command targets."""
     if entry is None or isinstance(command_reply_of(entry[1], "reply"), Refusal):
         return False

@@ -63,13 +63,13 @@ class Duties:
     ranges: OrderedDict[RangeId, RangeDuty] = field(default_factory=OrderedDict)
 
     def of(self, range_id: RangeId) -> RangeDuty:
-        """Return what the frontend has to know of a range."""
+        """Return the offsets and the refresh of a range that the frontend must know about."""
         return self.ranges.get(range_id) or RangeDuty()
 
     def note_view(
         self, event: LogEvent, entries: Mapping[VnodeId, EventPlace | None], died: float
     ) -> None:
-        """Note a new view, with the last command of each vnode that answered.
+        """Note that the frontend installed a view; `entries` has each vnode's last command.
 
         `died` is the time of the frontend's previous event. A restart reads its view after that.
         """
@@ -85,7 +85,7 @@ class Duties:
             self._keep(range_id, duty._replace(own=new))
 
     def note_recovery(self, event: LogEvent, range_id: RangeId, end: int | None) -> None:
-        """[RFR-23] Note a range's recovery. `end` is None if the primary did not answer."""
+        """[RFR-23] Note that the frontend recovered a range's `end`; None means no answer."""
         duty = self.of(range_id)
         if end is None and (duty.own or duty.end is not None):
             return  # the frontend may go on with the end that it knows
@@ -111,7 +111,7 @@ class SegmentAcks(NamedTuple):
     """The recent ones, by offset. One is left out if a higher offset was acknowledged earlier."""
 
     def add(self, new: Top) -> None:
-        """Insert an acknowledgement into `steps`."""
+        """Add an acknowledgement to `steps`, unless an offset as high was acknowledged earlier."""
         steps = self.steps
         begin = end = bisect_left(steps, new.offset, key=OFFSET)
         if end < len(steps) and steps[end].place.time <= new.place.time:
@@ -164,23 +164,23 @@ class DeliveryChecker:
                 del self._ranges[segment_id.range_id]
 
     def note_omission(self, omission: Omission, duty: RangeDuty) -> None:
-        """Note offsets that a page omits, and what its frontend had to know of their range."""
+        """Queue the offsets that a page omits for a later check against the acknowledgements."""
         self._waiting.append((self._count, omission, duty))
         self._advance()
 
     def end(self) -> None:
         """Check the omissions that are still waiting."""
         while self._waiting:
-            self._check(*self._waiting.popleft()[1:])
+            self._check_omission(*self._waiting.popleft()[1:])
 
     def _advance(self) -> None:
         """Count one event, and check the oldest omission if it has waited long enough."""
         self._count += 1
         if self._waiting and self._waiting[0][0] < self._count - WINDOW:
-            self._check(*self._waiting.popleft()[1:])
+            self._check_omission(*self._waiting.popleft()[1:])
 
-    def _check(self, omission: Omission, duty: RangeDuty) -> None:
-        """Note in each segment an omitted record that the page had to deliver, or may have had."""
+    def _check_omission(self, omission: Omission, duty: RangeDuty) -> None:
+        """Find acknowledged records among a page's omitted offsets; note them in their segments."""
         margin, listed = self._report.margin, self._ranges.get(omission.range_id, [])
         own = duty.own
         if own and omission.has(own.offset) and own.place.time <= omission.page.time:
@@ -201,7 +201,7 @@ class DeliveryChecker:
 
 
 def note_omitted(record: Top, omission: Omission, *, is_due: bool) -> bool:
-    """Keep an omitted record in its segment's facts; return False if that adds nothing."""
+    """Note an omitted record in its segment; return False if an earlier page already covers it."""
     # The page that read a record may have failed, or dropped it for its key.
     is_certain = is_due and omission.is_certain and record.place.name not in PAGES
     new = Omitted(record.offset, record.place, omission)
@@ -236,7 +236,7 @@ def is_record_due(record: Top, omission: Omission, duty: RangeDuty, margin: floa
 
 
 def shows_reads(event: LogEvent) -> bool:
-    """Return whether a page's event shows what was read. An empty page may leave out `effects`."""
+    """Return whether a page's event lists its reads in `effects`, or has no records anyway."""
     match event.fields.get("reply"):
         case {"ok": [] | [[], *_]}:
             return True

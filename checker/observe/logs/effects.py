@@ -9,7 +9,7 @@ from malachi_model.checker.conform.variants import Repairs
 from malachi_model.checker.model.calls import environment, recorded_calls
 from malachi_model.checker.model.calls.environment import CommandAnswer, CommandEffect, Effect
 from malachi_model.checker.model.calls.recording_codecs import form_of
-from malachi_model.checker.model.calls.terms import Term, field, fields, text, whole, wrong
+from malachi_model.checker.model.calls.terms import Term, field, fields, text, whole, wrong_value
 from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import Line, LogEvent, records_of
 from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall
@@ -35,7 +35,7 @@ NEVER_FULL = ByteSize(1 << 128)
 def parse_call(event: LogEvent) -> LoggedCall:
     """Parse the arguments, effects and reply of an event's call. Raises MalformedError."""
     line, op = event.fields, event.name
-    args = log_format.arguments_in(op, line.get("args", {}))
+    args = log_format.parse_arguments(op, line.get("args", {}))
     effects: list[tuple[Effect, object]] = []
     seen = LoggedCall(op, args, effects, line.get("reply", UNSAID), event.header.mode)
     if event.header.repairs:
@@ -61,7 +61,7 @@ def parse_effect(term: Line) -> tuple[Effect, object]:
             return effect, CommandAnswer(got.reply, environment.Installed(view))
         return effect, got
     if not isinstance(kind, str) or kind not in REQUESTS:
-        raise wrong("effects.kind", "command, replicate, read or policy", kind)
+        raise wrong_value("effects.kind", "command, replicate, read or policy", kind)
     given, name = fields(request, "effects.request"), "effects.request"
     parts = [read(field(given, each, name), name) for each, read in REQUESTS[kind].items()]
     if kind == "replicate":
@@ -79,7 +79,7 @@ def parse_effect(term: Line) -> tuple[Effect, object]:
 
 @log_format.with_cache
 def parse_answer(term: Term, name: str) -> CommandAnswer:
-    """Parse the control plane's reply to a command, for a reply that brought no new view."""
+    """Parse the reply to a command, and decide whether the sender applies it to its view."""
     got = log_format.command_reply_of(term, name)
     return CommandAnswer(got, "keep" if isinstance(got, Failed | Unexpected) else "apply")
 
@@ -87,7 +87,7 @@ def parse_answer(term: Term, name: str) -> CommandAnswer:
 @log_format.with_cache
 def parse_options(term: Term, name: str) -> Options:
     """Parse the `options` of a produce event, which are written like the arguments of `open`."""
-    given = log_format.arguments_in("open", fields(term, name))
+    given = log_format.parse_arguments("open", fields(term, name))
     return replace(UNKNOWN_OPTIONS, **given)
 
 

@@ -11,7 +11,7 @@ from functools import partial
 from math import inf
 
 from malachi_model.checker.conform.mismatches import clause_of_call, clause_of_state
-from malachi_model.checker.conform.variants import Repairs, changes_of, missing_repair
+from malachi_model.checker.conform.variants import Repairs, missing_repair, repair_wrappers
 from malachi_model.checker.conform.ways import planned_ranges
 from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.observe.logs import log_format, logged_calls, stamped, stamps
@@ -22,7 +22,7 @@ from malachi_model.checker.observe.logs.effects import with_logged_placement
 from malachi_model.checker.observe.logs.log_format import KIND_OF, EventPlace, LogEvent
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall, Mismatch, StateCheck
-from malachi_model.checker.observe.logs.stamped import INSTALLS, StampedCall, parse_stamped
+from malachi_model.checker.observe.logs.stamped import INSTALLS, StampedCall, parse_stamped_call
 from malachi_model.checker.observe.logs.stamps import FIELDS, UNKNOWN_OPTIONS, Stamp
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options, is_end_known
@@ -113,14 +113,18 @@ class FrontendLog:
             self._judge_unstamped(event, seen, read)
 
     def skip_call(self, event: LogEvent, reason: str) -> None:
-        """Count a call that cannot be judged."""
+        """Count a call as not judged, and forget the frontend's state if it may have changed."""
         self._report.tally[KIND_OF[event.name], reason] += 1
         if event.is_behind_gap or not CALLS[event.name].is_query:
             self.forget()
 
     def _judge_stamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
         """Judge a call whose event includes the frontend's states before and after it."""
-        call = event.prepared if type(event.prepared) is StampedCall else parse_stamped(event, seen)
+        call = (
+            event.prepared
+            if type(event.prepared) is StampedCall
+            else parse_stamped_call(event, seen)
+        )
         op, before = seen.op, call.before
         if seen.repairs:
             call.front = replace(call.front, **{at: getattr(self._memory, at) for at in MEMORY})
@@ -143,7 +147,7 @@ class FrontendLog:
             self._count_view(read)
         if isinstance(outcome, list):
             self._report.tally[KIND_OF[op], why_reply_missing(seen)] += 1
-            self._track_options(event, seen, outcome[0])
+            self._track_hidden_state(event, seen, outcome[0])
             if op in TELLING and not self._learned >= before.ranges.keys():
                 self._note_learned_ends(
                     seen, replace(call.front, options=outcome[0].options), before
@@ -162,7 +166,7 @@ class FrontendLog:
             self._states = []
 
     def _run_stamped(self, event: LogEvent, call: StampedCall, read: Read | None) -> Outcome:
-        """Run a call from its logged state; return new states, a mismatch, or why it cannot run."""
+        """Run a call from its logged state; return next states, a mismatch, or why undecided."""
         if call.documented and event.name not in stamped.PRODUCES:
             return [call.documented]
         seen, front, before, after, op = call.seen, call.front, call.before, call.after, event.name
@@ -196,21 +200,21 @@ class FrontendLog:
     def _try_alternatives(
         self, event: LogEvent, seen: LoggedCall, front: Frontend, before: Stamp, check: StateCheck
     ) -> Outcome:
-        """Check whether a call that differs from the reference is one of the allowed alternatives.
+        """Judge a call that differs from the reference, and count it if it is still allowed.
 
         The log does not show which offset counters are only guesses, so several possibilities are
         tried.
         """
         outcome = logged_calls.judge_call([front], seen, check)
         seen = replace(seen, planned=frozenset(before.ranges.keys() - self._learned))
-        fronts = logged_calls.with_guesses(front, seen.planned)
+        fronts = logged_calls.guess_variants(front, seen.planned)
         if isinstance(outcome, Mismatch):
             outcome = logged_calls.judge_call(fronts, seen, check)
         lack = why_stamp_incomplete(event, before, front) or why_event_incomplete(
             event, seen, front
         )
         if isinstance(outcome, Mismatch):
-            if changes_of(seen.op, event.header.repairs) and not self._is_memory_whole:
+            if repair_wrappers(seen.op, event.header.repairs) and not self._is_memory_whole:
                 return lack or "a repair may remember calls that the log does not show"
 
             def passes(fewer: Repairs) -> bool:
@@ -222,11 +226,11 @@ class FrontendLog:
             repair = missing_repair(seen.repairs, seen.op, passes)
             return lack or outcome._replace(clause=(repair or outcome).clause)
         if not lack and not any(logged_calls.exact_match(each, seen, check) for each in fronts):
-            self._report.add_variation(event.place, logged_calls.allowance_of(seen.op))
+            self._report.add_variation(event.place, logged_calls.allowed_variations(seen.op))
         return outcome
 
-    def _track_options(self, event: LogEvent, seen: LoggedCall, front: Frontend) -> None:
-        """Update the frontend's known options, journal and memory, which stamps leave out."""
+    def _track_hidden_state(self, event: LogEvent, seen: LoggedCall, front: Frontend) -> None:
+        """Update what logged states leave out: options, journal, and what repairs remember."""
         op, self._memory = seen.op, front
         self._is_memory_whole |= op == "open" and event.header.kinds >= CHANGING
         if KIND_OF[op] == "start" and "start" in event.header.kinds:
@@ -272,7 +276,7 @@ class FrontendLog:
             self._states = outcome if is_small else []
 
     def _run_unstamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> Outcome:
-        """Run a call from the known states; return new states, a mismatch, or why it cannot run."""
+        """Run a call from the known states; return next states, a mismatch, or why undecided."""
         op = seen.op
         fronts = [BLANK] if op == "open" else self._states
         if not fronts or not event.header.kinds >= CHANGING or seen.mode != "raft":
@@ -292,7 +296,7 @@ class FrontendLog:
         return [replace(each, options=options) for each in outcome] if is_free else outcome
 
     def _count_view(self, read: Read | None) -> None:
-        """Count an installed view as checked, or as unchecked if the plane is not known."""
+        """Count an installed view as checked, or as unchecked if `read` is None."""
         reason = "the control plane is not known at the index that was read" if read is None else ""
         self._report.tally["views", reason] += 1
 

@@ -53,7 +53,7 @@ class Joiner:
         for token in TOKEN.finditer(raw):
             if token[0] == b"{":
                 if not self._depth:
-                    yield from text_in(number, raw[start : token.start()])
+                    yield from text_as_line(number, raw[start : token.start()])
                     self.begun, start = number, token.start()
                 self._depth += 1
             elif token[0] == b"}" and self._depth:
@@ -62,14 +62,14 @@ class Joiner:
                     yield self.begun, bytes(self.held) + raw[start : token.end()] + b"\n"
                     self.held, start = bytearray(), token.end()
         if not self._depth:
-            yield from text_in(number, raw[start:])
+            yield from text_as_line(number, raw[start:])
             return
         self.held += raw[start:].strip() + b" "
         if len(self.held) > LINE_BYTES:
             raise UnreadableError(f"an object is longer than {LINE_BYTES >> 20} MiB", self.begun)
 
 
-def text_in(number: int, between: bytes) -> Iterator[tuple[int, bytes]]:
+def text_as_line(number: int, between: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the text between two objects as a line, unless it is only array punctuation."""
     if said := between.strip(PUNCTUATION):
         yield number, said + b"\n"

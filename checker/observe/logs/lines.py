@@ -18,10 +18,10 @@ from malachi_model.checker.observe.histories.formats import OURS, PACKED
 from malachi_model.checker.observe.logs import log_format, otlp
 from malachi_model.checker.observe.logs.broker_names import BrokerNames
 from malachi_model.checker.observe.logs.json_documents import Batch, one_object_per_line
-from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, LogEvent, holds_event
+from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, LogEvent, contains_event
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.logs.mapping import Item, LogMapping
-from malachi_model.checker.observe.logs.times import is_plausible, time_of
+from malachi_model.checker.observe.logs.times import looks_like_milliseconds, parse_time
 from malachi_model.checker.observe.pipes import STANDARD_INPUT
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_batches
@@ -103,7 +103,7 @@ class Numbering:
             yield event
 
     def _accept_jump(self, event: LogEvent, role: tuple[str, str], known: LastEvent | None) -> bool:
-        """Handle an event whose sequence number is not simply the next one of its node.
+        """Record an event with an unexpected sequence number, and report gaps or repetitions.
 
         Returns False if the event is a duplicate and should be skipped.
         """
@@ -132,7 +132,7 @@ class Numbering:
             said = f"{place} is event {number} of its node, behind {last.number}: lines are missing"
             self._report.add_flaw("gap", Exit.UNDETERMINED, said)
             event.header.has_gap = True
-        is_lost |= self._is_out_of_order(event, last)
+        is_lost |= self._check_time_order(event, last)
         begun = place.time if number == 1 else last.begun
         time = place.time if number is None else -inf
         self._last[role] = LastEvent(incarnation, number, self.damaged, event.header, begun, time)
@@ -141,8 +141,8 @@ class Numbering:
         event.is_behind_gap = is_lost
         return True
 
-    def _is_out_of_order(self, event: LogEvent, last: LastEvent) -> bool:
-        """Return whether an event is much older than the previous one of its node, and report it.
+    def _check_time_order(self, event: LogEvent, last: LastEvent) -> bool:
+        """Report an event that is much older than its node's last one; return whether it is.
 
         This is for events without a sequence number.
         """
@@ -189,7 +189,7 @@ class LogFile:
         ahead: list[LogEvent] = []
         for batch in batches:
             for number, raw in batch:
-                for item in self._items(number, raw):
+                for item in self._objects_or_error(number, raw):
                     try:
                         if type(item) is dict and (name := event_named(item)):
                             ahead.append(self._parse_event(number, name, item))
@@ -215,14 +215,14 @@ class LogFile:
             said = f"{self._name} holds no event: check its recorder, or leave the file out"
             self._report.add_flaw("idle", Exit.UNDETERMINED, said)
 
-    def _items(self, number: int, raw: bytes) -> Sequence[Item]:
+    def _objects_or_error(self, number: int, raw: bytes) -> Sequence[Item]:
         """Return the JSON objects in a line. If the line is malformed, return `[error]` instead."""
         try:
-            return self._objects(number, raw)
+            return self._parse_line(number, raw)
         except (MalformedError, RecursionError) as error:
             return [error]
 
-    def _objects(self, number: int, raw: bytes) -> Sequence[Item]:
+    def _parse_line(self, number: int, raw: bytes) -> Sequence[Item]:
         """Return the objects in a line, ignoring text that a logger put around them."""
         if raw.startswith(b"{"):
             try:
@@ -247,7 +247,7 @@ class LogFile:
         return self._apply_mapping(number, raw, found)
 
     def _apply_mapping(self, number: int, raw: bytes, found: Line | None) -> Sequence[Item]:
-        """Return the events that the mapping makes of a line; without one, its object."""
+        """Return a line's events under the mapping, if any, and report doubtful lines."""
         if self._mapping is None:
             return [found or {}]
         lines = self._mapping.lines_of(found, raw) or [{}]
@@ -298,7 +298,9 @@ class LogFile:
             self._report_flaw(
                 "otlp", Exit.USAGE, number, "this is OpenTelemetry: add --mapping otlp"
             )
-        elif self._mapping is None and self._header and holds_event(raw.decode(errors="replace")):
+        elif (
+            self._mapping is None and self._header and contains_event(raw.decode(errors="replace"))
+        ):
             raise MalformedError(
                 "an event is wrapped in other JSON or CSV; --mapping reads such lines"
             )
@@ -332,7 +334,7 @@ class LogFile:
             self._report_flaw("unfit", Exit.UNDETERMINED, self._unfit, said)
 
     def _read_header(self, number: int, line: Line) -> None:
-        """Process the header line with which a recording begins."""
+        """Parse a header line and make it the current header. Raises CommandError if invalid."""
         for ours, said in OTHERS.items():
             if line["format"].startswith(ours):
                 raise CommandError(f"{self._name} is {said}")
@@ -347,7 +349,7 @@ class LogFile:
         self._report.begin(self._header)
 
     def _parse_event(self, number: int, name: str, line: Line) -> LogEvent:
-        """Return the event of a line, with its node and its time."""
+        """Parse a line into an event, count it, and update the file's header with its time."""
         if self._header is None:
             said = "no header comes before the first event, so no kind counts as complete"
             said += "; join rotated files in their order: `cat OLD NEW | malachi-model judge -`"
@@ -366,9 +368,9 @@ class LogFile:
         if type(node) is not str or type(line.get("n", 0)) is not int:
             count(line.get("n", 0), "n")
             node = text(field(line, "node", ""), "node")
-        if unit or type(time) is not int or not is_plausible(time):
-            time = time_of(field(line, "time", ""), "time", unit)
-        until = time_of(line["until"], "until", unit) if "until" in line else time
+        if unit or type(time) is not int or not looks_like_milliseconds(time):
+            time = parse_time(field(line, "time", ""), "time", unit)
+        until = parse_time(line["until"], "until", unit) if "until" in line else time
         self._header.is_ended, self._header.until = False, time
         place = tuple.__new__(
             log_format.EventPlace, (time, self._name, number, node, name)
@@ -415,13 +417,13 @@ def object_in(raw: bytes, *, is_native: bool) -> Line | None:
         found = log_format.parse_json(raw[begun.start() : None if b"{" in raw[end:] else end])
     except orjson.JSONDecodeError as error:
         # Only in our own format can an event be told from a logger's object behind it.
-        if not is_native or not is_remark(error.doc[error.pos :]):
+        if not is_native or not is_logger_suffix(error.doc[error.pos :]):
             raise
         found = log_format.parse_json(error.doc[: error.pos].encode())
     return found
 
 
-def is_remark(behind: str) -> bool:
+def is_logger_suffix(behind: str) -> bool:
     """Return whether the text after a JSON object was added by a logger, and can be ignored."""
     is_closed = behind.count("{") == behind.count("}") and behind.find("{") < behind.find("}")
     return is_closed and not re.search(r'"(event|node|footer|format)"', behind)
@@ -461,7 +463,7 @@ def batches_of(path: Path, size: int, stream: RawIOBase | None = None) -> Iterat
         raise CommandError(error.with_location(path)) from None
 
 
-def events_of(
+def events_from_files(
     paths: Sequence[Path],
     report: LogReport,
     mapping: LogMapping | None = None,

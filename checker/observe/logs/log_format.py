@@ -15,10 +15,17 @@ from malachi_model.checker.model.calls import recorded_calls, terms
 from malachi_model.checker.model.calls.environment import Mode
 from malachi_model.checker.model.calls.recording_codecs import RANGE, form_of
 from malachi_model.checker.model.calls.repairs import repairs_in, rules_with
-from malachi_model.checker.model.calls.rules import bring_own
-from malachi_model.checker.model.calls.terms import MalformedError, count, items, text, whole, wrong
+from malachi_model.checker.model.calls.rules import view_with_own_command
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    count,
+    items,
+    text,
+    whole,
+    wrong_value,
+)
 from malachi_model.checker.model.calls.wire_codecs import Reader
-from malachi_model.checker.observe.logs.times import UNITS, time_of
+from malachi_model.checker.observe.logs.times import UNITS, parse_time
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import hashing, vnodes
 from malachi_model.reference.producing import encoded_size
@@ -109,13 +116,13 @@ class LogHeader:
     @property
     def brings_views(self) -> bool:
         """Whether the reply to a command brings the control plane's state to its sender."""
-        return self.mode != "raft" or rules_with(self.repairs).bring is not bring_own
+        return self.mode != "raft" or rules_with(self.repairs).bring is not view_with_own_command
 
 
 def parse_header(line: Line) -> LogHeader:
     """Parse the header line of an event log. Raises MalformedError."""
     if line["format"] != FORMAT:
-        raise wrong("format", FORMAT, line["format"])
+        raise wrong_value("format", FORMAT, line["format"])
     line = without_nulls(line)
     kinds = [text(each, "kinds") for each in items(line.get("kinds", []), "kinds")]
     for kind in kinds:
@@ -124,14 +131,14 @@ def parse_header(line: Line) -> LogHeader:
     choices = {"mode": MODES, "placement": ("phash2", "own"), "time_unit": tuple(UNITS)}
     for name, known in choices.items():
         if line.get(name, known[0]) not in known:
-            raise wrong(name, " or ".join(known), line[name])
+            raise wrong_value(name, " or ".join(known), line[name])
     header = LogHeader(frozenset(kinds), line.get("mode", "raft"), repairs=repairs_in(line))
     header.is_placement_own = line.get("placement") == "own"
     header.time_unit = line.get("time_unit")
     if "skew_ms" in line:
         header.skew = min(count(line["skew_ms"], "skew_ms"), 1 << 64)  # it is added to floats
     if "since" in line:
-        header.since = time_of(line["since"], "since", header.time_unit)
+        header.since = parse_time(line["since"], "since", header.time_unit)
     if "segment_max_bytes" in line:
         header.segment_max_bytes = count(line["segment_max_bytes"], "segment_max_bytes")
     if line.get("vnodes"):
@@ -150,7 +157,7 @@ def parse_json(raw: bytes) -> Any:  # noqa: ANN401 # any value of JSON
     return json.loads(raw) if LONG in raw.translate(ZEROS) else found
 
 
-def holds_event(said: str) -> bool:
+def contains_event(said: str) -> bool:
     """Return whether a text contains the `event` field of a known event, even if escaped."""
     return any(name in KIND_OF for name in re.findall(r'"event[\\"]*"\s*:\s*[\\"]*"(\w+)', said))
 
@@ -191,7 +198,7 @@ class LogEvent:
     prepared: object = None
     """The parsed call with the results of its checks, if they were computed in advance.
 
-    `stamped.prepare` computes them.
+    `stamped.precheck_calls` computes them.
     """
 
 
@@ -223,7 +230,7 @@ class Unshown(str):
 
 
 def with_placeholders(record: Line) -> Line:
-    """Fill in a placeholder key and value for a record that is logged only by hash and size."""
+    """Return a logged record with placeholders for its key and value if it lacks them."""
     key, value = f"hash {record.get('hash')}", f"{record.get('size')} bytes"
     return {"key": Unshown(key), "value": Unshown(value), **record}
 
@@ -277,7 +284,7 @@ def record_of(term: terms.Term, name: str) -> vocabulary.Record:
     bare = replace(record, key=Withheld(key, 0, count(given["hash"], f"{name}.hash")), value=b"")
     size = count(terms.field(given, "size", name), f"{name}.size")
     if not encoded_size(bare) <= size < 1 << 62:
-        raise wrong(f"{name}.size", f"an encoded size, from {encoded_size(bare)}", size)
+        raise wrong_value(f"{name}.size", f"an encoded size, from {encoded_size(bare)}", size)
     return replace(bare, value=Withheld(value, size - encoded_size(bare)))
 
 
@@ -311,8 +318,8 @@ def command_of(term: terms.Term, name: str) -> Command:
             return found
 
 
-def listed_of(term: terms.Term, name: str) -> tuple[SegmentId, Segment]:
-    """Parse a segment and its id, from the arguments of a call that a periodic sweep makes.
+def parse_listed_segment(term: terms.Term, name: str) -> tuple[SegmentId, Segment]:
+    """Parse a (segment id, segment) pair from an element of a call's `segments` argument.
 
     The segment's start offset may be negative.
     """
@@ -327,8 +334,8 @@ brokers_of: Reader[tuple[Broker, ...]] = with_cache(form_of(tuple[Broker, ...]).
 command_reply_of = with_cache(recorded_calls.ANSWERS["command"])
 
 
-def roll_of(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSON
-    """Parse a pending roll: a segment whose fence the frontend still has to get.
+def parse_roll(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSON
+    """Parse a pending roll: a segment that the frontend still has to fence and seal.
 
     Only its fields are cached and not the whole roll, because each roll has a different time.
     """
@@ -346,8 +353,10 @@ OWN: Mapping[str, Reader[Any]] = {
     "records": records_of,
     "range": range_id_of,
     "segment": segment_of,
-    "roll": roll_of,
-    "segments": lambda term, name: tuple(listed_of(each, name) for each in items(term, name)),
+    "roll": parse_roll,
+    "segments": lambda term, name: tuple(
+        parse_listed_segment(each, name) for each in items(term, name)
+    ),
     "commands": lambda term, name: tuple([command_of(each, name) for each in items(term, name)]),
 }
 READERS = {
@@ -359,7 +368,7 @@ READERS = {
 }
 
 
-def arguments_in(call: str, term: terms.Term) -> dict[str, Any]:
+def parse_arguments(call: str, term: terms.Term) -> dict[str, Any]:
     """Parse the arguments of a logged call. Raises MalformedError if a required one is missing."""
     given, found = terms.fields(term, "args"), {}
     for name, said_as, path, read in READERS[call]:
@@ -372,7 +381,7 @@ def arguments_in(call: str, term: terms.Term) -> dict[str, Any]:
 
 
 def ids_in(term: Any) -> Iterator[RangeId | SegmentId]:  # noqa: ANN401 # any value of JSON
-    """Yield each range id and segment id that occurs in a JSON value."""
+    """Yield the range and segment ids in a JSON value, except under `error` and `records`."""
     left = [term]
     while left:
         one = left.pop()

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from malachi_model.checker.model.calls.environment import CommandEffect, ReadEffect, ReplicateEffect
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.calls.repairs import rules_with
-from malachi_model.checker.model.calls.terms import MalformedError, count, field, text, wrong
+from malachi_model.checker.model.calls.terms import MalformedError, count, field, text, wrong_value
 from malachi_model.checker.observe.logs import log_format, stamped
 from malachi_model.checker.observe.logs.controlplane import CommandLog
 from malachi_model.checker.observe.logs.delivery import PAGES, Duties, omissions_of, shows_reads
@@ -56,7 +56,7 @@ class EventLogJudge:
         """Judge an event now, or queue it until the log entries that it refers to are read."""
         self.report.events += 1
         if event.ahead:
-            stamped.prepare(event.ahead, self._options_at)
+            stamped.precheck_calls(event.ahead, self._options_at)
             event.ahead = ()
         kind = KIND_OF[event.name]
         self.report.seen.add(kind)
@@ -91,14 +91,14 @@ class EventLogJudge:
                 self._stores[event.node].lose(event)
 
     def _judge_entry(self, event: LogEvent) -> None:
-        """Judge an entry of the control plane's log, and the calls that waited for it."""
+        """Judge a control plane log entry or snapshot, and update the facts about segments."""
         line, ring = event.fields, event.header.ring
         if len(ring.vnodes) == 1 and "vnode" not in line:
             (vnode,) = ring.vnodes
         else:
             vnode = VnodeId(text(field(line, "vnode", ""), "vnode"))
         if vnode not in ring.vnodes:
-            raise wrong("vnode", "among the header's `vnodes`: list it there", vnode)
+            raise wrong_value("vnode", "among the header's `vnodes`: list it there", vnode)
         log = self._logs.get(vnode) or self._logs.setdefault(vnode, CommandLog(self.report))
         last, since = log.index, log.time
         found = None
@@ -126,7 +126,7 @@ class EventLogJudge:
             self.segments.note_drop(event, segment_of(event.fields["segment"], "segment"))
 
     def _judge_or_queue(self, event: LogEvent) -> None:
-        """Judge a call now, or queue it until the log entries that it read have come."""
+        """Judge a call now, or queue it until the control plane entries it needs are read."""
         node, line = event.node, event.fields
         needed: Indexes = []
         if ("index" in line or line.get("effects")) and "command" in self.report.kinds:
@@ -173,10 +173,15 @@ class EventLogJudge:
             frontend.duties = Duties()  # the call may be a restart
             return
         seen = event.prepared.seen if type(event.prepared) is StampedCall else parse_call(event)
-        read = self._plane_read_by(event, seen) if op in INSTALLS else None
+        read = self._vnode_states_read(event, seen) if op in INSTALLS else None
         frontend.judge_event(event, seen, read)
-        if op in INSTALLS and read is None and "before" in event.fields and is_as_read(event):
-            after = read_stamp(event.fields.get("after", {}), "after", stamped.first_stamp(event))
+        if (
+            op in INSTALLS
+            and read is None
+            and "before" in event.fields
+            and installs_unchanged(event)
+        ):
+            after = read_stamp(event.fields.get("after", {}), "after", stamped.stamp_before(event))
             self._views.check_installed(event, after, indexes_reached(event, seen))
         if op in PRODUCES:
             self.report.produces += 1
@@ -188,10 +193,10 @@ class EventLogJudge:
         if seen.effects:
             self._compare_replies(event)
         if seen.effects or "segment" in seen.args or "roll" in seen.args:
-            self._collect_claims(event, seen, frontend.duties)
+            self._collect_answers(event, seen, frontend.duties)
 
     def _note_duties(self, event: LogEvent, seen: LoggedCall, frontend: FrontendLog) -> None:
-        """Note a refresh or a recovery, after which a frontend has to deliver more records."""
+        """Note a frontend's refresh or recovery, which obliges it to deliver newer records."""
         if seen.op in INSTALLS:
             indexes, entries = indexes_read(event), {}
             for vnode in {*event.header.ring.vnodes} - {*seen.args.get("unreachable", ())}:
@@ -210,7 +215,7 @@ class EventLogJudge:
         """
         range_id, is_stamped = seen.args["range"], "before" in event.fields
         if is_stamped:
-            block = stamped.first_stamp(event).ranges.get(range_id, NOTHING).block
+            block = stamped.stamp_before(event).ranges.get(range_id, NOTHING).block
         else:
             log = self._logs.get(vnodes.route(event.header.ring, range_id.topic) or VnodeId(""))
             version = log.versions.get(log.index) if log else None
@@ -223,7 +228,7 @@ class EventLogJudge:
         for each in omissions_of(event, seen, block.parents, is_certain=is_certain):
             self.segments.delivery.note_omission(each, duties.of(each.range_id))
 
-    def _plane_read_by(self, event: LogEvent, seen: LoggedCall) -> Read | None:
+    def _vnode_states_read(self, event: LogEvent, seen: LoggedCall) -> Read | None:
         """Return the state of each control plane shard that a call read; None if one is unknown."""
         indexes = indexes_reached(event, seen)
         read = {}
@@ -242,7 +247,7 @@ class EventLogJudge:
             entry = [effect["request"], effect["reply"]]
             if isinstance(log_format.command_reply_of(entry[1], "reply"), (Failed, Unexpected)):
                 continue
-            vnode, index = entry_of(event.header, effect)
+            vnode, index = vnode_and_index(event.header, effect)
             version = self._logs[vnode].versions.get(index) if vnode in self._logs else None
             if version is None or version.entry is None:
                 reason = "the entry is not in the log" if index else "an effect has no index"
@@ -256,7 +261,7 @@ class EventLogJudge:
                     LogViolation(event.place, "replies", "RNG-43", said, (version.place,), about)
                 )
 
-    def _collect_claims(self, event: LogEvent, seen: LoggedCall, duties: Duties) -> None:
+    def _collect_answers(self, event: LogEvent, seen: LoggedCall, duties: Duties) -> None:
         """Collect the answers that a logged call got from stores and the control plane.
 
         `Segments` compares them with what those nodes logged themselves.
@@ -288,8 +293,8 @@ class EventLogJudge:
             segments.claim(event, roll.segment_id, "fenced", args["end_offset"])
 
 
-def is_as_read(event: LogEvent) -> bool:
-    """Return whether a call installs a view as it was read. A repair may keep newer parts."""
+def installs_unchanged(event: LogEvent) -> bool:
+    """Return whether a call installs the view unchanged; a repair may keep newer parts instead."""
     return event.name == "open" or "install" not in dict(rules_with(event.header.repairs).around)
 
 
@@ -301,7 +306,7 @@ def indexes_read(event: LogEvent) -> Indexes:
     if isinstance(index, dict):
         return [(vnode, count(each, "index")) for vnode, each in index.items()]
     if len(ring.vnodes) > 1:
-        raise wrong("index", "an object with the index of each vnode", index)
+        raise wrong_value("index", "an object with the index of each vnode", index)
     return [(vnode, count(index, "index")) for vnode in ring.vnodes]
 
 
@@ -312,10 +317,12 @@ def indexes_reached(event: LogEvent, seen: LoggedCall) -> dict[VnodeId, int]:
 
 def command_indexes(event: LogEvent) -> Indexes:
     """Return the vnode (control plane shard) and log index of each command that a call sent."""
-    return [entry_of(event.header, each) for each in effects_in(event.fields) if "index" in each]
+    return [
+        vnode_and_index(event.header, each) for each in effects_in(event.fields) if "index" in each
+    ]
 
 
-def entry_of(header: log_format.LogHeader, effect: log_format.Line) -> tuple[VnodeId, int]:
+def vnode_and_index(header: log_format.LogHeader, effect: log_format.Line) -> tuple[VnodeId, int]:
     """Return a command's vnode (control plane shard) and its log index there; 0 if unknown."""
     ring, index = header.ring, count(effect.get("index") or 0, "effects.index")
     if len(ring.ring) == 1:

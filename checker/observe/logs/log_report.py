@@ -160,13 +160,13 @@ class LogReport:
     """Whether any event lacked its sequence number `n`."""
 
     def begin(self, header: LogHeader) -> None:
-        """Note a header's clock skew, and the kinds of events it says are logged completely."""
+        """Note a header's clock skew and logged kinds, and add the user's repairs to it."""
         header.repairs |= self.repairs
         self.kinds |= header.kinds
         self.margin = max(self.margin, 2 * (header.skew or 0))
 
     def register_node(self, role: str, place: EventPlace, header: LogHeader) -> None:
-        """Register a node and its role, such as store, at its first event after a header."""
+        """Record a node under its role, and the role's event kinds that its header omits."""
         if len(self.nodes.setdefault(role, set())) < KEPT:
             self.nodes[role].add(place.node)
         # Of the replicated log, one whole replica is enough.
@@ -195,7 +195,7 @@ class LogReport:
             self.announce(sort, found)
 
     def add_flaw(self, sort: str, code: Exit, text: str) -> None:
-        """Record a problem with the log itself, and the exit code that it implies."""
+        """Count a problem with the log itself; keep and announce only the first of each sort."""
         self.counts[sort] += 1
         if sort not in self.flaws:
             self.flaws[sort] = code, text
@@ -234,7 +234,7 @@ class LogReport:
         ]
 
     def shares(self) -> Iterator[CheckedShare]:
-        """Yield for each invariant how often it was checked, and why some checks were skipped."""
+        """Yield for each invariant how often it was checked, and the main reason for any gap."""
         for name, law in LAWS.items():
             reasons = Counter({why: n for (each, why), n in self.tally.items() if each == name})
             total, judged = reasons.total(), reasons.pop("", 0)
@@ -295,7 +295,7 @@ class LogReport:
         yield said
 
     def _unchecked_lines(self, required: Collection[str]) -> Iterator[str]:
-        """Yield the lines on checks that lack events. If some are required, describe only those."""
+        """Yield report lines on the checks that were not fully judged, or that are `required`."""
         shares = [each for each in self.shares() if not required or each.law in required]
         harmed = {each.law for each in self.harm}
         passed = [each.law for each in shares if not each.reason and each.law not in harmed]

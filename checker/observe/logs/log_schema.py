@@ -1,7 +1,14 @@
 """The JSON Schema of one line of an event log; arguments are derived from the table of calls."""
 
 from malachi_model.checker.model.calls import json_schemas
-from malachi_model.checker.model.calls.json_schemas import COUNT, WHOLE, WORD, array, line, said
+from malachi_model.checker.model.calls.json_schemas import (
+    COUNT,
+    WHOLE,
+    WORD,
+    array,
+    open_record,
+    with_description,
+)
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.calls.recording_codecs import NOUNS
 from malachi_model.checker.model.calls.wire_codecs import Schema
@@ -9,28 +16,42 @@ from malachi_model.checker.observe.logs.log_format import FORMAT, FRONTEND_KINDS
 from malachi_model.checker.observe.logs.stamps import stamp_schema
 from malachi_model.checker.observe.logs.times import UNITS
 
-TIME = said("A number in the header's unit, or a date of RFC 3339.", {"type": ["number", "string"]})
-REPLY = said('As in a recording: "ok", {"ok": ...}, {"error": ...}, or a plain value.', {})
-HEADER = line(
+TIME = with_description(
+    "A number in the header's unit, or a date of RFC 3339.", {"type": ["number", "string"]}
+)
+REPLY = with_description(
+    'As in a recording: "ok", {"ok": ...}, {"error": ...}, or a plain value.', {}
+)
+HEADER = open_record(
     {"format": {"const": FORMAT}},
-    kinds=said("The kinds of which the nodes log every event.", array({"enum": list(KINDS)})),
+    kinds=with_description(
+        "The kinds of which the nodes log every event.", array({"enum": list(KINDS)})
+    ),
     mode={"enum": list(MODES)},
-    repairs=said("The repairs that the nodes have.", array(WORD)),
-    skew_ms=said("By how much a clock is off at most.", COUNT),
+    repairs=with_description("The repairs that the nodes have.", array(WORD)),
+    skew_ms=with_description("By how much a clock is off at most.", COUNT),
     since=TIME,
-    time_unit=said("The unit of times that are numbers. The default is ms.", {"enum": list(UNITS)}),
-    vnodes=said("Each vnode with its token.", array(json_schemas.fixed_array(WORD, WHOLE))),
+    time_unit=with_description(
+        "The unit of times that are numbers. The default is ms.", {"enum": list(UNITS)}
+    ),
+    vnodes=with_description(
+        "Each vnode with its token.", array(json_schemas.fixed_array(WORD, WHOLE))
+    ),
     segment_max_bytes=COUNT,
     placement={"enum": ["phash2", "own"]},
 )
-EFFECT = line(
+EFFECT = open_record(
     {"kind": {"enum": ["command", "replicate", "read", "policy"]}, "request": {}, "reply": REPLY},
-    index=said("Of a command: its entry in the replicated log.", json_schemas.or_null(COUNT)),
+    index=with_description(
+        "Of a command: its entry in the replicated log.", json_schemas.or_null(COUNT)
+    ),
     view=json_schemas.ref("stamp"),
 )
-RECORD = json_schemas.one_of(
-    line({"key": json_schemas.or_null(WORD), "value": WORD}, offset=json_schemas.or_null(WHOLE)),
-    line({"hash": COUNT, "size": COUNT}, offset=json_schemas.or_null(WHOLE)),
+RECORD = json_schemas.any_of(
+    open_record(
+        {"key": json_schemas.or_null(WORD), "value": WORD}, offset=json_schemas.or_null(WHOLE)
+    ),
+    open_record({"hash": COUNT, "size": COUNT}, offset=json_schemas.or_null(WHOLE)),
 )
 
 
@@ -39,7 +60,7 @@ def arguments_schema(name: str) -> Schema:
     arguments = ARGUMENTS[name].values()
     needed = {each.said_as: each.form.used() for each in arguments if each.is_needed}
     others = {each.said_as: each.form.used() for each in arguments if not each.is_needed}
-    return line(needed, **others)
+    return open_record(needed, **others)
 
 
 def call_schema(name: str) -> Schema:
@@ -51,37 +72,41 @@ def events_schema() -> Schema:
     """Return the JSON Schema of one line of an event log."""
     segment, entry = {"segment": json_schemas.ref("segment")}, {"index": COUNT}
     fields = {
-        "command": line(
+        "command": open_record(
             {**entry, "command": json_schemas.ref("command"), "reply": REPLY},
             vnode=WORD,
             previous=COUNT,
         ),
-        "snapshot": line({**entry, "state": json_schemas.ref("stamp")}, vnode=WORD),
-        "append": line(
+        "snapshot": open_record({**entry, "state": json_schemas.ref("stamp")}, vnode=WORD),
+        "append": open_record(
             {**segment, "count": COUNT, "reply": REPLY}, records=array(json_schemas.ref("record"))
         ),
-        "fence": line({**segment, "reply": REPLY}),
-        "copy": line({**segment, "end": COUNT}),
-        "drop": line(segment),
+        "fence": open_record({**segment, "reply": REPLY}),
+        "copy": open_record({**segment, "end": COUNT}),
+        "drop": open_record(segment),
         **{name: call_schema(name) for names in FRONTEND_KINDS.values() for name in names},
     }
-    event = line(
+    event = open_record(
         {"event": {"enum": list(fields)}, "node": WORD, "time": TIME},
         until=TIME,
-        n=said("Counts the logged events of the node's incarnation from 1.", COUNT),
-        incarnation=said("Another value after each restart.", {"type": ["integer", "string"]}),
+        n=with_description("Counts the logged events of the node's incarnation from 1.", COUNT),
+        incarnation=with_description(
+            "Another value after each restart.", {"type": ["integer", "string"]}
+        ),
     )
-    cases = [{"if": line({"event": {"const": name}}), "then": one} for name, one in fields.items()]
-    call = line(
+    cases = [
+        {"if": open_record({"event": {"const": name}}), "then": one} for name, one in fields.items()
+    ]
+    call = open_record(
         {},
         reply=REPLY,
         effects=array(EFFECT),
-        index=said(
+        index=with_description(
             "Up to which entry a view was read.",
-            json_schemas.one_of(COUNT, json_schemas.string_map(COUNT)),
+            json_schemas.any_of(COUNT, json_schemas.string_map(COUNT)),
         ),
-        options=said("Of a produce: the frontend's options.", arguments_schema("open")),
-        unlogged=said(
+        options=with_description("Of a produce: the frontend's options.", arguments_schema("open")),
+        unlogged=with_description(
             "By kind, the calls so far that have no event.", json_schemas.string_map(COUNT)
         ),
         before=json_schemas.ref("stamp"),
@@ -92,6 +117,10 @@ def events_schema() -> Schema:
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": f"A line of {FORMAT}: the header, an event, or the footer",
-        "oneOf": [HEADER, line({"footer": line({}, events=COUNT)}), {**event, "allOf": cases}],
+        "oneOf": [
+            HEADER,
+            open_record({"footer": open_record({}, events=COUNT)}),
+            {**event, "allOf": cases},
+        ],
         "$defs": nouns | own,
     }

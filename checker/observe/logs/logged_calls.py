@@ -18,7 +18,7 @@ from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments
 from malachi_model.checker.model.calls.environment import Backend, CommandEffect, Effect, ReadEffect
 from malachi_model.checker.model.calls.operations import OPERATIONS, with_changes
-from malachi_model.checker.model.calls.recorded_calls import REQUESTS, answer, reply_writer
+from malachi_model.checker.model.calls.recorded_calls import REQUESTS, reply_writer, write_reply
 from malachi_model.checker.model.calls.terms import Term
 from malachi_model.checker.observe.logs.log_format import KIND_OF, Unshown, with_placeholders
 from malachi_model.checker.support.wording import in_brief
@@ -76,7 +76,7 @@ class Mismatch(NamedTuple):
         if isinstance(allowed, list) and isinstance(observed, list):
             pairs = enumerate(zip(allowed, observed, strict=False))
             shorter = min(len(allowed), len(observed))
-            equal = next((at for at, pair in pairs if mismatch(path, *pair)), shorter)
+            equal = next((at for at, pair in pairs if first_mismatch(path, *pair)), shorter)
             if equal > SHOWN_EQUAL:
                 path = f"{path}, after {equal:,} items that agree,"
                 allowed, observed = allowed[equal:] or UNSAID, observed[equal:] or UNSAID
@@ -91,10 +91,10 @@ def reply_term(op: str, reply: object) -> Term:
     """Encode the reply of a call as it appears in an event."""
     if type(reply) is Ok:
         return "ok"
-    return answer(reply) if isinstance(reply, Refusal) else WRITERS[op](reply)
+    return write_reply(reply) if isinstance(reply, Refusal) else WRITERS[op](reply)
 
 
-def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
+def first_mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
     """Return the first difference in the fields that two JSON values share, or None."""
     if allowed == observed or isinstance(allowed, Unshown) != isinstance(observed, Unshown):
         return None
@@ -113,7 +113,7 @@ def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
         inside = [(f"{path}[{at}]", each, observed[at]) for at, each in enumerate(allowed)]
     else:
         return Mismatch(path, allowed, observed)
-    return next(filter(None, (mismatch(*each) for each in inside)), None)
+    return next(filter(None, (first_mismatch(*each) for each in inside)), None)
 
 
 class OtherEffectError(Exception):
@@ -135,7 +135,7 @@ class Replay:
     def command(self, view: View, command: Command) -> tuple[View, Any]:
         """Return the new view and the logged reply for a command to the control plane."""
         found = self._answer(CommandEffect(command))
-        return environment.next_view(found.view, view, command, EPOCH), found.reply
+        return environment.view_after_reply(found.view, view, command, EPOCH), found.reply
 
     def replicate(self, dispatch: vocabulary.Dispatch) -> Any:  # noqa: ANN401 # what was seen
         """Return the logged answer to a batch."""
@@ -190,10 +190,10 @@ def exact_match(front: Frontend, seen: LoggedCall, check: StateCheck | None) -> 
 def judge_call(
     fronts: Sequence[Frontend], seen: LoggedCall, check: StateCheck | None, *, is_whole: bool = True
 ) -> list[Frontend] | Mismatch:
-    """Return the frontend's possible states after a logged call, or else the mismatch.
+    """Return a frontend's possible states after a logged call, or the mismatch if none fits.
 
     `fronts` are its possible states before the call. `check` compares a resulting state with the
-    logged one. If that covers the whole state (`is_integer`), the first allowed behaviour that fits
+    logged one. If that covers the whole state (`is_whole`), the first allowed behaviour that fits
     is enough.
     """
     is_determined = len(fronts) == 1 and ((check and is_whole) or CALLS[seen.op].is_query)
@@ -201,7 +201,7 @@ def judge_call(
         return [found]
     fitting: list[Frontend] = []
     wrong: list[tuple[int, Mismatch]] = []
-    for way in (each for front in fronts for each in allowed_ways(front, seen)):
+    for way in (each for front in fronts for each in allowed_behaviours(front, seen)):
         if differs := effects_mismatch(way, seen):
             wrong.append((0, differs))
         elif differs := reply_mismatch(way.reply, seen):
@@ -215,7 +215,7 @@ def judge_call(
     return fitting or max(wrong, key=lambda pair: pair[0])[1]
 
 
-def allowance_of(op: str) -> str:
+def allowed_variations(op: str) -> str:
     """Return a description of the ways in which a call may differ from the reference.
 
     These are the choices that the specification leaves open (freedoms), and the remedies of
@@ -227,35 +227,35 @@ def allowance_of(op: str) -> str:
     return ", or ".join(f"{what} {' or '.join(some)}" for what, some in named if some)
 
 
-def allowed_ways(front: Frontend, seen: LoggedCall) -> Iterator[ways.Behaviour]:
+def allowed_behaviours(front: Frontend, seen: LoggedCall) -> Iterator[ways.Behaviour]:
     """Yield every allowed behaviour of a logged call, given the answers that it received."""
     authority = seen.authorities[0] if seen.authorities else front.view
     world = Backend(seen.mode, authority, policies=seen.policies, repairs=seen.repairs.of_plane)
     asked = ways.CallInput(OPERATIONS[seen.op], seen.args, tuple(faults_from_log(seen)), EPOCH)
     repairs = seen.repairs
     if seen.op not in READS.calls:
-        yield from ways.all_ways(
+        yield from ways.allowed_behaviours(
             asked,
             PossibleState(front),
             world,
             lambda one, *rest: ways.run_on_reference(*one, *rest),
             repairs,
         )
-        yield from ways.other_ways(asked, front, world, repairs)
+        yield from ways.behaviours_in_other_orders(asked, front, world, repairs)
         if seen.op == ways.UNLEARNED.name and seen.args["range"] in seen.planned & {*front.offsets}:
             yield ways.run_on_reference(*asked._replace(operation=ways.UNLEARNED), front, world)
         return
     reads = [(one, got) for one, got in seen.effects if isinstance(one, ReadEffect)]
     made = [one for one, _ in reads]
     for knows in (None, front):
-        yield from ways.all_ways(
+        yield from ways.allowed_behaviours(
             asked, PossibleState(front), world, partial(replay_read, reads, knows), repairs, made
         )
     yield from (ways.Behaviour((), got, front) for _, got in reads if isinstance(got, Refusal))
 
 
 def faults_from_log(seen: LoggedCall) -> Iterator[environment.Injected]:
-    """Yield a `Fault` per logged answer to a command or a batch, for a simulation to repeat."""
+    """Yield the logged answers to commands and batches as `Injected`, for a simulation."""
     for kind in ("command", "replicate"):
         answers = (got for effect, got in seen.effects if environment.KINDS[type(effect)] == kind)
         for at, got in enumerate(answers):
@@ -323,7 +323,7 @@ def effects_mismatch(way: ways.Behaviour, seen: LoggedCall) -> Mismatch | None:
     due: list[Effect | None] = [each.effect for each in way.exchanges]
     made: list[Effect | None] = [effect for effect, _ in seen.effects]
     if seen.op in READS.calls:
-        is_free = partial(ways.is_readable, way.front, seen.op, seen.args["range"])
+        is_free = partial(ways.is_read_allowed, way.front, seen.op, seen.args["range"])
         made = [each for each in made if not (isinstance(each, ReadEffect) and is_free(each))]
     for one, other in zip([*due, None], [*made, None], strict=False):
         if one != other:
@@ -342,7 +342,7 @@ def effects_mismatch(way: ways.Behaviour, seen: LoggedCall) -> Mismatch | None:
 
 
 def is_out_of_place(command: Command, due: Sequence[Effect | None], op: str) -> bool:
-    """Return whether a call sends a kind of command that it has no reason to send."""
+    """Return whether a call, other than a seal or heal, sends a kind of command not in `due`."""
     is_due = any(isinstance(one, CommandEffect) and one.command.tag == command.tag for one in due)
     return not is_due and KIND_OF[op] not in {"seal", "heal"}
 
@@ -357,7 +357,7 @@ def extra_command_mismatch(command: Command, allowed: Term, observed: Term, op: 
 
 def reply_mismatch(reply: object, seen: LoggedCall) -> Mismatch | None:
     """Return the mismatch between the logged reply and the allowed `reply`, or None."""
-    found = mismatch("reply", reply_term(seen.op, reply), seen.reply)
+    found = first_mismatch("reply", reply_term(seen.op, reply), seen.reply)
     if found is None or seen.reply == UNSAID:
         return None
     path = found.path
@@ -399,7 +399,7 @@ def in_range_order(reply: Term) -> Term:
             return reply
 
 
-def with_guesses(front: Frontend, ranges: Iterable[RangeId]) -> list[Frontend]:
+def guess_variants(front: Frontend, ranges: Iterable[RangeId]) -> list[Frontend]:
     """[RFR-35] Return copies of a frontend that differ in which offset counters are guesses.
 
     A counter is a guess if no answer has confirmed the range's end, and the log does not show which

@@ -10,7 +10,14 @@ from typing import Any
 
 import orjson
 
-from malachi_model.checker.model.calls.terms import MalformedError, fields, items, only, text, wrong
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    check_known_fields,
+    fields,
+    items,
+    text,
+    wrong_value,
+)
 from malachi_model.checker.observe.logs import log_format, otlp
 from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, parse_header, parse_json
 from malachi_model.checker.observe.logs.otlp import UNDECODED
@@ -150,7 +157,7 @@ class LogMapping:
         return not said or bool(self.skip and self.skip.fullmatch(said))
 
     def skips_event(self, value: Line | None, raw: bytes) -> bool:
-        """Return whether the `skip` pattern is too broad: it matches a line that holds an event."""
+        """Return whether the `skip` pattern matches a line other than the footer."""
         return bool(self.skip) and not is_footer(value) and self.skips(raw.decode(errors="replace"))
 
     def has_unmatched_text(self, value: Line | None, raw: bytes) -> bool:
@@ -173,7 +180,7 @@ class LogMapping:
             return [value]
         if self.is_otlp:
             is_repaired = UNDECODED.encode() not in raw
-            return list(self._records(value or {}, is_repaired=is_repaired))
+            return list(self._otlp_events(value or {}, is_repaired=is_repaired))
         said = raw.decode(errors="replace").rstrip("\r\n")
         if value is None and self._has_two_events(said):
             raise MalformedError("this line has two events; both count as lost")
@@ -187,19 +194,19 @@ class LogMapping:
             raise MalformedError("a field of this event is not UTF-8: save the file as UTF-8")
         return [line]
 
-    def _records(self, request: Line, *, is_repaired: bool) -> Iterator[Item]:
+    def _otlp_events(self, request: Line, *, is_repaired: bool) -> Iterator[Item]:
         """Yield the event, or the error, for each record of an OpenTelemetry export request."""
         try:
             for record in otlp.records_of(request):
                 try:
-                    yield self._record(record, is_repaired=is_repaired)
+                    yield self._otlp_event(record, is_repaired=is_repaired)
                 except (MalformedError, RecursionError) as error:
                     yield error
         except MalformedError as error:
             yield error
 
-    def _record(self, record: Line, *, is_repaired: bool) -> Item:
-        """Return the event that one OpenTelemetry record holds; empty if it holds none."""
+    def _otlp_event(self, record: Line, *, is_repaired: bool) -> Item:
+        """Return an OpenTelemetry record's event, its truncated body, or else an empty object."""
         given, said = otlp.with_plain_values(record)
         line = self._first_match(given, said)
         name = line.get("event")
@@ -260,10 +267,10 @@ def parse_mapping(content: Line) -> LogMapping:
     """Validate the content of a mapping file, and return the mapping. Raises MalformedError."""
     content = orjson.loads(orjson.dumps(content))  # dates become text
     if content.get("format") != FORMAT:
-        raise wrong("format", FORMAT, content.get("format"))
-    only(content, PARTS, "the mapping")
+        raise wrong_value("format", FORMAT, content.get("format"))
+    check_known_fields(content, PARTS, "the mapping")
     if content.get("envelope", "otlp") != "otlp":
-        raise wrong("envelope", "otlp", content["envelope"])
+        raise wrong_value("envelope", "otlp", content["envelope"])
     header = None
     if "header" in content:
         header = parse_header({"format": log_format.FORMAT, **fields(content["header"], "header")})

@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 
 from malachi_model.checker.model.calls.terms import MalformedError, fields, items
-from malachi_model.checker.observe.logs.log_format import Line, holds_event, parse_json
+from malachi_model.checker.observe.logs.log_format import Line, contains_event, parse_json
 
 OWN = frozenset(
     {"args", "reply", "effects", "before", "after", "segment", "command", "state", "incarnation"}
@@ -30,7 +30,7 @@ class TruncatedBody(str):
 
 
 def replace_surrogates(raw: bytes) -> bytes:
-    """Replace each half of a broken Unicode character in an export request by a placeholder."""
+    """Replace each lone surrogate escape or invalid UTF-8 byte with the replacement character."""
     said = raw.decode(errors="replace").replace("\\\\", "\0")  # no valid line has a zero byte
     said = SURROGATE.sub(lambda found: found[1] or UNDECODED, said)
     return said.replace("\0", "\\\\").encode()
@@ -41,10 +41,10 @@ def records_of(request: Line) -> Iterator[Line]:
 
     Raises MalformedError if the structure around the records is invalid.
     """
-    for resource in objects(request, "resourceLogs"):
-        shared = plain_pairs(resource.get("resource"), "attributes")
-        for scope in objects(resource, "scopeLogs"):
-            for record in objects(scope, "logRecords"):
+    for resource in objects_under(request, "resourceLogs"):
+        shared = pairs_to_dict(resource.get("resource"), "attributes")
+        for scope in objects_under(resource, "scopeLogs"):
+            for record in objects_under(scope, "logRecords"):
                 given = {key: one for key, one in record.items() if one not in ("0", 0, None)}
                 yield given | {"resource": shared, "scope": scope.get("scope") or {}}
 
@@ -55,34 +55,34 @@ def with_plain_values(record: Line) -> tuple[Line, str]:
     Raises MalformedError.
     """
     body = unwrap_value(record.get("body"))
-    held = object_of(body) if isinstance(body, str) else body
-    line = record | {"attributes": plain_pairs(record, "attributes"), "body": held}
+    held = parse_body(body) if isinstance(body, str) else body
+    line = record | {"attributes": pairs_to_dict(record, "attributes"), "body": held}
     return line, str(held if str(body).startswith('{"') else body)
 
 
-def object_of(body: str) -> object:
+def parse_body(body: str) -> object:
     """Return the JSON object or embedded event in a record's body, or else the body's text.
 
     Raises MalformedError for a damaged event.
     """
     begun = FIRST_KEY.match(body)
-    if not begun and not holds_event(body):
+    if not begun and not contains_event(body):
         return body
     try:
         return parse_json(body[body.find("{") : body.rfind("}") + 1].encode())
     except orjson.JSONDecodeError as error:
         is_foreign = begun and begun[2] and begun[1] not in OWN | {"event", "node", "footer"}
-        if is_foreign and not holds_event(body):
+        if is_foreign and not contains_event(body):
             return TruncatedBody(body)
         raise MalformedError(f"a body is not JSON: {error.msg}") from None
 
 
-def objects(term: Line, key: str) -> list[Line]:
+def objects_under(term: Line, key: str) -> list[Line]:
     """Return the list of objects under `key`; empty if missing or null. Raises MalformedError."""
     return [fields(each, key) for each in items(term.get(key) or [], key) if each is not None]
 
 
-def plain_pairs(term: object, key: str) -> Line:
+def pairs_to_dict(term: object, key: str) -> Line:
     """Convert an OpenTelemetry list of key-value pairs to an object, skipping invalid entries."""
     pairs = term.get(key) if isinstance(term, dict) else None
     return {
@@ -101,7 +101,7 @@ def unwrap_value(value: Any) -> Any:  # noqa: ANN401 # any value of JSON
             values = inside.get("values")
             return list(map(unwrap_value, values)) if isinstance(values, list) else []
         case {"kvlistValue": dict(inside)}:
-            return plain_pairs(inside, "values")
+            return pairs_to_dict(inside, "values")
         case dict():
             return next((each for each in value.values() if each is not None), None)
         case _:

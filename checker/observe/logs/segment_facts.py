@@ -34,7 +34,7 @@ class Omission(NamedTuple):
     """Whether every record at these offsets is known to belong to the page's stream."""
 
     def has(self, offset: int) -> bool:
-        """Return whether an offset is one of these."""
+        """Return whether an offset is among the omitted ones."""
         return self.start <= offset < self.stop
 
     def may_follow(self, event: EventPlace | None, margin: float) -> bool:
@@ -59,7 +59,7 @@ class OffsetSpan(NamedTuple):
 
 
 def widen_span(spans: dict[str, OffsetSpan], new: OffsetSpan) -> None:
-    """Add a batch to the span of the store that took it."""
+    """Extend the offset span of the store that appended a batch so that it covers the batch."""
     old = spans.get(new.place.node, new)
     spans[new.place.node] = OffsetSpan(min(old.start, new.start), max(old.end, new.end), new.place)
 

@@ -132,7 +132,7 @@ class Segments:
                 facts.starts.add(segment.start_offset)
 
     def facts_of(self, segment_id: SegmentId, time: float) -> SegmentFacts:
-        """Return the facts about a segment, empty if it is new, and mark it as recently used."""
+        """Return a segment's facts and mark them as used; this may judge and evict the oldest."""
         facts = self._facts.get(segment_id)
         if facts is None:
             facts = self._facts[segment_id] = SegmentFacts()
@@ -160,7 +160,7 @@ class Segments:
     def note_entry(
         self, event: LogEvent, vnode: VnodeId, command: Command, reply: CommandReply
     ) -> None:
-        """Update what is known of segments and ranges from an entry of the control plane's log."""
+        """Update segments and ranges from a control plane entry, and recheck suspected losses."""
         self.note_command(event, command, reply)
         self._last_entry = self._entries[vnode] = event
         match command, reply:
@@ -250,7 +250,7 @@ class Segments:
             is_highest = facts.stored is None or facts.stored[0] < copy.end
             facts.stored = (copy.end, place) if is_highest else facts.stored
             facts.is_rising &= is_highest and len(facts.appended) == 1
-            batch = self._batch(copy.segment_id, copy.end - 1)
+            batch = self._batch_ending_at(copy.segment_id, copy.end - 1)
             if batch.appended is None:
                 batch.appended, batch.count = place, event.fields["count"]
             elif (batch.appended.time, batch.appended.node) != (place.time, place.node):
@@ -279,7 +279,7 @@ class Segments:
             facts.acknowledged = last + 1, place
         if facts.lowest is None or last - count + 1 < facts.lowest[0]:
             facts.lowest = last - count + 1, place
-        batch = self._batch(segment_id, last)
+        batch = self._batch_ending_at(segment_id, last)
         other = batch.acknowledged = batch.acknowledged or place
         batch.latest = max(batch.latest, event.until)
         self._note_confirmed(facts, last, batch)
@@ -320,7 +320,7 @@ class Segments:
         if not facts.acknowledged or facts.acknowledged[0] <= last[0]:
             self.delivery.note_acknowledged(read.segment, Top(*last, facts))
 
-    def _batch(self, segment_id: SegmentId, last: int) -> LoggedBatch:
+    def _batch_ending_at(self, segment_id: SegmentId, last: int) -> LoggedBatch:
         """Return what is known of the batch that ends at an offset, creating it if needed."""
         if len(self._batches) > CLAIMS:
             self._batches.popitem(last=False)
@@ -349,7 +349,7 @@ class Segments:
         if sort in {"stored", "length"}:
             self._report_or_defer(segment_id, facts)
         claim = ReportedAnswer(event.place, event.until, event.header, segment_id, sort, number)
-        if self._is_supported(claim, facts):
+        if self._is_confirmed(claim, facts):
             self._report.tally[NEEDS[sort][0], ""] += 1
             return
         self._claims.append(claim)
@@ -375,7 +375,7 @@ class Segments:
         latest = inf if claim.header.skew is None else claim.until + self._report.margin + LATE
         return [each for each in self._matching_answers(claim, facts) if each.time <= latest]
 
-    def _is_supported(self, claim: ReportedAnswer, facts: SegmentFacts) -> bool:
+    def _is_confirmed(self, claim: ReportedAnswer, facts: SegmentFacts) -> bool:
         """Return whether a store's own event confirms the answer that `claim` reports.
 
         For the sealed length of a registered segment, that store must be one of its replicas.
@@ -386,7 +386,7 @@ class Segments:
         )
 
     def settle(self, *, is_last: bool = False) -> None:
-        """Decide the queued claims, which are other nodes' reports of a store's answer.
+        """Decide the queued claims: store answers that frontends or the control plane reported.
 
         Each is confirmed, refuted or left undecided. Stops at the first one that later events may
         still decide, unless `is_last` is set or the queue is full.
@@ -395,29 +395,32 @@ class Segments:
             claim = self._claims[0]
             facts = self._facts.get(claim.segment_id) or SegmentFacts()
             reason = ""
-            if not self._is_supported(claim, facts):
+            if not self._is_confirmed(claim, facts):
                 reason = self._why_unsure(claim, facts)
                 is_due = is_last or len(self._claims) > CLAIMS
-                if not is_due and self._may_hear_more(claim, reason):
+                if not is_due and self._may_be_decided_later(claim, reason):
                     return
                 if not reason:
                     self._report.reject(
-                        refutation(claim, facts, tuple(self._matching_answers(claim, facts)))
+                        unconfirmed_violation(
+                            claim, facts, tuple(self._matching_answers(claim, facts))
+                        )
                     )
                 elif reason in {OTHER_START, STRANGER}:
-                    said = f"{claim.place}: {refutation(claim, facts).text}; undecided, as {reason}"
+                    text = unconfirmed_violation(claim, facts).text
+                    said = f"{claim.place}: {text}; undecided, as {reason}"
                     self._report.add_flaw("length", Exit.OK, said)
             self._report.tally[NEEDS[claim.sort][0], reason] += 1
             self._claims.popleft()
 
-    def _may_hear_more(self, claim: ReportedAnswer, doubt: str) -> bool:
+    def _may_be_decided_later(self, claim: ReportedAnswer, doubt: str) -> bool:
         """Return whether later log lines may still confirm or refute a reported store answer.
 
         While this `claim` waits, all claims after it in the queue wait too.
         """
         if NEEDS[claim.sort][1] not in self._report.kinds:
             return False
-        if not self._stores or not all(is_past(one, claim) for one in self._stores.values()):
+        if not self._stores or not all(is_read_past(one, claim) for one in self._stores.values()):
             return True
         latest = max(one.last.until for one in self._stores.values())
         return bool(doubt) and latest < claim.until + 2 * (claim.header.skew or 0) + LAG
@@ -443,7 +446,7 @@ class Segments:
                 return "a replica is not heard of near that place in the log"
             if kind not in store.last.header.kinds:
                 return f"not every replica logs the kind {kind}"
-            if store.since >= begun or not is_past(store, claim):
+            if store.since >= begun or not is_read_past(store, claim):
                 return "the log of a replica does not cover that time"
         is_open = claim.sort == "length" and self._may_have_other_start(claim.segment_id, begun)
         return OTHER_START if is_open else ""
@@ -470,7 +473,7 @@ class Segments:
             self._judge_losses(*pair)
 
     def _report_or_defer(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
-        """Report that a segment lost records for good, unless a missing command may explain it."""
+        """Report a segment's permanent loss, or defer it until later commands have been read."""
         self._suspects.discard(segment_id)
         margin = self._report.margin
         loss = next(permanent_losses(facts, margin), None)
@@ -553,7 +556,7 @@ class Segments:
         margin = self._report.margin
         loss = next(chain(permanent_losses(facts, margin), provisional_losses(facts)), None)
         if not loss:
-            self._judge_readers(segment_id, facts)
+            self._judge_pages(segment_id, facts)
         if facts.acknowledged is None:
             return
         reason = "" if facts.is_told else self._why_undecided(segment_id, facts, loss)
@@ -566,7 +569,7 @@ class Segments:
         else:
             self._report_loss(segment_id, facts, loss)
 
-    def _judge_readers(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
+    def _judge_pages(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
         """Report a page that omits a stored record of a segment, or else the first sign of loss."""
         report, name = self._report, key_text(segment_id)
         signs = [
@@ -576,7 +579,7 @@ class Segments:
         found = sorted(facts.omitted.items(), reverse=True) if facts.registered else []
         for is_due, omitted in found:
             omission = omitted.omission
-            if is_due and self._is_listed(facts, omission):
+            if is_due and self._was_unexpired(facts, omission):
                 # One page may omit records of several segments.
                 if not facts.is_told and all(each.place != omission.page for each in report.harm):
                     report.add_harm(delivery.omission_violation(segment_id, omitted))
@@ -587,7 +590,7 @@ class Segments:
         for place, text in signs[:1]:
             report.add_hint("sign", LossHint(place, segment_id.range_id, text))
 
-    def _is_listed(self, facts: SegmentFacts, omission: Omission) -> bool:
+    def _was_unexpired(self, facts: SegmentFacts, omission: Omission) -> bool:
         """Return whether the log proves that a segment had not expired when a page was read.
 
         The replica that logs commands may learn of a deletion later than a frontend does.
@@ -626,7 +629,7 @@ def ends_before(last: LogEvent, loss: Loss, margin: float) -> bool:
     return not header.is_ended and last.until <= time and header.until <= time + LAG
 
 
-def is_past(store: StoreJudge, claim: ReportedAnswer) -> bool:
+def is_read_past(store: StoreJudge, claim: ReportedAnswer) -> bool:
     """Return whether a store's log has been read past the time of another node's `claim`.
 
     A claim is that node's report of a store's answer. Clock skew is allowed for.
@@ -638,7 +641,7 @@ def is_past(store: StoreJudge, claim: ReportedAnswer) -> bool:
     return until > claim.until + (claim.header.skew or 0) + (last.header.skew or 0)
 
 
-def refutation(
+def unconfirmed_violation(
     claim: ReportedAnswer, facts: SegmentFacts, late: tuple[EventPlace, ...] = ()
 ) -> LogViolation:
     """Return the violation for a reported store answer that no store's log confirms.

@@ -58,23 +58,25 @@ def parse_before(term: Term, name: str) -> tuple[Stamp, Frontend]:
     return stamp, stamps.frontend_of(stamp)
 
 
-def first_stamp(event: LogEvent) -> Stamp:
+def stamp_before(event: LogEvent) -> Stamp:
     """Return the logged state before an event's call. Raises MalformedError."""
     if type(event.prepared) is StampedCall:
         return event.prepared.before
     return parse_before(event.fields["before"], "before")[0]
 
 
-def parse_stamped(event: LogEvent, seen: LoggedCall) -> StampedCall:
-    """Parse the states before and after an event's call. Raises MalformedError."""
+def parse_stamped_call(event: LogEvent, seen: LoggedCall) -> StampedCall:
+    """Return a call with its logged states before and after it. Raises MalformedError."""
     line = event.fields
     before, front = parse_before(line["before"], "before")
     after = stamps.read_stamp(line["after"], "after", before) if "after" in line else before
     return StampedCall(seen, before, front, after)
 
 
-def prepare(events: Collection[LogEvent], options_at: Callable[[str], Options | None]) -> None:
-    """Parse the calls that have logged states, and run the reference on each in advance.
+def precheck_calls(
+    events: Collection[LogEvent], options_at: Callable[[str], Options | None]
+) -> None:
+    """Parse and replay each call with logged states, and store it in `event.prepared`.
 
     A call that does not match here is judged later, in log order. `options_at` returns a frontend's
     currently known options, which are assumed for its upcoming produce calls.
@@ -90,18 +92,18 @@ def prepare(events: Collection[LogEvent], options_at: Callable[[str], Options | 
             likely = (opened.get(event.node) or options_at(event.node)) if is_placing else None
             calls.append((event, likely))
     calls.sort(key=lambda pair: pair[0].name)
-    observed = [or_none(effects.parse_call, event) for event, _ in calls]
+    observed = [none_if_malformed(effects.parse_call, event) for event, _ in calls]
     stamped = [
-        or_none(parse_stamped, event, seen) if seen else None
+        none_if_malformed(parse_stamped_call, event, seen) if seen else None
         for (event, _), seen in zip(calls, observed, strict=True)
     ]
     for (event, known), call in zip(calls, stamped, strict=True):
         if call:
             event.prepared = call
-            call.documented = or_none(replay_alone, event, call, known)
+            call.documented = none_if_malformed(replay_alone, event, call, known)
 
 
-def or_none(work: Callable[..., Value], *given: object) -> Value | None:
+def none_if_malformed(work: Callable[..., Value], *given: object) -> Value | None:
     """Return `work(*given)`, or None if it fails because the event is malformed."""
     try:
         return work(*given)
@@ -110,7 +112,7 @@ def or_none(work: Callable[..., Value], *given: object) -> Value | None:
 
 
 def replay_alone(event: LogEvent, call: StampedCall, options: Options | None) -> Frontend | None:
-    """Run the reference on a logged call, using only the call's own event.
+    """Run the reference on a call from its own event alone; for a produce, set `call.options`.
 
     Returns the frontend after the call if the reference does exactly what was logged. Returns None
     if it does not, or if the call depends on earlier events.
@@ -127,7 +129,7 @@ def replay_alone(event: LogEvent, call: StampedCall, options: Options | None) ->
 
 
 def lacks_range(call: StampedCall) -> bool:
-    """Return whether a call's arguments name a range that is missing from its logged state."""
+    """Return whether a call's `range` or `roll` names a range that its logged state lacks."""
     args = call.seen.args
     one = args["roll"].range_id if "roll" in args else args.get("range")
     return one is not None and one not in call.before.ranges
@@ -195,7 +197,9 @@ def state_mismatch(
         ids: dict[Any, list[Any]] = {each: [] for each in after.ranges}
         for each in {one for known in front.view.vnodes.values() for one in known.segments}:
             ids.get(each.range_id, []).append(each)
-        selection = stamps.StampSelection(ids, after.topics, stamps.has_positions(event.fields))
+        selection = stamps.StampSelection(
+            ids, after.topics, stamps.logs_committed_positions(event.fields)
+        )
         due = stamps.stamp_of(front, selection)
         due.journal = journal
     if seen.brings_view:
@@ -207,7 +211,7 @@ def state_mismatch(
 
 
 def stamp_mismatch(due: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mismatch | None:
-    """Return the mismatch for the first part in which two logged states differ, or None."""
+    """Return the first difference between the expected and the logged state, or None."""
     pairs: list[tuple[Any, ...]] = [
         (
             key_text(each),

@@ -14,10 +14,17 @@ from types import NoneType
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls import json_schemas, terms
-from malachi_model.checker.model.calls.json_schemas import COUNT, FLAG, WHOLE, WORD, array, line
+from malachi_model.checker.model.calls.json_schemas import (
+    COUNT,
+    FLAG,
+    WHOLE,
+    WORD,
+    array,
+    open_record,
+)
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.calls.recording_codecs import RANGE, form_of
-from malachi_model.checker.model.calls.terms import field, fields, items, text, wrong
+from malachi_model.checker.model.calls.terms import field, fields, items, text, wrong_value
 from malachi_model.checker.model.calls.wire_codecs import Schema, memoize
 from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import KEPT, KIND_OF, Line, without_nulls
@@ -194,7 +201,7 @@ These are the ranges with a head segment, a pending roll or an awaited fence.
 """
 
 
-def has_positions(event: Line) -> bool:
+def logs_committed_positions(event: Line) -> bool:
     """Return whether the logged states of an event include the groups' committed positions."""
     name = event["event"]
     return KIND_OF[name] in {"admin", "heal"} or name in {"replay_journal", "put_cache", "open"}
@@ -208,7 +215,7 @@ def required_topics(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
     """
     args = event.get("args", {})
     named = [args.get("topic"), args.get("name")]
-    if has_positions(event) or KIND_OF[event["event"]] == "seal":
+    if logs_committed_positions(event) or KIND_OF[event["event"]] == "seal":
         named += [each.topic for each in ranges]
     for each in args["commands"] if "commands" in ARGUMENTS[event["event"]] else ():
         named += each[2:3] if each[0] == "commit_offset" else each[1:2]
@@ -216,7 +223,7 @@ def required_topics(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
 
 
 def required_ranges(event: Line, named: Iterable[RangeId | SegmentId], view: View) -> set[RangeId]:
-    """Return the ranges that an event names. For a read of history, add their ancestors."""
+    """Return the ranges of the `named` ids; for a read of history, also their ancestors."""
     ranges = set(map(log_format.range_of, named))
     if KIND_OF[event["event"]] == "read" and event["event"] != "read":
         for each in list(ranges):
@@ -233,7 +240,7 @@ def selection_of(
     ranges, fronts = required_ranges(event, named, before.view), (before, after, *between)
     topics = required_topics(event, ranges)
     is_placed = name not in {"produce", "produce_plan"} or "ok" in event["reply"]
-    if has_positions(event) or not is_placed:
+    if logs_committed_positions(event) or not is_placed:
         for listed in (one for front in fronts for one in front.view.vnodes.values()):
             topics.update(listed.topics if name in {"put_cache", "open"} else ())
             ranges.update(
@@ -254,7 +261,7 @@ def selection_of(
     for front in (after, *between):
         for each in shown if front.view is not before.view else ():
             shown[each] |= required_segments(front, each, ids, offset)
-    return StampSelection(shown, sorted(topics), has_positions(event))
+    return StampSelection(shown, sorted(topics), logs_committed_positions(event))
 
 
 @memoize
@@ -374,7 +381,7 @@ def read_row(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
     """
     part, range_id, row = term[0], log_format.range_id_of(term[1], name), term[2]
     if type(row) is not list or tuple(map(type, row)) not in SHAPES[part]:
-        raise wrong(f"{name}.{part}", f"[{ROWS[part]}]", row)
+        raise wrong_value(f"{name}.{part}", f"[{ROWS[part]}]", row)
     one = SegmentId(range_id, row[0])
     match part:
         case "head":
@@ -451,7 +458,7 @@ def read_stamp(term: terms.Term, name: str, before: Stamp | None = None) -> Stam
         topic, topics[topic] = read_topic(each, name)
     journal = given.get("journal")
     if journal is not None and type(journal) is not int:
-        raise wrong(f"{name}.journal", "a number of commands, or null", journal)
+        raise wrong_value(f"{name}.journal", "a number of commands, or null", journal)
     return Stamp(ranges, topics, journal)
 
 
@@ -477,5 +484,7 @@ def stamp_schema() -> Schema:
         "block": json_schemas.or_null(row_schema(ROWS["block"], *block)),
         "segments": array({**listed, "items": COUNT, "maxItems": 5}),
     }
-    topic = line({"name": WORD, "topic": TOPIC.used()}, migrating=FLAG, committed=COMMITTED.used())
-    return line({}, ranges=array(line(of_range)), topics=array(topic), journal=number)
+    topic = open_record(
+        {"name": WORD, "topic": TOPIC.used()}, migrating=FLAG, committed=COMMITTED.used()
+    )
+    return open_record({}, ranges=array(open_record(of_range)), topics=array(topic), journal=number)

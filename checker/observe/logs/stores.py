@@ -70,7 +70,7 @@ class StoreJudge:
         """The time from which the log has every event of this store."""
 
     def lose(self, event: LogEvent) -> None:
-        """Note that events are missing before this one, so the store's copies may have changed."""
+        """Note a gap in the log before this event: any known copy may have changed unseen."""
         self._unsure = set(self._copies)
         self.since = event.until
 
@@ -97,7 +97,7 @@ class StoreJudge:
         return after
 
     def _check_change(self, event: LogEvent, before: CopyState, after: CopyState) -> None:
-        """Report a change of a copy that the reference's store cannot make."""
+        """Count a change of a copy, and report it if the reference's store cannot make it."""
         if not event.header.kinds & {"append", "fence"}:
             self._report.tally["stores", "a copy may have been removed unseen"] += 1
             return
@@ -150,4 +150,4 @@ def store_mismatch(
     if reply == (Sealed(Offset(after.end)) if after.is_fenced else Appended(Offset(after.end - 1))):
         return None
     clause = "ROL-2" if is_fenced else "ROL-31"
-    return Mismatch("reply", recorded_calls.answer(reply), event.fields["reply"], clause)
+    return Mismatch("reply", recorded_calls.write_reply(reply), event.fields["reply"], clause)

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from malachi_model.checker.model.calls.terms import MalformedError, wrong
+from malachi_model.checker.model.calls.terms import MalformedError, wrong_value
 
 UNITS: Mapping[str, tuple[str, int]] = {
     "s": ("seconds", 10**9),
@@ -36,12 +36,12 @@ def to_milliseconds(value: Any, unit: str) -> Milliseconds:  # noqa: ANN401 # a 
     return Milliseconds(float(value) * factor if factor >= 1 else float(value) / round(1 / factor))
 
 
-def is_plausible(time: float) -> bool:
+def looks_like_milliseconds(time: float) -> bool:
     """Return whether a timestamp without a declared unit is plausible as milliseconds."""
     return abs(time) < LATEST and not SECONDS[0] <= time < SECONDS[1]
 
 
-def time_of(term: Any, name: str, unit: str | None = None) -> float:  # noqa: ANN401 # any JSON value
+def parse_time(term: Any, name: str, unit: str | None = None) -> float:  # noqa: ANN401 # any JSON value
     """Convert a number or an RFC 3339 date to milliseconds.
 
     Raises MalformedError. Clock skew and all windows of the judge are in milliseconds, so a time in
@@ -56,9 +56,9 @@ def time_of(term: Any, name: str, unit: str | None = None) -> float:  # noqa: AN
         try:
             date = datetime.fromisoformat(term)
         except (TypeError, ValueError):
-            raise wrong(name, "milliseconds or a date of RFC 3339", term) from None
+            raise wrong_value(name, "milliseconds or a date of RFC 3339", term) from None
         return date.replace(tzinfo=date.tzinfo or UTC).timestamp() * 1000
-    if unit is None and is_plausible(term):
+    if unit is None and looks_like_milliseconds(term):
         return term
     fitting = [each for each, (_, size) in UNITS.items() if abs(term) * size < LATEST * 10**6]
     if unit in fitting:

@@ -34,7 +34,7 @@ class Views:
     def check_installed(
         self, event: LogEvent, after: Stamp, indexes: Mapping[VnodeId, int]
     ) -> None:
-        """Compare a newly installed view with earlier ones that were read at the same index.
+        """Remember an installed view; report it if one read at the same log index differs.
 
         A vnode that was not reached has the index 0, and is skipped.
         """
@@ -48,13 +48,13 @@ class Views:
             first, place = self._read.setdefault((vnode, indexes[vnode], name), (one, event.place))
             if len(self._read) > READS:
                 self._read.popitem(last=False)
-            for found in differences(name, first, one) if first is not one else ():
+            for found in view_mismatches(name, first, one) if first is not one else ():
                 text = f"in the view at index {indexes[vnode]}, {found}, or the other read is wrong"
                 self._report.reject(LogViolation(event.place, "views", "RFR-1", text, (place,)))
                 return
 
 
-def differences(name: RangeId | TopicName, first: Any, other: Any) -> Iterator[Mismatch]:  # noqa: ANN401
+def view_mismatches(name: RangeId | TopicName, first: Any, other: Any) -> Iterator[Mismatch]:  # noqa: ANN401
     """Yield a mismatch if two logged states of a range or topic cannot come from the same view."""
     if not isinstance(name, RangeId):
         if first != other:

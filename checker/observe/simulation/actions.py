@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import combinations
 from string import ascii_lowercase
 
-from malachi_model.checker.model.cluster.state import GROUPS, POLICIES, name_of, place
+from malachi_model.checker.model.cluster.state import GROUPS, POLICIES, place, range_name
 from malachi_model.checker.observe.simulation.implementations import BROKERS
 from malachi_model.checker.observe.simulation.schedule import OF_NODES, WORK, Dice
 from malachi_model.checker.observe.simulation.simulator import RACKS, WINDOW, Simulation
@@ -53,7 +53,7 @@ class Actions:
         return sorted(each for each, one in self.listed.ranges.items() if one.state is State.ACTIVE)
 
     def records(self, keys: Iterable[str]) -> str:
-        """Return unique names for new records, each ending in its key, such as `aa0 ab3`."""
+        """Generate one new record name per key, and join them with spaces, as in `aa0 ab3`."""
         names = []
         for key in keys:
             number, letters = self._records, ""
@@ -72,12 +72,12 @@ class Actions:
     def _read_line(self, name: str, segment: Segment, dice: Dice) -> str:
         """Return the script line that reads near the start of a segment."""
         at, most = max(0, segment.start_offset + dice.pick((-1, 0, 0, 1))), dice.pick((1, 2, 8))
-        return f"{name_of(segment.range_id)} is read at {at} in a page of {most} through {name}"
+        return f"{range_name(segment.range_id)} is read at {at} in a page of {most} through {name}"
 
     # Clients
 
     def write(self, name: str, dice: Dice) -> Lines:
-        """Write records through `produce_plan`; other events may precede their arrival."""
+        """Write records through `produce_plan`, pause, and then send the fences that are due."""
         yield from (self._produce_line(name, dice), dice.below(5), f"{name} fences")
 
     def produce(self, name: str, dice: Dice) -> Lines:
@@ -96,7 +96,7 @@ class Actions:
             yield self._read_line(name, segment, dice)
 
     def history(self, name: str, dice: Dice) -> Lines:
-        """Read all records of one topic, or of all topics, through a frontend."""
+        """Read all records of one topic or of all topics, if that costly check is due."""
         topic = dice.pick(self.cluster.setup.topics)
         what = "the whole history" if dice.one_in(3) else f"the history of {topic}"
         if self.cluster.is_check_due("histories"):
@@ -109,7 +109,7 @@ class Actions:
         yield f"{CONSUMERS[0]} reads a page of 1 in {one.topic} through {name}"
         cursor = self.cluster.callers.cursors.get((CONSUMERS[0], one))
         at = "{}.{}".format(*cursor) if isinstance(cursor, Cursor) else "start"
-        yield f"{name} commits {name_of(one)} at {at} for {GROUPS[0]}"
+        yield f"{name} commits {range_name(one)} at {at} for {GROUPS[0]}"
 
     # The servers around the frontends
 
@@ -144,7 +144,7 @@ class Actions:
             each for each in self.active_ranges if blocks[each].key_end - blocks[each].key_start > 1
         ]
         if wide and (one := dice.pick(wide)).seq < RANGES:
-            yield f"{name} splits {name_of(one)}"
+            yield f"{name} splits {range_name(one)}"
             if dice.one_in(3):
                 yield from (3 + dice.below(6), self._produce_line(name, dice))
             if dice.one_in(4):
@@ -155,7 +155,7 @@ class Actions:
         """Merge two ranges, usually the two halves of one key interval (buddies)."""
         blocks, is_careless = self.listed.ranges, dice.one_in(8)
         pairs = [
-            f"{name_of(one)} and {name_of(other)}"
+            f"{range_name(one)} and {range_name(other)}"
             for one, other in combinations(self.active_ranges, 2)
             if one.topic == other.topic and other.seq < RANGES
             if is_careless or are_buddies(blocks[one], blocks[other])
@@ -164,7 +164,7 @@ class Actions:
             yield f"{name} merges {dice.pick(pairs)}"
 
     def configure(self, name: str, dice: Dice) -> Lines:
-        """Change the racks or a topic's policy, or try to create a topic that already exists."""
+        """Change the racks, bind a topic to a policy, or try to create an existing topic."""
         topic = dice.pick(self.cluster.setup.topics)
         racks = dice.pick(("a a a a", "a b a b", RACKS, RACKS))
         policy = dice.pick((*sorted(POLICIES), "x", "nothing"))
@@ -193,7 +193,7 @@ class Actions:
             yield f"{name} tries to move {where} to {' '.join((*replicas[:-1], spare[0]))}"
 
     def restore(self, name: str) -> Iterator[str]:
-        """Give replicas back to the segments whose replica sets were emptied."""
+        """Yield the lines that give replicas back to segments whose replica sets were emptied."""
         for each, old in list(self.emptied.items()):
             if (segment := self.listed.segments.get(each)) and not segment.replica_set:
                 holders = sorted(
@@ -269,9 +269,11 @@ class Actions:
         self._troubled.remove(broker)
         yield from self._announce_brokers(dice) if is_told else ()
         for each in led if alone else ():
-            yield from self._reinstate(name, broker, each, dice)
+            yield from self._reinstate_primary(name, broker, each, dice)
 
-    def _reinstate(self, name: str, broker: Broker, segment_id: SegmentId, dice: Dice) -> Lines:
+    def _reinstate_primary(
+        self, name: str, broker: Broker, segment_id: SegmentId, dice: Dice
+    ) -> Lines:
         """Make a former primary a segment's primary again, and read from it.
 
         This is done only if its copy has records beyond the segment's sealed end.

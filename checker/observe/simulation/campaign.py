@@ -80,7 +80,7 @@ def cause_of(run: SeedRun) -> tuple[str, str] | None:
     return run.departure and (run.departure.op, run.departure.mismatch.clause)
 
 
-def signature_of(run: SeedRun) -> tuple[object, ...]:
+def failure_signature(run: SeedRun) -> tuple[object, ...]:
     """Return a key that identifies a run's failure, so that shrinking keeps the same failure.
 
     The key is the mismatch's call, clause and field, and whether the call crashed. Without a
@@ -92,7 +92,7 @@ def signature_of(run: SeedRun) -> tuple[object, ...]:
     return cause_of(run), short_path(run.departure.mismatch.path), isinstance(reply, Crashed)
 
 
-def replay_alone(run: SeedRun, member: LocalMember, schedule: Schedule | None = None) -> SeedRun:
+def replay_with(run: SeedRun, member: LocalMember, schedule: Schedule | None = None) -> SeedRun:
     """Replay a run's schedule, or `schedule`, with one implementation for all frontends."""
     member.blank = run.blank
     return play(
@@ -105,7 +105,7 @@ def harm_kinds(run: SeedRun) -> set[str]:
     return {each.kind for each in (*run.harm, *run.isolated)}
 
 
-def harm_of(run: SeedRun, controls: int = 0) -> ClientHarm | None:
+def harm_beyond_reference(run: SeedRun, controls: int = 0) -> ClientHarm | None:
     """Return the harm that clients suffer in a run, but not when the reference replays it.
 
     Any mismatch shifts later events, and so may hit a hole of the protocol by chance. To rule that
@@ -113,10 +113,10 @@ def harm_of(run: SeedRun, controls: int = 0) -> ClientHarm | None:
     must not show the same harm.
     """
     reference = LocalMember(repairs=run.schedule.shape.repairs)
-    twin = replay_alone(run, reference)
+    twin = replay_with(run, reference)
     kinds = {each.kind for each in run.harm} - harm_kinds(twin)
     for number in range(controls if kinds else 0):
-        kinds -= harm_kinds(replay_alone(run, reference, jittered(run.schedule, number)))
+        kinds -= harm_kinds(replay_with(run, reference, jittered(run.schedule, number)))
     # One hole harms records in several ways, so none counts where the reference has one.
     if any(each.kind in OF_RECORDS for each in twin.harm):
         kinds -= OF_RECORDS
@@ -126,7 +126,7 @@ def harm_of(run: SeedRun, controls: int = 0) -> ClientHarm | None:
 
 
 def worse_service(run: SeedRun, twin: SeedRun) -> ClientHarm | None:
-    """Return the first request that ends differently in `twin`, if it ends worse in `run`.
+    """Return the first request whose outcome differs in `twin`, as harm, if `run` fares worse.
 
     `twin` is the same schedule, played by the reference.
     """
@@ -162,7 +162,7 @@ def remedies_for(run: SeedRun, harm: ClientHarm) -> list[str]:
 
     def is_harmed(member: LocalMember) -> bool:
         """Return whether the harm remains when this implementation runs every frontend."""
-        twin = replay_alone(run, member)
+        twin = replay_with(run, member)
         if harm.kind in all_invariants():
             judge_events(twin, [member] * run.schedule.shape.frontends)
         return harm.kind in twin.reported if harm in run.isolated else bool(twin.harm)
@@ -191,7 +191,7 @@ class ParentSeed:
 
 
 def percent_before_mismatch(run: SeedRun) -> int:
-    """Return the percentage of a run's actions that began before its mismatch, or 0 if none."""
+    """Return the percentage (1 to 95) of actions begun before a run's mismatch; 0 if none."""
     if run.departure is None:
         return 0
     time, actions = run.steps[run.departure.step].time, run.schedule.actions
@@ -251,7 +251,7 @@ class Campaign:
     def play_seeds(
         self, first: str, number: int, *, is_steered: bool = True, needs_steps: bool = False
     ) -> Iterator[SeedRun]:
-        """Play `number` seeds, and yield each run.
+        """Play `number` seeds, add each run to the campaign's results, and yield it.
 
         With `is_steered`, every second seed is a mutation of an earlier seed that reached new
         coverage. `needs_steps` says that the caller reads `SeedRun.steps`, as an event log does.
@@ -294,7 +294,7 @@ class Campaign:
             known = self.departures.setdefault(cause, SeedFailure(run, None, 0))
             known.seeds += 1
             if known.damage < (Damage.PROMISE if run.harm else Damage.SERVICE):
-                found = SeedFailure(run, harm_of(run, CONTROLS), known.seeds)
+                found = SeedFailure(run, harm_beyond_reference(run, CONTROLS), known.seeds)
                 self.departures[cause] = max(known, found, key=lambda each: each.damage)
         elif run.reported and not run.known:
             self.runs_with_holes += 1
@@ -347,7 +347,7 @@ class Campaign:
         """Play a schedule, and return its failure if it has the cause and the harm of `failure`."""
         wanted = failure.harm
         run = play(schedule, self.members, until_departure=wanted is None, needs_steps=needs_steps)
-        if signature_of(run) != signature_of(failure.run):
+        if failure_signature(run) != failure_signature(failure.run):
             return None
         if wanted is None:
             return SeedFailure(run, None, failure.seeds)
@@ -359,9 +359,7 @@ class Campaign:
             if harm and (harm.invariant != wanted.invariant or (harm.holes and not wanted.holes)):
                 return None
         elif wanted.kind == SERVICE:
-            harm = worse_service(
-                run, replay_alone(run, LocalMember(repairs=schedule.shape.repairs))
-            )
+            harm = worse_service(run, replay_with(run, LocalMember(repairs=schedule.shape.repairs)))
         else:
-            harm = harm_of(run) if wanted.kind in harm_kinds(run) else None
+            harm = harm_beyond_reference(run) if wanted.kind in harm_kinds(run) else None
         return SeedFailure(run, harm, failure.seeds) if harm and harm.kind == wanted.kind else None

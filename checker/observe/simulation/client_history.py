@@ -92,7 +92,7 @@ class Clients:
                 case _:
                     pass
 
-    def _invoke(self, client: str, op: str, topic: str, **fields: object) -> int:
+    def _add_request(self, client: str, op: str, topic: str, **fields: object) -> int:
         """Add the start of a request to the history, and return the request's number."""
         number = len(self.history)
         line = {"invoke": number, "client": client, "op": op, "topic": topic, "time": self._time}
@@ -114,10 +114,10 @@ class Clients:
 
     def _produce(self, client: str, topic: TopicName, records: tuple[Record, ...]) -> int:
         """Add the start of a produce to the history, and return the request's number."""
-        return self._invoke(client, "produce", topic, records=records_json(records))
+        return self._add_request(client, "produce", topic, records=records_json(records))
 
     def _answer_produce(self, records: tuple[Record, ...], *, is_ok: bool) -> None:
-        """End a produce once all its batches are answered. An error leaves its outcome unknown."""
+        """Note the answer to these records, and end each produce that is now fully answered."""
         for record in records:
             if (request := self._producing.pop(record.value, None)) is None:
                 continue
@@ -131,14 +131,14 @@ class Clients:
                 self._log_outcome(what, outcome, request.is_ok)
 
     def _consume(self, fact: facts.Consuming, got: facts.Pages) -> None:
-        """Add a request for each page that a consumer read to the history."""
+        """Add to the history each page request in one range, and record the read's outcome."""
         client = fact.consumer or f"new consumer {len(self.history)} at {self._name}"
         stream, cursor = key_text(got.range_id), got.asked
         final = {"frontend": self._name, **({"final": True} if self._is_final else {})}
         answers: list[Page | None] = [*got.pages, *([None] if got.error else [])]
         for page in answers if fact.has_skips else ():
             asked: dict[str, Any] = {"stream": stream, "from": cursor_json(cursor), **final}
-            number = self._invoke(client, "consume", fact.topic, **asked)
+            number = self._add_request(client, "consume", fact.topic, **asked)
             if page is None:
                 self._end(number, "fail")
                 break
@@ -171,11 +171,15 @@ class Clients:
             stream = key_text(range_named(f"{name} of {topic}"))
             about = {"group": group, "stream": stream, "frontend": self._name}
             if isinstance(fact, facts.Set):
-                number = self._invoke(group, "commit", topic, cursor=cursor_json(value), **about)
+                number = self._add_request(
+                    group, "commit", topic, cursor=cursor_json(value), **about
+                )
                 self._end(number, "ok" if fact.is_confirmed else "lost")
                 continue
             self._end(
-                self._invoke(group, "committed", topic, **about), "ok", cursor=cursor_json(value)
+                self._add_request(group, "committed", topic, **about),
+                "ok",
+                cursor=cursor_json(value),
             )
             rank = value if isinstance(value, tuple) else ()
             self._log_outcome(

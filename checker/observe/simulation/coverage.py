@@ -36,7 +36,7 @@ class CoveragePoint(NamedTuple):
         return f"{self.file}:{self.line} {self.function}: {self.way}"
 
 
-def search_condition(node: ast.AST) -> ast.If | None:
+def first_match_test(node: ast.AST) -> ast.If | None:
     """If a loop only searches for its first match, return its `if` statement; otherwise None."""
     match node:
         case ast.For(body=[ast.If(body=[*_, ast.Return() | ast.Break()], orelse=[]) as found]):
@@ -61,7 +61,7 @@ def insert_markers(
         body.insert(0, ast.Expr(marker(line, way, comment)))
 
     # Whether a search passes over an entry depends on the order of a map, and so on the process.
-    searches = set(map(search_condition, ast.walk(function)))
+    searches = set(map(first_match_test, ast.walk(function)))
     for node in list(ast.walk(function)):
         if isinstance(node, ast.If):
             mark_branch(node.body, node.lineno, "if")
@@ -77,7 +77,7 @@ def insert_markers(
 
 
 @cache
-def instrumented() -> tuple[list[CoveragePoint], dict[FunctionType, CodeType]]:
+def instrumented_reference() -> tuple[list[CoveragePoint], dict[FunctionType, CodeType]]:
     """Return all branches of the reference, and each function's code with coverage markers."""
     branches: list[CoveragePoint] = []
     codes: dict[FunctionType, CodeType] = {}
@@ -95,7 +95,7 @@ def instrumented() -> tuple[list[CoveragePoint], dict[FunctionType, CodeType]]:
 
 
 def bits_in(number: int) -> Iterator[int]:
-    """Yield the powers of two that add up to a number."""
+    """Yield the value of each bit that is set in a number, lowest first."""
     while number:
         lowest = number & -number
         yield lowest
@@ -106,7 +106,7 @@ class ReferenceCoverage:
     """The branches, clauses and pairs of clauses of the reference that all runs have reached."""
 
     def __init__(self) -> None:
-        self.branches = instrumented()[0]
+        self.branches = instrumented_reference()[0]
         self.reached: set[int] = set()
         self.pairs = 0
         """The number of distinct pairs of clauses that were reached one after the other.
@@ -131,7 +131,7 @@ class ReferenceCoverage:
     @contextmanager
     def measuring(self) -> Iterator[None]:
         """Measure the reference's coverage while the `with` block runs."""
-        codes = instrumented()[1]
+        codes = instrumented_reference()[1]
         plain = {function: function.__code__ for function in codes}
         self._last.clear()
         try:
@@ -145,7 +145,7 @@ class ReferenceCoverage:
             self.begin_call()
 
     def begin_call(self) -> None:
-        """Mark the start of a frontend's call; earlier branches were run by other parties."""
+        """Start a frontend's call: count the branches hit so far as reached, but not by it."""
         if self._hit:
             self.reached |= self._hit
             self._hit.clear()

@@ -52,12 +52,12 @@ class DetailedSimulation(Simulation):
         self._read_numbers, self._is_in_call = count(), False
         self._installed: PlaneSnapshot | None = None
         """The read of the control plane that the latest refresh began to install."""
-        self.rules = with_changes(self.rules, {"install": self._note_read})
+        self.rules = with_changes(self.rules, {"install": self._install_and_note})
         for member in members:
             member.begin()
 
     def perform(self, task: Task) -> None:
-        """Run a script line or a message, unless one of its calls crashes or is not implemented."""
+        """Run a task, and record any batch it acknowledges. An aborted call ends the task."""
         earlier = len(self.run.steps)
         try:
             super().perform(task)
@@ -95,10 +95,10 @@ class DetailedSimulation(Simulation):
             if self.run.departure and not self.run.events_until_departure:
                 self.run.events_until_departure = len(self.events) + 1
 
-    def _note_read(
+    def _install_and_note(
         self, install: Function, front: Frontend, read: PendingRead, *tell: object
     ) -> object:
-        """Install a read, and note which it is: a repair may pass on a changed view."""
+        """Call `install`, and remember from which control plane snapshot its view came."""
         self._installed = self._reads.get(id(read.view), (None, None))[1]
         return install(front, read, *tell)
 
@@ -140,7 +140,7 @@ class DetailedSimulation(Simulation):
         return happened
 
     def _log_command(self, applied: Applied) -> None:
-        """Apply a command to the environment, and add it to its vnode's log."""
+        """Record an applied command in `world`, and as a log entry of its vnode if it has one."""
         command = applied.command
         self.world = with_plane(self.world, applied.after, command, Millis(self.time))
         topic = getattr(command, "topic", None) or vnodes.topic_of(command)

@@ -9,7 +9,7 @@ from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.model.calls import environment, recorded_calls
 from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.calls.environment import CommandAnswer
-from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, answer
+from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, write_reply
 from malachi_model.checker.model.calls.recording_codecs import SEGMENT, form_of
 from malachi_model.checker.model.cluster.state import BITS, POLICIES
 from malachi_model.checker.observe.logs import stamps
@@ -70,14 +70,14 @@ def event_log_lines(
     timed = [
         (step.time + crc32(f"{run.schedule.seed} {node}".encode()) % (2 * skew + 1) - skew, step)
         for step in run.steps
-        for name, node in (event_name(step),)
+        for name, node in (event_name_and_node(step),)
         if name in names or name in COUNTED
     ]
-    options = dict(placing_options(run))
+    options = dict(placement_options(run))
     numbers: Counter[tuple[str, int]] = Counter()
     unlogged = Unlogged(kinds)
     for time, step in sorted(timed, key=lambda pair: pair[0]):
-        name, node = event_name(step)
+        name, node = event_name_and_node(step)
         life = node, getattr(step, "incarnation", 0)
         if name not in names:
             unlogged.count(life, name)
@@ -86,14 +86,14 @@ def event_log_lines(
         event: Line = {"event": name, "node": node, "time": time, "n": numbers[life]}
         event |= fields_of(step)
         if isinstance(step, CallRecord) and has_stamps:
-            event |= stamps_of(step, event) | options.get(id(step), {}) | unlogged.field(life)
+            event |= stamp_fields(step, event) | options.get(id(step), {}) | unlogged.field(life)
         is_own = hashing.position_fun is not BLANK.options.position_fun
         yield with_hashes(event, hashing.position_fun) if is_own else event
     yield {"footer": {"events": numbers.total()}}
 
 
-def placing_options(run: SeedRun) -> Iterator[tuple[int, Line]]:
-    """Yield the frontend's options for each produce that chooses a new segment's replicas.
+def placement_options(run: SeedRun) -> Iterator[tuple[int, Line]]:
+    """Yield the field `options` for each produce that chooses a new segment's replicas.
 
     Each comes with the Python `id` of that produce's step.
     """
@@ -117,7 +117,7 @@ def placing_options(run: SeedRun) -> Iterator[tuple[int, Line]]:
             yield id(step), {"options": recorded_calls.write_args(ARGUMENTS["open"], held)}
 
 
-def event_name(step: Step) -> tuple[str, str]:
+def event_name_and_node(step: Step) -> tuple[str, str]:
     """Return the event name and the node of a step; both empty if the step has no event."""
     if isinstance(step, CallRecord):
         return step.op, step.node
@@ -131,15 +131,15 @@ def fields_of(step: Step) -> Line:
     if isinstance(step, CallRecord):
         return fields_of_call(step)
     if isinstance(step, PlaneEntry):
-        entry = {"command": form_of(Command).encode(step.command), "reply": answer(step.reply)}
+        entry = {"command": form_of(Command).encode(step.command), "reply": write_reply(step.reply)}
         return {"vnode": step.vnode, "index": step.number, **entry}
     assert isinstance(step, run_types.StoreStep), "no other step is an event"
     found: Line = {"segment": SEGMENT.encode(step.segment_id)}
     if step.name == "append":
         records = form_of(tuple[Record, ...]).encode(step.records)
-        found |= {"count": len(step.records), "reply": answer(step.reply), "records": records}
+        found |= {"count": len(step.records), "reply": write_reply(step.reply), "records": records}
     elif step.log and step.name == "fence":
-        found["reply"] = answer(step.log.latch)
+        found["reply"] = write_reply(step.log.latch)
     elif step.log and step.name == "copy":
         found["end"] = step.log.end
     return found
@@ -152,7 +152,7 @@ def fields_of_call(step: CallRecord) -> Line:
     if step.read is not None:
         found["index"] = step.read.indexes
     if step.effects or CALLS[step.op].effects:
-        found["effects"] = [effect_of(each) for each in step.effects]
+        found["effects"] = [encode_effect(each) for each in step.effects]
     if "policy" in CALLS[step.op].effects and step.before and step.effects:
         views = [step.before.view, *(each.view for each in step.effects if each.view)]
         found["effects"] += [
@@ -162,15 +162,15 @@ def fields_of_call(step: CallRecord) -> Line:
     return found
 
 
-def effect_of(one: run_types.Exchanged) -> Line:
+def encode_effect(one: run_types.Exchanged) -> Line:
     """Encode an effect and its answer for an event log."""
     reply = one.answer.reply if isinstance(one.answer, CommandAnswer) else one.answer
     term: Line = recorded_calls.write_effect(environment.KINDS[type(one.effect)], one.effect, reply)
     return term if one.entry is None else term | {"index": one.entry}
 
 
-def stamps_of(step: CallRecord, event: Line) -> Line:
-    """Return the frontend's states `before` and `after` a call, for the call's event.
+def stamp_fields(step: CallRecord, event: Line) -> Line:
+    """Return a call's fields `before` and `after`, and add views to the effects in `event`.
 
     They are given only if the implementation reports its state.
     """

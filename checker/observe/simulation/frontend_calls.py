@@ -3,7 +3,11 @@
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from malachi_model.checker.conform.mismatches import brief, clause_of_call, clause_of_state
+from malachi_model.checker.conform.mismatches import (
+    clause_of_call,
+    clause_of_state,
+    format_truncated,
+)
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.conform.reported_state import state_of
 from malachi_model.checker.conform.serving import frontend_in_state
@@ -14,8 +18,8 @@ from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments, Kind
 from malachi_model.checker.model.calls.environment import Effect
 from malachi_model.checker.model.calls.events import Callbacks
-from malachi_model.checker.model.calls.rules import Rules, bring_own
-from malachi_model.checker.model.calls.wire_values import LoggedView, blank_unread
+from malachi_model.checker.model.calls.rules import Rules, view_with_own_command
+from malachi_model.checker.model.calls.wire_values import LoggedView, empty_unread_vnodes
 from malachi_model.checker.model.cluster.cluster import TIMEOUT
 from malachi_model.checker.model.cluster.state import POLICIES
 from malachi_model.checker.model.promises.happenings import Applied, Copied, Happening, Replied
@@ -23,7 +27,7 @@ from malachi_model.checker.observe.logs import logged_calls
 from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, reply_term
 from malachi_model.checker.observe.simulation import run_types
 from malachi_model.checker.observe.simulation.implementations import CallOutput, Crashed, Member
-from malachi_model.checker.observe.simulation.known_failures import CRASH, key_of
+from malachi_model.checker.observe.simulation.known_failures import CRASH, known_failure_key
 from malachi_model.checker.observe.simulation.run_types import CallRecord, Exchanged, PlaneSnapshot
 from malachi_model.checker.support.differences import differences
 from malachi_model.reference import commanding, vnodes
@@ -86,7 +90,7 @@ class SimulatedFrontend:
         functions: Callbacks,
         read: PlaneSnapshot | None = None,
     ) -> Answered:
-        """Make a call on this frontend, and judge it.
+        """Make, record and judge a call. Raises AbortedError if it crashes or is unsupported.
 
         If an argument is a view, `read` is the snapshot of the control plane from which it was
         read.
@@ -97,7 +101,7 @@ class SimulatedFrontend:
             run.unjudged.add(said)
             raise AbortedError
         if "view" in args and member.takes_logs:
-            args, log = with_log(args, read, host.world)
+            args, log = args_and_view_log(args, read, host.world)
         if front is not self.given and self.shown is self.given is not None:
             self.shown, self.allowed = front, [front] * bool(self.allowed)  # a caller changed it
         if host.happenings:
@@ -119,7 +123,11 @@ class SimulatedFrontend:
         run.calls += 1
         allowed = self.allowed
         if found := self._judge(run, called, made, effects.authorities):
-            key = (op, CRASH) if is_crashed else key_of(op, found, run.schedule.shape.known)
+            key = (
+                (op, CRASH)
+                if is_crashed
+                else known_failure_key(op, found, run.schedule.shape.known)
+            )
             if key in run.schedule.shape.known:
                 run.known.add(key)
                 self._resume_judging(run, op, allowed, made)
@@ -128,14 +136,14 @@ class SimulatedFrontend:
         elif member.own and allowed and self.allowed:
             self.planned = planned_ranges(op, args, allowed[0], self.allowed[0], self.planned)
         if is_crashed:
-            raise self._crash(run, op, made.reply)
+            raise self._record_crash(run, op, made.reply)
         self.given = self._frontend_after(host, op, front, args, made)
         return self.given, made.reply
 
     def _call_reference(
         self, host: Host, op: str, args: Arguments, functions: Callbacks, read: PlaneSnapshot | None
     ) -> Answered:
-        """Make a call that runs the reference's own code, and so needs no judging."""
+        """Make and record a call that runs the reference's own code, and so needs no judging."""
         run, before = host.run, self.shown
         assert before is not None, "the reference shows its state"
         effects = ClusterEffects(host, before.view, functions) if CALLS[op].effects else NO_EFFECTS
@@ -149,7 +157,7 @@ class SimulatedFrontend:
         run.steps.insert(at, called)
         run.calls += 1
         if type(reply) is Crashed:  # on a state that a defective call has left
-            raise self._crash(run, op, reply)
+            raise self._record_crash(run, op, reply)
         if after is not before:
             if self.member.own:
                 self.planned = planned_ranges(op, args, before, after, self.planned)
@@ -167,14 +175,16 @@ class SimulatedFrontend:
             self.allowed = [made.front]
         elif made.front is not None and before:
             shown = frontend_in_state(before[0], state_of(made.front))
-            self.allowed = logged_calls.with_guesses(shown, {*shown.offsets} - {*before[0].offsets})
+            self.allowed = logged_calls.guess_variants(
+                shown, {*shown.offsets} - {*before[0].offsets}
+            )
             self.allowed = [replace(e, guessed=e.guessed | shown.guessed) for e in self.allowed]
         else:
             run.unjudged.add(
                 f"{self.name} does not show its state, so a known failure ends its run"
             )
 
-    def _crash(self, run: run_types.SeedRun, op: str, crashed: Crashed) -> AbortedError:
+    def _record_crash(self, run: run_types.SeedRun, op: str, crashed: Crashed) -> AbortedError:
         """Record a frontend's crash as harm, and return the exception that abandons the action."""
         said = f"{op} crashes {self.name}: {crashed.text}"
         run.harm.append(run_types.ClientHarm("crash", clause_of_call(op), said))
@@ -207,7 +217,7 @@ class SimulatedFrontend:
     def _judge(
         self, run: run_types.SeedRun, called: CallRecord, made: CallOutput, authorities: list[View]
     ) -> Mismatch | None:
-        """Return the mismatch of a call, or None if the specification allows the call."""
+        """Return a call's mismatch or None, and update the states that the frontend may be in."""
         op, comparison, mode = called.op, self.member.comparison, run.begun.mode
         fronts, self.allowed = [run.blank] if op == "open" else self.allowed, []
         if not fronts or run.departure:
@@ -223,7 +233,7 @@ class SimulatedFrontend:
                 comparison.visible_state(front), state, "state"
             ):
                 clause = clause_of_state(op, path, mode)
-                return Mismatch(path, brief(allowed), brief(shown), clause)
+                return Mismatch(path, format_truncated(allowed), format_truncated(shown), clause)
             return None
 
         effects = [(each.effect, each.answer) for each in called.effects]
@@ -252,7 +262,7 @@ class SimulatedFrontend:
         return None
 
 
-def with_log(
+def args_and_view_log(
     args: Arguments, read: PlaneSnapshot | None, now: environment.Backend
 ) -> tuple[Arguments, LoggedView]:
     """Return a call's arguments, and the list of commands that builds its view argument.
@@ -262,7 +272,7 @@ def with_log(
     view.
     """
     world = now if read is None else read.world
-    view, log = blank_unread(world.authority, world.as_log, args.get("unreachable", ()))
+    view, log = empty_unread_vnodes(world.authority, world.as_log, args.get("unreachable", ()))
     return {**args, "view": view} if read is None else args, log
 
 
@@ -310,7 +320,7 @@ class ClusterEffects(PredictionEffects):
             vnode = None if topic is None else vnodes.route(host.world.authority, topic)
             answer = environment.CommandAnswer(reply, self._view_change(replied))
             self.authorities.append(host.world.authority)
-            is_brought = replied.is_answered and host.rules.bring is not bring_own
+            is_brought = replied.is_answered and host.rules.bring is not view_with_own_command
             came = replied.came if is_brought else None
             made = Exchanged(effect, answer, is_done, host.indexes.get(vnode), view=came)
         elif isinstance(effect, environment.ReplicateEffect) and self._functions.has(kind):
@@ -340,7 +350,7 @@ class ClusterEffects(PredictionEffects):
             return "keep"
         if self._is_remote and self.world.mode == "raft":
             return "apply"  # with REP-1 it fetches the topic itself
-        is_own = self._host.rules.bring is bring_own or (
+        is_own = self._host.rules.bring is view_with_own_command or (
             self.world.mode == "raft"
             and replied.came == commanding.raft_view(replied.held, replied.command, EPOCH)
         )

@@ -227,19 +227,19 @@ class AdapterMember:
             got = CommandAnswer(got.reply, Installed(effects.world.as_log))
         return messages.answer(message["id"], environment.ANSWERS[kind].encode(got))
 
-    def _call_oracle(self, name: str, args: Mapping[str, Term]) -> Term:
-        """Make one of the calls that reveal the adapter's hashing, and return its reply."""
+    def _ask_hashing(self, name: str, args: Mapping[str, Term]) -> Term:
+        """Call the adapter's `position` or `rank` function, and return the reply's value."""
         return self._exchange(messages.call(0, "", name, dict(args), 0), {"reply"}).get("value")
 
     def _position(self, key: bytes | None, size: int) -> Position:
         """Ask the adapter for the position of a key in a keyspace of this size."""
         args = {"key": KEY.encode(key), "size": SIZE.encode(size)}
-        return POSITION.decode(self._call_oracle("position", args), "position")
+        return POSITION.decode(self._ask_hashing("position", args), "position")
 
     def _ranking(self, segment_id: SegmentId) -> tuple[Broker, ...]:
         """Ask the adapter for its order of the storage brokers for a segment."""
         args = {"segment": SEGMENT.encode(segment_id), "brokers": BROKER_LIST.encode(BROKERS)}
-        ranking = BROKER_LIST.decode(self._call_oracle("rank", args), "rank")
+        ranking = BROKER_LIST.decode(self._ask_hashing("rank", args), "rank")
         if sorted(ranking) != sorted(BROKERS):
             raise ChannelError("error/protocol", "ranks other brokers than it was given")
         return ranking

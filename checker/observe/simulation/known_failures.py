@@ -25,7 +25,9 @@ def short_path(path: str) -> str:
     return found[0]
 
 
-def key_of(op: str, found: Mismatch, known: frozenset[tuple[str, str]]) -> tuple[str, str]:
+def known_failure_key(
+    op: str, found: Mismatch, known: frozenset[tuple[str, str]]
+) -> tuple[str, str]:
     """Return the call and the field under which a mismatch is looked up in the known failures.
 
     If a frontend does not ask a store for records that it must return, `conform run` reports the

@@ -32,7 +32,7 @@ def why_not_in_cluster(name: str) -> str | None:
 
 
 def judge_events(run: SeedRun, members: Sequence[Member]) -> None:
-    """Check all invariants on a run that has no mismatch and no harm; record the first violation.
+    """Add the first broken invariant to `run.harm`, unless the run has a mismatch or harm.
 
     Isolated harm does not count here, because it causes no other violation.
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from malachi_model.checker.conform import phrases
-from malachi_model.checker.model.calls.recorded_calls import answer
+from malachi_model.checker.model.calls.recorded_calls import write_reply
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.model.cluster.cluster import values_of
 from malachi_model.checker.observe.logs.log_format import KIND_OF
@@ -21,7 +21,7 @@ UNTOLD = frozenset({"now", "window", "retry_after", "byte_size", "sealed_at", "v
 
 
 def run_lines(run: run_types.SeedRun, *, is_whole: bool = True) -> Iterator[str]:
-    """Yield the lines that describe a run, or only its steps up to the mismatch.
+    """Yield the lines that describe a run; unless `is_whole`, stop at its mismatch.
 
     After the faults end, only new segments, appends and each distinct read result are listed.
     """
@@ -57,9 +57,11 @@ def step_in_words(step: run_types.Step) -> str:
     if isinstance(step, run_types.Note):
         return step.text
     if isinstance(step, run_types.PlaneEntry):
-        return f"the control plane answers {brief(step.command)}: {in_brief(answer(step.reply))}"
+        return (
+            f"the control plane answers {brief(step.command)}: {in_brief(write_reply(step.reply))}"
+        )
     if isinstance(step, run_types.StoreStep):
-        return stored_in_words(step)
+        return store_step_in_words(step)
     if not isinstance(step, run_types.CallRecord):
         return ""
     if step.op == "put_cache" and step.read:
@@ -68,11 +70,11 @@ def step_in_words(step: run_types.Step) -> str:
     kind = KIND_OF.get(step.op)
     is_told = kind in {"read", "produce", "seal"} or step.op.startswith(("set_", "committed_"))
     is_told |= step.after is None and kind == "recover"
-    is_told |= bool(step.effects or step.args.get("commands") or any(changes(step)))
+    is_told |= bool(step.effects or step.args.get("commands") or any(changes_in_words(step)))
     return call_in_words(step) if is_told else ""
 
 
-def stored_in_words(step: run_types.StoreStep) -> str:
+def store_step_in_words(step: run_types.StoreStep) -> str:
     """Describe a store's append, fence, drop or copy in one line."""
     name, broker, end = key_text(step.segment_id), step.broker, step.log and step.log.end
     if step.name == "append":
@@ -98,10 +100,12 @@ def call_in_words(step: run_types.CallRecord) -> str:
     said = phrases.reply_in_words(step.reply, values_of)
     if said is None:
         said = in_brief(encode_reply(step), 120)
-    return "; ".join([f"{step.node} {step.op}({args})" + (said and f": {said}"), *changes(step)])
+    return "; ".join(
+        [f"{step.node} {step.op}({args})" + (said and f": {said}"), *changes_in_words(step)]
+    )
 
 
-def changes(step: run_types.CallRecord) -> Iterator[str]:
+def changes_in_words(step: run_types.CallRecord) -> Iterator[str]:
     """Yield a phrase for each range in which a call changed the frontend's state."""
     if step.before is None or step.after is None or step.op == "open":
         return

@@ -9,7 +9,7 @@ from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.cases.call_cases import run_calls
+from malachi_model.checker.model.cases.call_cases import run_call_case
 from malachi_model.checker.model.cases.case_types import AnyStep, CallCase, Heading, Plane, Violated
 from malachi_model.checker.model.cases.transcripts import APPLIED, RunStep, Transcript
 from malachi_model.checker.model.invariants.subjects import commands_in, effects_of, is_unanswered
@@ -29,7 +29,7 @@ They change nothing, and neither clients nor stores see their replies.
 """
 
 
-def _case(
+def _case_of_steps(
     run: SeedRun, heading: Heading, played: Iterable[RunStep], *, has_replicas: bool
 ) -> CallCase:
     """Convert events of a run to a case file that lists their calls."""
@@ -53,9 +53,11 @@ def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
     assert run.departure is not None, "a run of holes has a case of its own"
     found, bench = run.departure, member.bench()
     *earlier, last = run.events[: run.events_until_departure]
-    played = [RunStep([*_seen_by(found.node, each.event)], each.after.plane) for each in earlier]
+    played = [
+        RunStep([*_events_seen_by(found.node, each.event)], each.after.plane) for each in earlier
+    ]
     heading = _heading(run, f"{found.op}: {found.mismatch}", found.mismatch.clause)
-    case = _case(
+    case = _case_of_steps(
         run, heading, [*played, RunStep([last.event], last.after.plane)], has_replicas=False
     )
 
@@ -76,8 +78,8 @@ def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
     )
 
 
-def _seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
-    """Rewrite an event for a case file in which `node` is the only frontend.
+def _events_seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
+    """Yield the events that replace `event` in a case whose only frontend is `node`.
 
     Another frontend's call is reduced to its commands and appends.
     """
@@ -102,9 +104,9 @@ def case_of_hole(run: SeedRun, harm: ClientHarm) -> tuple[CallCase, Violated | N
     separately.
     """
     played = (RunStep([it.event], it.after.plane) for it in run.events if it.event.call not in IDLE)
-    case = _case(run, _heading(run, harm.text, harm.clause), played, has_replicas=True)
+    case = _case_of_steps(run, _heading(run, harm.text, harm.clause), played, has_replicas=True)
     try:
-        broken = run_calls(case).broken
+        broken = run_call_case(case).broken
     except MalformedError:
         return case, None
     first = next((each for each in broken if each.finding), next(iter(broken), None))

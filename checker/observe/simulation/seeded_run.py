@@ -59,8 +59,8 @@ def _play_actions(actions: Actions, *, until_departure: bool) -> None:
     cluster.is_ending = True
     cluster.advance()
     if not (until_departure and run.departure):
-        come_to_rest(actions)
-        audit(actions)
+        end_faults(actions)
+        run_final_check(actions)
 
 
 def create_topics(cluster: Simulation) -> None:
@@ -104,7 +104,7 @@ def _continue_action(cluster: Simulation, lines: Lines, dice: Dice, action: int)
         cluster.step(task_of(line, is_whole=False), dice.fork(), action)
 
 
-def history_of(run: SeedRun) -> Iterator[dict[str, Any]]:
+def client_history_lines(run: SeedRun) -> Iterator[dict[str, Any]]:
     """Yield the lines of a run's client history."""
     events = Clients(run).history
     yield {"format": native.FORMAT}
@@ -112,8 +112,8 @@ def history_of(run: SeedRun) -> Iterator[dict[str, Any]]:
     yield {"footer": {"events": len(events)}}
 
 
-def come_to_rest(actions: Actions) -> None:
-    """End the faults, and undo what operators have done to keep segments from being placed."""
+def end_faults(actions: Actions) -> None:
+    """End the faults, and restore the racks, policies and replica sets that operators changed."""
     cluster = actions.cluster
     cluster.note(CALM)
     setup, first = cluster.setup, cluster.setup.frontends[0]
@@ -126,7 +126,7 @@ def come_to_rest(actions: Actions) -> None:
     cluster.run_lines(f"{first} refreshes", *actions.restore(first))
 
 
-def audit(actions: Actions) -> None:
+def run_final_check(actions: Actions) -> None:
     """Run the final check through each frontend: read all, write to each range, and read again."""
     cluster = actions.cluster
     setup, blocks, first = cluster.setup, actions.listed.ranges, cluster.setup.frontends[0]

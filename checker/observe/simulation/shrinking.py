@@ -22,7 +22,7 @@ class ScheduleShrinker:
         self._tried = {schedule}
 
     def shrink(self) -> None:
-        """Remove ever shorter blocks of actions, and then faults, until nothing more can go."""
+        """Simplify settings and remove actions and faults; leave the result in `smallest`."""
         size = len(self.smallest.actions)
         while True:
             before = self.smallest
@@ -36,7 +36,7 @@ class ScheduleShrinker:
                     return
 
     def _keep_if_failing(self, schedule: Schedule) -> bool:
-        """Play a schedule that was not tried before; if it fails, keep it and return True."""
+        """Try a new schedule if trials are left; if it still fails, keep it and return True."""
         if schedule in self._tried or len(self._tried) > TRIALS:
             return False
         self._tried.add(schedule)
@@ -59,7 +59,7 @@ class ScheduleShrinker:
 
 
 def simpler_settings(schedule: Schedule) -> Iterator[Schedule]:
-    """Yield the schedule without faults of messages, with one topic, one replica, and no racks."""
+    """Yield four simpler schedules: no message faults, one topic, one replica, or no racks."""
     yield replace(schedule, actions=tuple(map(_without_faults, schedule.actions)))
     yield replace(schedule, settings=schedule.settings._replace(topics=1))
     yield replace(schedule, settings=schedule.settings._replace(replicas=1))

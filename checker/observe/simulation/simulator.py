@@ -10,7 +10,7 @@ from typing import NamedTuple
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
 from malachi_model.checker.model.calls.environment import new_backend
-from malachi_model.checker.model.calls.events import Callbacks, run
+from malachi_model.checker.model.calls.events import Callbacks, run_call
 from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, REFERENCE
 from malachi_model.checker.model.cluster import producing
@@ -26,14 +26,14 @@ from malachi_model.checker.model.cluster.state import (
     Task,
     racks_named,
 )
-from malachi_model.checker.model.cluster.stepping import configuration_of, first_parts
+from malachi_model.checker.model.cluster.stepping import configuration_of, initial_parts
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
-from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS, checked_in
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS, repair_verdicts
 from malachi_model.checker.model.promises.facts import Checked, Consuming, Fact
-from malachi_model.checker.model.promises.harm import INVARIANTS, broken_by
+from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.promises.notes import History  # noqa: TC001 - a plain import
-from malachi_model.checker.model.promises.observer import Observer, editable
+from malachi_model.checker.model.promises.observer import Observer, editable_copies
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
 from malachi_model.checker.observe.simulation.run_types import ClientFacts, ClientHarm, SeedRun
@@ -146,12 +146,12 @@ class Simulation(Traced):
     ) -> None:
         blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
         setup, mode = setup_of(schedule, blank), schedule.shape.mode
-        *parts, history = first_parts(setup)
+        *parts, history = initial_parts(setup)
         rules = add_repairs(RAFT if mode == "raft" else REFERENCE, schedule.shape.repairs)
         super().__init__(setup, rules, parts)
         if any(each.own for each in members):  # it may keep a repair with another state
             self.monitors = Monitors(frozenset())
-        own, self._exposures = editable(history)
+        own, self._exposures = editable_copies(history)
         self.history: History = own
         """What clients were told so far. The observer changes it in place."""
         self._configuration = configuration_of(setup)
@@ -214,7 +214,7 @@ class Simulation(Traced):
         self.time = self.surroundings.now
         for each in () if task.is_whole else self.following:
             own = dice.fork()
-            self.schedule(self._delay(own), each, own, action)
+            self.schedule(self._draw_delay(own), each, own, action)
         for each in self.late:
             self.schedule(1 + dice.below(200), each, Dice(0))
         self.late = []
@@ -222,8 +222,8 @@ class Simulation(Traced):
             self._set_timers()
         self.judge(task.words, action, is_wrong=task.is_wrong)
 
-    def _delay(self, dice: Dice) -> int:
-        """Choose a random delay for a message, so that messages can arrive out of order."""
+    def _draw_delay(self, dice: Dice) -> int:
+        """Draw a message's delay in milliseconds; a long one is recorded as a disturbance."""
         short, long = dice.below(6), dice.below(250)
         if not dice.hits("delay", 2):
             return 1 + short
@@ -246,7 +246,7 @@ class Simulation(Traced):
     # Long runs
 
     def is_check_due(self, work: str) -> bool:
-        """Return whether a check that scans all records should run now.
+        """Count one request for a check that scans all records; return whether to run it now.
 
         With n times `FEW` records, it runs every n-th time. The final check of a run always
         includes it, and so finds any lasting harm.
@@ -295,7 +295,7 @@ class Simulation(Traced):
     def make_call(
         self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
     ) -> Answered:
-        """Make a call on the current frontend, and measure what it reaches of the reference."""
+        """Make a call on the current frontend, measuring the reference's coverage if enabled."""
         if self._coverage is None:
             return self.answer(call, front, args, functions)
         self._coverage.begin_call()
@@ -307,12 +307,12 @@ class Simulation(Traced):
     def answer(
         self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
     ) -> Answered:
-        """Return the current frontend after a call, and its reply."""
+        """Run and count a call of the reference; return the new frontend and the reply."""
         self.run.calls += 1
-        return run(self.plain, call, front, args, functions)
+        return run_call(self.plain, call, front, args, functions)
 
     def note(self, text: str) -> None:
-        """Take a line for the run's description. Only `DetailedSimulation` keeps one."""
+        """Do nothing; `DetailedSimulation` adds the text to the run's description."""
 
     def end_step(self) -> None:
         """Do nothing; this hook is called after the tasks of each step."""
@@ -331,16 +331,16 @@ class Simulation(Traced):
         if self.history.holes is not triggered:  # a hole need not be detected twice
             self.setup = replace(self.setup, holes=HOLES - self.history.holes)
         answers, phrases = observer.answers, observer.phrases
-        for name in sorted(checked_in(facts)[0]):
-            self._add_slip(name, ": ".join(filter(None, (words, "; ".join(phrases)))))
+        for name in sorted(repair_verdicts(facts)[0]):
+            self._add_repair_violation(name, ": ".join(filter(None, (words, "; ".join(phrases)))))
         if not answers:
             return
         self.run.judged["answers"] += len(answers)
-        broken = broken_by(answers)
+        broken = broken_invariants(answers)
         for name in filter(broken.__contains__, INVARIANTS if broken else ()):
             self._add_harm(name, ": ".join(filter(None, (words, "; ".join(phrases)))))
 
-    def _add_slip(self, name: str, text: str) -> None:
+    def _add_repair_violation(self, name: str, text: str) -> None:
         """Record the first violation of a repair's invariant, which no hole explains."""
         if all(each.invariant != name for each in self.run.harm):
             said = f"{text or 'a step'} breaks this: {in_words(name)}"

@@ -52,7 +52,7 @@ class TracingEnd(NamedTuple):
     text: str = ""
 
 
-def program(settings: TracerSettings) -> bytes:
+def tracer_program(settings: TracerSettings) -> bytes:
     """Return the Elixir program that the traced node evaluates."""
     # The node may have the recorder, so the modules that both use get other names.
     shared = SHARED.read_bytes().replace(b"Malachi.Recorder", b"MalachiModel.Tracer")
@@ -112,8 +112,8 @@ class Relay:
 
 
 @contextmanager
-def started_relay() -> Iterator[Relay]:
-    """Run the local Erlang node. It ends by itself when this process is killed."""
+def running_relay() -> Iterator[Relay]:
+    """Run the local Erlang node during a `with` block. Raises CommandError if it cannot start."""
     erl = shutil.which("erl")
     if erl is None:
         raise CommandError("`erl` is not on the path: install Erlang/OTP 25 or later")
@@ -152,9 +152,9 @@ def started_relay() -> Iterator[Relay]:
 def trace_node(
     node: str, cookie: bytes, settings: TracerSettings, write: Callable[[bytes], None]
 ) -> TracingEnd:
-    """Trace a node until the time is over or a signal comes. `write` gets whole lines."""
-    with started_relay() as relay, REQUEST:
-        for frame in (node.encode(), cookie, program(settings)):
+    """Trace a node, passing whole log lines to `write`, and return why the tracing ended."""
+    with running_relay() as relay, REQUEST:
+        for frame in (node.encode(), cookie, tracer_program(settings)):
             relay.send(frame)
         is_attached = is_stopping = False
         deadline = monotonic() + PATIENCE_SECONDS

@@ -21,11 +21,11 @@ from malachi_model.checker.prove.durability.scenes import (
     Scene,
     Step,
     any_integer,
-    history_of,
+    lifetime_of,
     precondition_of,
     view_with,
 )
-from malachi_model.checker.prove.durability.symbols import entry_of, number_of, numbers_of
+from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers, entry_of
 from malachi_model.checker.prove.paths import ExcludedError
 from malachi_model.reference import calling, coordinating
 from malachi_model.reference.controlplane import Metadata
@@ -54,7 +54,7 @@ def initially(scene: Scene) -> None:
     """Prove that the invariant holds at the start, when no segment, copy or message exists."""
     scene.require(not scene.claim_view_shape(FIRST_VIEW))
     never: dict[str, Any] = dict.fromkeys(FLAGS, False)
-    it = replace(history_of(scene.segment_id("any").seq), copy_at=lambda _: NO_COPY, **never)
+    it = replace(lifetime_of(scene.segment_id("any").seq), copy_at=lambda _: NO_COPY, **never)
     scene.claims += invariant.segment_facts(it, (any_integer("any.broker"),))
     scene.conclude(invariant.segments_share_no_offset, it, it)
     scene.conclude(invariant.the_newest_segment_stays_listed, it, it)
@@ -66,7 +66,7 @@ def initially(scene: Scene) -> None:
 def replies_to(command: Command) -> tuple[CommandReply, ...]:
     """Return every reply that the control plane may give to a command.
 
-    The function `submit` proves that the control plane gives no other reply.
+    The function `apply_and_claim` proves that the control plane gives no other reply.
     """
     if isinstance(command, RegisterSegment):
         kinds = replies.SegmentExists, replies.ActiveSegmentExists, replies.SegmentOverlap
@@ -83,7 +83,7 @@ def reply_guarantee(command: Command, reply: CommandReply) -> tuple[Any, ...]:
     The result is empty if the reply guarantees nothing.
     """
     if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
-        replicas = numbers_of(command.replica_set)
+        replicas = broker_numbers(command.replica_set)
         return invariant.a_head_is_as_it_was_opened, command.start_offset, replicas
     if isinstance(command, DeleteSegment) and isinstance(reply, Ok | NoSuchSegment):
         return (invariant.only_expired_records_are_removed,)
@@ -102,18 +102,18 @@ class RaftLog:
         self.target = scene.segment_id("target") if place is None else self.listed[place][0]
         self.segment = None if place is None else self.listed[place][1]
         if place is None:
-            scene.assumed.append(negation(history_of(self.target.seq).is_listed))
+            scene.assumed.append(negation(lifetime_of(self.target.seq).is_listed))
         elif self.listed[place][1].length is not None and scene.may("it has never moved"):
             plain = {each.name: getattr(self.segment, each.name) for each in fields(Segment)}
             self.listed[place] = self.target, Segment(**plain)
         self.view = view_with(self.listed)
         self.ids = [each for each, _ in self.listed] + ([self.target] if place is None else [])
-        self.unlisted = history_of(scene.segment_id("unlisted").seq)
+        self.unlisted = lifetime_of(scene.segment_id("unlisted").seq)
         """An arbitrary segment that the control plane does not list, other than the target.
 
         It represents all such segments in the proof.
         """
-        self.newest = history_of(scene.segment_id("newest").seq)
+        self.newest = lifetime_of(scene.segment_id("newest").seq)
         self._assume_invariant()
 
     def _assume_invariant(self) -> None:
@@ -137,7 +137,7 @@ class RaftLog:
         Only the segment that the command concerns may have changed. Return that segment's new
         `Lifetime`.
         """
-        scene, old = self.scene, history_of(self.target.seq)
+        scene, old = self.scene, lifetime_of(self.target.seq)
         now = Map(scene.claim_view_shape(after))
         others = [pair for pair in self.listed if pair[0] is not self.target]
         segment = now.get(self.target)
@@ -146,13 +146,13 @@ class RaftLog:
             scene.require(segment_id in now)
             entry = entry_of(now[segment_id])
             scene.claim(invariant.the_log_lists_a_segment_as_it_is, segment_id, entry)
-        new = self._history_after(old, segment)
+        new = self._lifetime_after(old, segment)
         new = replace(new, is_expired=has_expired or new.is_expired)
         if segment is not None:
             scene.conclude(invariant.the_log_lists_a_segment_as_it_is, new, entry_of(segment))
         is_new = self.segment is None and segment is not None
         is_newest = is_new or equal(self.newest.seq, old.seq)
-        for each in (new, self.unlisted, *(history_of(one.seq) for one, _ in others)):
+        for each in (new, self.unlisted, *(lifetime_of(one.seq) for one, _ in others)):
             part = invariant.the_newest_segment_stays_listed
             scene.claims.append((part, implies(is_newest, part(each, new))))
             scene.claims.append((part, any_of(is_newest, part(each, self.newest))))
@@ -160,7 +160,8 @@ class RaftLog:
             scene.conclude(invariant.segments_share_no_offset, new, each)
         return new
 
-    def _history_after(self, old: Lifetime, segment: Segment | None) -> Lifetime:
+    def _lifetime_after(self, old: Lifetime, segment: Segment | None) -> Lifetime:
+        """Return the target's new `Lifetime`; if newly listed, claim it was not opened before."""
         if segment is None:
             return replace(old, is_listed=False)
         start, edge, replicas, moves = entry_of(segment)
@@ -174,7 +175,9 @@ class RaftLog:
         return new
 
 
-def submit(scene: Scene, log: RaftLog, command: SegmentCommand) -> tuple[Lifetime, CommandReply]:
+def apply_and_claim(
+    scene: Scene, log: RaftLog, command: SegmentCommand
+) -> tuple[Lifetime, CommandReply]:
     """Apply a command at the symbolic control plane, and record the invariants to prove.
 
     Return the new `Lifetime` of the segment that the command concerns, and the reply.
@@ -197,7 +200,7 @@ def registration_lands(scene: Scene) -> None:
     """
     log, replicas = RaftLog(scene), scene.brokers("command.replica")
     command = RegisterSegment(RANGE, log.target, replicas, any_integer("command.start"))
-    scene.claim_change(history_of(log.target.seq), submit(scene, log, command)[0])
+    scene.claim_change(lifetime_of(log.target.seq), apply_and_claim(scene, log, command)[0])
 
 
 def any_seal(segment_id: SegmentId) -> SealSegment:
@@ -208,13 +211,17 @@ def any_seal(segment_id: SegmentId) -> SealSegment:
 def seal_lands(scene: Scene) -> None:
     """Prove the step in which the control plane receives a `seal_segment`."""
     log = RaftLog(scene)
-    scene.claim_change(history_of(log.target.seq), submit(scene, log, any_seal(log.target))[0])
+    scene.claim_change(
+        lifetime_of(log.target.seq), apply_and_claim(scene, log, any_seal(log.target))[0]
+    )
 
 
 def deletion_lands(scene: Scene) -> None:
     """Prove the step in which the control plane receives a `delete_segment` of any segment."""
     log = RaftLog(scene)
-    scene.claim_change(history_of(log.target.seq), submit(scene, log, DeleteSegment(log.target))[0])
+    scene.claim_change(
+        lifetime_of(log.target.seq), apply_and_claim(scene, log, DeleteSegment(log.target))[0]
+    )
 
 
 def move_lands(scene: Scene, *, is_active: bool) -> None:
@@ -230,10 +237,10 @@ def move_lands(scene: Scene, *, is_active: bool) -> None:
         named = scene.brokers("command.expected"), any_integer("command.moves")
         command = ReplaceSegmentReplicas(log.target, replicas, *named)
     old = scene.assume_valid(log.target, replicas)
-    new, reply = submit(scene, log, command)
+    new, reply = apply_and_claim(scene, log, command)
     if not is_active and scene.rules.may_clear_old_copy(reply) and scene.may("a copy is deleted"):
         (broker,) = scene.brokers("replaced", 1)
-        scene.assumed.append(invariant.are_different(numbers_of((broker, *replicas))))
+        scene.assumed.append(invariant.are_different(broker_numbers((broker, *replicas))))
         left = scene.rules.remove(scene.copy(old, broker, "replaced copy"))
         new = scene.with_copies(new, {broker: left})
     scene.claim_change(old, new)
@@ -251,8 +258,8 @@ def log_is_read(scene: Scene) -> None:
     it = scene.assume_valid(log.target, (broker,))
     for each in scene.rules.orphans(metadata_of(log.view, TOPIC), (log.target,)):
         part = invariant.only_expired_records_are_removed
-        is_stored = it.copy_at(number_of(broker)).is_stored
-        scene.claims.append((part, implies(is_stored, part(history_of(each.seq)))))
+        is_stored = it.copy_at(broker_number(broker)).is_stored
+        scene.claims.append((part, implies(is_stored, part(lifetime_of(each.seq)))))
 
 
 # The stores
@@ -311,11 +318,14 @@ def fence_arrives(scene: Scene) -> None:
     held = scene.copy(it, broker, "copy")
     log, end, _ = scene.rules.fence(Log(start) if held is None else held)
     new = scene.with_copies(it, {broker: log})
-    scene.conclude(invariant.a_fence_answers_the_end_of_a_closed_copy, new, number_of(broker), end)
+    scene.conclude(
+        invariant.a_fence_answers_the_end_of_a_closed_copy, new, broker_number(broker), end
+    )
     scene.claim_change(it, new)
 
 
 def _any_copy(scene: Scene, segment_id: SegmentId) -> tuple[Lifetime, Broker, Log | None]:
+    """Return a segment's assumed-valid `Lifetime`, an arbitrary broker, and its copy or None."""
     it, (broker,) = scene.assume_valid(segment_id), scene.brokers("broker", 1)
     return it, broker, scene.copy(it, broker, "copy")
 
@@ -362,8 +372,10 @@ def overrun_is_cut(scene: Scene) -> None:
             scene.claim_change(it, scene.with_copies(it, {broker: scene.rules.cut(log, each.edge)}))
 
 
-def check_plan(scene: Scene, metadata: Metadata, plan: tuple[Command, ...], it: Lifetime) -> None:
-    """Require that a coordinator's commands have the form that the step `plan_is_sent` assumes.
+def claim_valid_plan(
+    scene: Scene, metadata: Metadata, plan: tuple[Command, ...], it: Lifetime
+) -> None:
+    """Record the proof goal that a coordinator's commands are as `plan_is_sent` assumes.
 
     They must be a seal, a new replica set, or both, for a segment that the coordinator's view
     lists.
@@ -391,12 +403,14 @@ def plan_precondition(
     A new replica set is checked against `segment` as the coordinator's view lists it.
     """
     if isinstance(command, SetSegmentReplicas) and scene.counts_moves:
-        replicas = numbers_of(command.replica_set)
+        replicas = broker_numbers(command.replica_set)
         return invariant.a_move_keeps_a_majority, replicas, entry_of(segment).moves
     return precondition_of(command)
 
 
-def _failures(scene: Scene, segment_id: SegmentId, brokers: tuple[Broker, ...]) -> tuple[Any, Any]:
+def _any_health_beliefs(
+    scene: Scene, segment_id: SegmentId, brokers: tuple[Broker, ...]
+) -> tuple[Any, Any]:
     """Return a coordinator's arbitrary beliefs: the brokers alive, and the copies that failed.
 
     These beliefs may be wrong.
@@ -411,10 +425,10 @@ def failover_begins(scene: Scene) -> None:
     It takes their start offsets from its view.
     """
     metadata, segment_id, segment = scene.lone_segment()
-    live, failed = _failures(scene, segment_id, segment.replica_set)
+    live, failed = _any_health_beliefs(scene, segment_id, segment.replica_set)
     for each, _ in scene.rules.failover_candidates(metadata, live, failed):
         found = metadata.segments[each]
-        replicas = numbers_of(found.replica_set)
+        replicas = broker_numbers(found.replica_set)
         scene.claim(invariant.a_head_is_as_it_was_opened, each, found.start_offset, replicas)
 
 
@@ -426,21 +440,21 @@ def failover_is_decided(scene: Scene) -> None:
     """
     metadata, segment_id, segment = scene.lone_segment()
     (stray,), replicas = scene.brokers("stray", 1), segment.replica_set
-    scene.assumed.append(invariant.are_different(numbers_of((stray, *replicas))))
-    live, failed = _failures(scene, segment_id, replicas)
+    scene.assumed.append(invariant.are_different(broker_numbers((stray, *replicas))))
+    live, failed = _any_health_beliefs(scene, segment_id, replicas)
 
     def answers() -> Iterator[FenceAnswer]:
         for broker in (*AnySubset(scene, "heard is replica", replicas), stray):
             name = f"answer {(*replicas, stray).index(broker)}"
             answer = FenceAnswer(broker, any_integer(f"{name}.end"), any_integer(f"{name}.bytes"))
             part = invariant.a_fence_answers_the_end_of_a_closed_copy
-            scene.assume(part, segment_id, number_of(broker), answer.end_offset)
+            scene.assume(part, segment_id, broker_number(broker), answer.end_offset)
             yield from (answer, answer)
 
     it = scene.assume_valid(segment_id)
     heard = cast("Mapping[SegmentId, Any]", Map({segment_id: _Reiterable(answers)}))
     plan = scene.rules.failover_plan(metadata, live, heard, any_integer("now"), failed)
-    check_plan(scene, metadata, plan, it)
+    claim_valid_plan(scene, metadata, plan, it)
 
 
 class _Reiterable:
@@ -467,7 +481,7 @@ def orphaned_fence_is_sealed(scene: Scene) -> None:
                 new = scene.with_copies(it, {primary: probed[0]})
                 answers = [(segment_id, *probed[1:])]
                 plan = scene.rules.orphaned_fence_plan(metadata, answers, any_integer("now"))
-                check_plan(scene, metadata, plan, new)
+                claim_valid_plan(scene, metadata, plan, new)
                 scene.claim_change(it, new)
 
 
@@ -496,7 +510,7 @@ def segment_is_healed(scene: Scene) -> None:
         command = SetSegmentReplicas(segment_id, rules.healed_set(work))
         scene.require(dead not in command.replica_set)
         view = view_with([(segment_id, replace(segment, replica_set=replicas))])
-        check_plan(scene, metadata_of(view, TOPIC), (command,), new)
+        claim_valid_plan(scene, metadata_of(view, TOPIC), (command,), new)
     scene.claim_change(it, new)
 
 

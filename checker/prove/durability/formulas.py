@@ -18,9 +18,13 @@ def smt_integer(text: str) -> int:
 def smt_term(number: int) -> str:
     """Return an integer as an SMT-LIB term."""
     if not is_symbolic(number):
-        return _literal(number)
+        return _smt_literal(number)
     found = cast("Number", number)
-    return f"(+ {_sum(found.parts)} {_literal(found.rest)})" if found.rest else _sum(found.parts)
+    return (
+        f"(+ {_smt_sum(found.parts)} {_smt_literal(found.rest)})"
+        if found.rest
+        else _smt_sum(found.parts)
+    )
 
 
 def smtlib(formula: Formula) -> str:
@@ -33,7 +37,7 @@ def formula_of(atom: Atom | bool) -> Formula:
     """Convert a linear constraint, or a bool, to an SMT-LIB formula."""
     if isinstance(atom, bool):
         return atom
-    text = f"({atom.kind.replace('==', '=')} {_sum(atom.parts)} {_literal(atom.bound)})"
+    text = f"({atom.kind.replace('==', '=')} {_smt_sum(atom.parts)} {_smt_literal(atom.bound)})"
     return text if atom.holds else f"(not {text})"
 
 
@@ -60,12 +64,12 @@ def negation(formula: Formula) -> Formula:
 
 def all_of(*formulas: Formula) -> Formula:
     """Return the conjunction of the given formulas."""
-    return False if False in formulas else _connect("and", formulas, empty=True)
+    return False if False in formulas else _join_formulas("and", formulas, empty=True)
 
 
 def any_of(*formulas: Formula) -> Formula:
     """Return the disjunction of the given formulas."""
-    return True if True in formulas else _connect("or", formulas, empty=False)
+    return True if True in formulas else _join_formulas("or", formulas, empty=False)
 
 
 def implies(premise: Formula, *conclusions: Formula) -> Formula:
@@ -93,21 +97,22 @@ def formula_if(condition: Formula, then: Formula, otherwise: Formula) -> Formula
     return then if then == otherwise else f"(ite {condition} {smtlib(then)} {smtlib(otherwise)})"
 
 
-def _connect(word: str, formulas: tuple[Formula, ...], *, empty: bool) -> Formula:
+def _join_formulas(word: str, formulas: tuple[Formula, ...], *, empty: bool) -> Formula:
+    """Join the non-bool formulas with the operator `word`; return `empty` if there are none."""
     left = [each for each in formulas if isinstance(each, str)]
     if len(left) > 1:
         return f"({word} {' '.join(left)})"
     return left[0] if left else empty
 
 
-def _literal(value: int) -> str:
+def _smt_literal(value: int) -> str:
     return str(int(value)) if value >= 0 else f"(- {-value})"
 
 
 @lru_cache(maxsize=1 << 16)
-def _sum(parts: Parts) -> str:
+def _smt_sum(parts: Parts) -> str:
     terms = [
-        text if times == 1 else f"(* {_literal(times)} {text})"
+        text if times == 1 else f"(* {_smt_literal(times)} {text})"
         for name, times in parts
         for text in [name[1:] if name.startswith(TERM) else f"|{name}|"]
     ]

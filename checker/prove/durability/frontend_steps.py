@@ -3,9 +3,9 @@
 These calls only send messages; none changes the control plane or a copy directly.
 
 The invariant of a command is checked when the command is sent. It then gets no reply, or any reply
-that the control plane can give, with any view that the invariant allows. `cluster_steps.submit`
-proves that this covers the real replies, and `reply_brings_a_view` proves that it covers the real
-views.
+that the control plane can give, with any view that the invariant allows.
+`cluster_steps.apply_and_claim` proves that this covers the real replies, and `reply_brings_a_view`
+proves that it covers the real views.
 """
 
 from collections.abc import Callable, Mapping
@@ -28,8 +28,8 @@ from malachi_model.checker.prove.durability.lemma import (
     FREE,
     MaybeForgotten,
     any_value,
-    is_of_the_range,
-    prove_lemma,
+    claim_helper_changes,
+    has_no_other_range,
 )
 from malachi_model.checker.prove.durability.scenes import (
     FIRST_VIEW,
@@ -38,9 +38,9 @@ from malachi_model.checker.prove.durability.scenes import (
     any_integer,
     view_with,
 )
-from malachi_model.checker.prove.durability.symbols import number_of, numbers_of
+from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers
 from malachi_model.checker.prove.paths import ExcludedError
-from malachi_model.checker.prove.stand_ins import LazyMap, lazy, lazy_roll, symbolic_len
+from malachi_model.checker.prove.stand_ins import LazyMap, lazy_map, lazy_roll, symbolic_len
 from malachi_model.reference import calling, coordinating, vnodes
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import Metadata
@@ -103,24 +103,26 @@ class AnyFrontend:
             any_integer("segment_max_bytes"),
             rank_fun=lambda _segment_id, broker: -brokers.index(broker),
         )
-        held = lazy("view", DEFAULT_VNODE, lambda _: metadata_of(scene.view("view"), TOPIC))
+        held = lazy_map("view", DEFAULT_VNODE, lambda _: metadata_of(scene.view("view"), TOPIC))
         self.front = Frontend(
             options,
             replace(FIRST_VIEW, vnodes=held) if view is None else view,
-            heads=self._optional_field("a head", self.head),
-            rolling=self._optional_field("an owed roll", self._any_pending_roll),
+            heads=self._lazy_optional_entry("a head", self.head),
+            rolling=self._lazy_optional_entry("an owed roll", self._any_pending_roll),
             journal=(),
             **{name: any_value(name, name) for name in FREE},
         )
 
-    def _optional_field(self, name: str, make: Callable[[], Any]) -> Any:  # noqa: ANN401 - any field
-        return lazy(name, RANGE, lambda _: make() if self.scene.may(f"it has {name}") else None)
+    def _lazy_optional_entry(self, name: str, make: Callable[[], Any]) -> Any:  # noqa: ANN401 - any field
+        return lazy_map(name, RANGE, lambda _: make() if self.scene.may(f"it has {name}") else None)
 
     def head(self, name: str = "head") -> Head:
         """Return an arbitrary cached active segment (`Head`) that satisfies the invariant."""
         scene, start = self.scene, any_integer(f"{name}.start")
         segment_id, replicas = scene.segment_id(name), scene.brokers(f"{name}.replica")
-        scene.assume(invariant.a_head_is_as_it_was_opened, segment_id, start, numbers_of(replicas))
+        scene.assume(
+            invariant.a_head_is_as_it_was_opened, segment_id, start, broker_numbers(replicas)
+        )
         return Head(segment_id, start, any_integer(f"{name}.bytes"), replicas)
 
     def _any_pending_roll(self) -> Roll:
@@ -162,17 +164,17 @@ class AnyFrontend:
         scene.require(changed.keys() <= {*FREE, "view", "heads", "rolling", "journal"})
         scene.require(after.journal is not None)
         for name in (*FREE, "heads", "rolling"):
-            scene.require(is_of_the_range(changed.get(name, ())))
+            scene.require(has_no_other_range(changed.get(name, ())))
         if "view" in changed:
             scene.claim_view(after.view)
         for head in changed.get("heads", {}).values():
-            given = head.start_offset, numbers_of(head.replica_set)
+            given = head.start_offset, broker_numbers(head.replica_set)
             scene.claim(invariant.a_head_is_as_it_was_opened, head.id, *given)
         for roll in changed.get("rolling", {}).values():
             scene.claim_roll(roll)
 
 
-def _any_commands(scene: Scene, name: str) -> tuple[SegmentCommand, ...]:
+def _one_command_of_each_kind(scene: Scene, name: str) -> tuple[SegmentCommand, ...]:
     segment_id, replicas = scene.segment_id(name), scene.brokers(f"{name}.replica")
     move = SetSegmentReplicas(segment_id, replicas)
     if scene.counts_moves:
@@ -189,11 +191,11 @@ def reply_brings_a_view(scene: Scene) -> None:
     middle of a produce, the caller may hold a view that the control plane never had.
     """
     held = view_with(scene.entries("view")) if scene.may("it is made up") else scene.view("view")
-    command = scene.pick("the command", *_any_commands(scene, "command"))
+    command = scene.pick("the command", *_one_command_of_each_kind(scene, "command"))
     reply = scene.pick("the reply", *replies_to(command))
     if promise := reply_guarantee(command, reply):
         scene.assume(promise[0], command.segment_id, *promise[1:])
-    log = lazy("log", DEFAULT_VNODE, lambda _: metadata_of(scene.view("log"), TOPIC))
+    log = lazy_map("log", DEFAULT_VNODE, lambda _: metadata_of(scene.view("log"), TOPIC))
     came = scene.rules.bring(replace(FIRST_VIEW, vnodes=log), held, command, reply)
     if came is not held:
         scene.require(came != held)
@@ -272,7 +274,7 @@ def fences_are_sent(scene: Scene) -> None:
         scene.claim_roll(roll)
         if guess := scene.rules.end_without_fence(caller.front, roll):
             part = invariant.a_fence_answers_the_end_of_a_closed_copy
-            scene.claim(part, roll.segment_id, number_of(roll.primary), guess[0])
+            scene.claim(part, roll.segment_id, broker_number(roll.primary), guess[0])
 
 
 def head_is_closed_by_hand(scene: Scene) -> None:
@@ -299,7 +301,7 @@ def answer_is_recorded(scene: Scene, *, is_owed: bool) -> None:
     end, size, now = (any_integer(name) for name in ("answer.end", "answer.bytes", "now"))
     scene.assume_valid(roll.segment_id)
     part = invariant.a_fence_answers_the_end_of_a_closed_copy
-    scene.assume(part, roll.segment_id, number_of(roll.primary), end)
+    scene.assume(part, roll.segment_id, broker_number(roll.primary), end)
     record = scene.rules.record_fence if is_owed else scene.rules.record_seal
     caller.claim_invariant(record(caller.front, roll, end, size, now, caller.answer_command)[0])
 
@@ -329,7 +331,7 @@ def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
     if kinds == (SetSegmentReplicas,) and scene.rules.may_clear_old_copy(answer):
         ((sent, reply),) = caller.heard  # only then does `move_lands` delete a copy
         assert isinstance(sent, SetSegmentReplicas), "it is the move of the plan"
-        pairs = zip(numbers_of(sent.replica_set), numbers_of(move.replica_set), strict=True)
+        pairs = zip(broker_numbers(sent.replica_set), broker_numbers(move.replica_set), strict=True)
         scene.require(reply == Ok(), equal(sent.segment_id.seq, segment_id.seq))
         scene.require(*(equal(*pair) for pair in pairs))
 
@@ -361,7 +363,7 @@ def read_is_installed(scene: Scene) -> None:
 
     The read may be of any age, and the control plane's shard (vnode) may have failed to answer it.
     """
-    caller, commands = AnyFrontend(scene), _any_commands(scene, "journaled")
+    caller, commands = AnyFrontend(scene), _one_command_of_each_kind(scene, "journaled")
     journal = scene.pick("its journal has", (), *((each,) for each in commands))
     since = journal if journal and scene.may("that is newer than the read") else ()
     read = PendingRead(
@@ -393,7 +395,7 @@ def helper_is_called(scene: Scene) -> None:
     The module `lemma` lists these helpers, and what each may change.
     """
     caller = AnyFrontend(scene)
-    prove_lemma(scene, caller.front, partial(caller.head, "given"))
+    claim_helper_changes(scene, caller.front, partial(caller.head, "given"))
 
 
 LEMMA = "a helper is called"

@@ -64,7 +64,7 @@ class ClaimSolver:
             if answer == z3.unknown:
                 raise UndecidedError(f"the solver gave up: {self._solver.reason_unknown()}")
             if answer == z3.sat:
-                return self._valuation(self._solver.model())
+                return self._evaluator_for(self._solver.model())
             core = frozenset(given[each.get_id()] for each in self._solver.unsat_core())
         finally:
             self._solver.pop()
@@ -77,7 +77,7 @@ class ClaimSolver:
             self._parsed[text] = z3.parse_smt2_string(_smt_script((text,)))[0]
         return self._parsed[text]
 
-    def _valuation(self, model: z3.ModelRef) -> Valuation:
+    def _evaluator_for(self, model: z3.ModelRef) -> Valuation:
         def value_of(text: str) -> int:
             value = model.eval(self._parse(f"(= {text} {text})").arg(0), model_completion=True)
             return int(z3.is_true(value)) if z3.is_bool(value) else int(value.as_long())

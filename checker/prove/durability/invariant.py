@@ -83,7 +83,7 @@ Claim = tuple[Part, Formula]
 
 def acknowledged_records_stay_on_a_majority(it: Lifetime) -> Formula:
     """[ROL-32] Until a segment expires, two of its three replicas hold all acknowledged records."""
-    return implies(_is_retained(it), _majority_holds(it, it.replicas))
+    return implies(_is_retained(it), _majority_has_acknowledged(it, it.replicas))
 
 
 def acknowledged_records_are_listed_below_the_edge(it: Lifetime) -> Formula:
@@ -124,7 +124,7 @@ def a_sealed_segment_acknowledges_no_batch(it: Lifetime) -> Formula:
 
     So no batch can reach a majority. That also holds after the segment has expired.
     """
-    return implies(it.is_sealed, _is_closed(it))
+    return implies(it.is_sealed, _is_fenced_against_writes(it))
 
 
 def a_segment_keeps_its_replicas_until_it_is_sealed(it: Lifetime) -> Formula:
@@ -270,7 +270,9 @@ def a_seal_covers_all_that_can_be_acknowledged(it: Lifetime, length: int) -> For
 
     It is sent only once the segment's primary is fenced, or both its followers are.
     """
-    is_right = all_of(_is_closed(it), ascending(it.acknowledged, it.start + length, it.written))
+    is_right = all_of(
+        _is_fenced_against_writes(it), ascending(it.acknowledged, it.start + length, it.written)
+    )
     return all_of(it.is_opened, any_of(it.is_sealed, is_right))
 
 
@@ -283,10 +285,10 @@ def a_move_keeps_a_majority(it: Lifetime, replicas: Brokers, moves: int | None) 
     is_current = moves is None or equal(moves, it.moves)
     return all_of(
         it.is_opened,
-        _is_closed(it),
+        _is_fenced_against_writes(it),
         are_replicas(replicas),
         moves is None or ascending(moves, it.moves),
-        implies(all_of(is_current, _is_retained(it)), _majority_holds(it, replicas)),
+        implies(all_of(is_current, _is_retained(it)), _majority_has_acknowledged(it, replicas)),
     )
 
 
@@ -333,12 +335,12 @@ def _is_retained(it: Lifetime) -> Formula:
     return all_of(it.is_opened, negation(it.is_expired))
 
 
-def _is_closed(it: Lifetime) -> Formula:
+def _is_fenced_against_writes(it: Lifetime) -> Formula:
     primary, *followers = (it.copy_at(each).is_fenced for each in it.first_replicas)
     return any_of(primary, all_of(*followers))
 
 
-def _majority_holds(it: Lifetime, brokers: Brokers) -> Formula:
+def _majority_has_acknowledged(it: Lifetime, brokers: Brokers) -> Formula:
     holders = (
         all_of(copy.is_stored, equal(copy.start, it.start), ascending(it.acknowledged, copy.end))
         for copy in map(it.copy_at, brokers)

@@ -109,7 +109,7 @@ def any_value(field: str, name: str) -> Any:  # noqa: ANN401 - of any field
     return (LazyMap if field in {"fencing", "closed"} else _AnyCounter)(name, RANGE, make)
 
 
-def is_of_the_range(value: Iterable[RangeId]) -> bool:
+def has_no_other_range(value: Iterable[RangeId]) -> bool:
     """Return whether a frontend's field has entries only for the proof's single range."""
     return isinstance(value, LazyMap | LazyRanges) or all(each == RANGE for each in value)
 
@@ -120,8 +120,8 @@ def _reference_function(name: str) -> Callable[..., Frontend]:
     return found
 
 
-def prove_lemma(scene: Scene, front: Frontend, head: Callable[[], object]) -> None:
-    """Prove that each function in `HELPERS` changes only the frontend fields listed for it."""
+def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], object]) -> None:
+    """Run any helper in `HELPERS`, and record the goal that it changes only its listed fields."""
     name = scene.pick("the helper", *HELPERS)
     helper = HELPERS[name]
     unread = ("options", "journal", *(() if helper.reads_view else ("view",)))
@@ -139,13 +139,14 @@ def prove_lemma(scene: Scene, front: Frontend, head: Callable[[], object]) -> No
             is_allowed = each.name in helper.changes
             scene.require(
                 new is old
-                or (is_allowed and (is_of_the_range(new) if each.name in FREE else not new))
+                or (is_allowed and (has_no_other_range(new) if each.name in FREE else not new))
             )
     finally:
         scene.assumed.clear()  # in the middle of a call, the invariant need not hold
 
 
 def _helper_stub(helper: HelperSpec, front: Frontend, *given: Any) -> Frontend:  # noqa: ANN401 - see `HelperSpec`
+    """Return the frontend with arbitrary changes that `helper` allows; claim valid arguments."""
     made = active_draw().made
     scene = cast("Scene", made["scene"])
     made["calls"] = call = cast("int", made.get("calls", 0)) + 1
@@ -158,7 +159,7 @@ def _helper_stub(helper: HelperSpec, front: Frontend, *given: Any) -> Frontend: 
     changes: dict[str, Any] = {}
     for name in helper.changes:
         old, word = getattr(front, name), f"{name} {call}"
-        scene.require(is_of_the_range(old))
+        scene.require(has_no_other_range(old))
         changes[name] = any_value(name, word) if name in FREE else MaybeForgotten(word, old)
     return replace(front, **changes)
 

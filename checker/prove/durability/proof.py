@@ -26,7 +26,7 @@ from malachi_model.checker.prove.durability.formulas import (
 )
 from malachi_model.checker.prove.durability.implication import ClaimSolver, Valuation, unknowns_in
 from malachi_model.checker.prove.durability.invariant import Part, segment_facts
-from malachi_model.checker.prove.durability.scenes import Scene, Step, any_integer, history_of
+from malachi_model.checker.prove.durability.scenes import Scene, Step, any_integer, lifetime_of
 from malachi_model.checker.prove.durability.symbols import symbolic_records, symbolic_segment_ids
 from malachi_model.checker.prove.integers import NotSymbolicError
 from malachi_model.checker.prove.paths import CodePath, Explorer
@@ -111,22 +111,28 @@ class _StepResults:
             self.is_taken = self.judge.counterexample(facts, [False]) is not None
         for part in dict(scene.claims):
             self.paths[part] += 1
-        if self._counterexample(facts, scene) is not None:
-            self._refute(name if error is None else f"{name}, and raises {error!r}", path, facts)
+        if self._next_counterexample(facts, scene) is not None:
+            self._record_counterexamples(
+                name if error is None else f"{name}, and raises {error!r}", path, facts
+            )
 
-    def _counterexample(self, facts: dict[str, None], scene: Scene) -> Valuation | None:
+    def _next_counterexample(self, facts: dict[str, None], scene: Scene) -> Valuation | None:
         left = (claim for part, claim in scene.claims if part not in self.refuted)
         return self.judge.counterexample(facts, left)
 
-    def _refute(self, label: str, path: CodePath[Any], facts: dict[str, None]) -> None:
+    def _record_counterexamples(
+        self, label: str, path: CodePath[Any], facts: dict[str, None]
+    ) -> None:
         scene: Scene = path.outcome[0]
         # A step assumes only what it needs. A counterexample should fulfil the rest too.
         for seq in scene.named.values():
-            facts |= dict.fromkeys(smtlib(each) for _, each in segment_facts(history_of(seq)))
-        while value_of := self._counterexample(facts, scene):
+            facts |= dict.fromkeys(smtlib(each) for _, each in segment_facts(lifetime_of(seq)))
+        while value_of := self._next_counterexample(facts, scene):
             for part, claim in scene.claims:
                 if part not in self.refuted and not value_of(smtlib(claim)):
-                    self.refuted[part] = _as_json(label, path, [*facts, smtlib(claim)], value_of)
+                    self.refuted[part] = _counterexample_json(
+                        label, path, [*facts, smtlib(claim)], value_of
+                    )
 
 
 def _run_step(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
@@ -193,7 +199,7 @@ def prove_step(
     if unknown is None and not judged.is_taken:
         unknown = "no state takes this step, so nothing is proved of it"
     seconds = time.process_time() - started
-    law = partial(_law_json, judged, unknown, judging / max(1, sum(judged.paths.values())))
+    law = partial(_condition_json, judged, unknown, judging / max(1, sum(judged.paths.values())))
     return {
         "step": name,
         "shapes": len(shapes),
@@ -206,7 +212,9 @@ def prove_step(
     }
 
 
-def _law_json(judged: _StepResults, unknown: str | None, seconds_each: float, part: Part) -> Plain:
+def _condition_json(
+    judged: _StepResults, unknown: str | None, seconds_each: float, part: Part
+) -> Plain:
     """Return the proof result for one condition of the invariant, as a dict for JSON.
 
     The solver checks all conditions at once, so its time is divided among them.
@@ -223,7 +231,9 @@ def _law_json(judged: _StepResults, unknown: str | None, seconds_each: float, pa
     }
 
 
-def _as_json(label: str, path: CodePath[Any], formulas: list[str], value_of: Valuation) -> Plain:
+def _counterexample_json(
+    label: str, path: CodePath[Any], formulas: list[str], value_of: Valuation
+) -> Plain:
     """Return a failed proof step as a dict for JSON: its segments, and its unknowns' values."""
     scene: Scene = path.outcome[0]
     values = {name.strip("|"): value_of(name) for name in unknowns_in(formulas)}
@@ -248,7 +258,7 @@ def _as_json(label: str, path: CodePath[Any], formulas: list[str], value_of: Val
 
 
 def _describe_segment(seq: int, value_of: Valuation) -> str:
-    it = history_of(seq)
+    it = lifetime_of(seq)
 
     def number(value: int) -> str:
         return f"{value_of(smt_term(value)):,}"

@@ -40,10 +40,10 @@ from malachi_model.checker.prove.durability.symbols import (
     AnyBroker,
     AnyMetadata,
     RunList,
+    broker_number,
+    broker_numbers,
     entry_of,
     first_offset,
-    number_of,
-    numbers_of,
     record_run,
     runs_of,
 )
@@ -87,7 +87,7 @@ Each takes a segment's sequence number; some also take a replica's index or a br
 """
 
 
-def history_of(seq: int) -> Lifetime:
+def lifetime_of(seq: int) -> Lifetime:
     """Return the symbolic `Lifetime`, before the step, of the segment with this sequence number."""
     at = smt_term(seq)
 
@@ -134,14 +134,15 @@ def _from_hashable(value: Any) -> Any:  # noqa: ANN401 - whatever was spelled
 
 @lru_cache(maxsize=1 << 12)
 def _condition_formula(part: Part, spelled: object) -> Formula:
+    """Return the cached formula of `part` for hashable arguments, the segment's number first."""
     seq, *given = _from_hashable(spelled)
-    return part(history_of(seq), *given)
+    return part(lifetime_of(seq), *given)
 
 
 @lru_cache(maxsize=1 << 10)
 def _distinct_brokers(name: str, count: int) -> tuple[tuple[Broker, ...], Formula]:
     brokers = tuple(cast("Broker", AnyBroker(name, unknown(f"{name}.{n}"))) for n in range(count))
-    return brokers, invariant.are_different(numbers_of(brokers))
+    return brokers, invariant.are_different(broker_numbers(brokers))
 
 
 class Scene:
@@ -201,7 +202,7 @@ class Scene:
     # Segments, views and messages
 
     def segment_id(self, name: str) -> SegmentId:
-        """Return a segment id with an unknown sequence number."""
+        """Return a segment id with an unknown number, and remember it for counterexamples."""
         self.named[name] = unknown(f"{name}.seq")
         return SegmentId(RANGE, any_integer(f"{name}.seq"))
 
@@ -216,8 +217,10 @@ class Scene:
 
         The same is assumed for the segment's copies at `brokers`.
         """
-        it = history_of(segment_id.seq)
-        self.assumed += _segment_facts(_to_hashable((segment_id.seq, *numbers_of(brokers))))
+        it = lifetime_of(segment_id.seq)
+        self.assumed += _cached_segment_facts(
+            _to_hashable((segment_id.seq, *broker_numbers(brokers)))
+        )
         return it
 
     def segment(self, name: str, *, is_active: bool) -> Segment:
@@ -303,37 +306,39 @@ class Scene:
         self.require(len(listed) <= self.segments)
 
     def roll(self, name: str) -> Roll:
-        """Return an arbitrary pending roll, or its fence, that satisfies the invariant."""
+        """Return an arbitrary `Roll`, and assume that it satisfies the invariant."""
         segment_id, (primary,) = self.segment_id(name), self.brokers(f"{name}.primary", 1)
         start = any_integer(f"{name}.start")
-        self.assume(invariant.a_roll_names_the_primary, segment_id, start, number_of(primary))
+        self.assume(invariant.a_roll_names_the_primary, segment_id, start, broker_number(primary))
         return Roll(RANGE, segment_id, primary, start)
 
     def claim_roll(self, roll: Roll) -> None:
         """Record the proof goal that a roll, and so its fence, satisfies the invariant."""
         self.require(roll.range_id == RANGE)
-        given = roll.start_offset, number_of(roll.primary)
+        given = roll.start_offset, broker_number(roll.primary)
         self.claim(invariant.a_roll_names_the_primary, roll.segment_id, *given)
 
     def batch(self, serial: int = 0) -> Any:  # noqa: ANN401 - it stands for a tuple of records
-        """Return a symbolic batch of one or more records, identified by the offset `serial`."""
+        """Return a symbolic batch of one or more records, numbered from `serial`."""
         return RunList(record_run(serial, self.draw.integer("batch.count", 1), None))
 
     def dispatch(self, records: Any) -> Dispatch:  # noqa: ANN401 - as above
         """Return an arbitrary batch on its way to a primary, planned at any offsets."""
         segment_id, replicas = self.segment_id("batch"), self.brokers("batch.replica")
         base, first, last = (any_integer(f"batch.{each}") for each in ("base", "first", "last"))
-        self.assume(invariant.a_head_is_as_it_was_opened, segment_id, base, numbers_of(replicas))
+        self.assume(
+            invariant.a_head_is_as_it_was_opened, segment_id, base, broker_numbers(replicas)
+        )
         count: Any = symbolic_len(records)
         return Dispatch(RANGE, replicas[0], segment_id, replicas, base, records, first, last, count)
 
     def claim_dispatch(self, sent: Dispatch, records: object) -> None:
         """Record the proof goal that a sent batch satisfies the invariant and holds `records`."""
-        replicas, count = numbers_of(sent.replica_set), symbolic_len(records)
+        replicas, count = broker_numbers(sent.replica_set), symbolic_len(records)
         self.claim(
             invariant.a_head_is_as_it_was_opened, sent.segment_id, sent.base_offset, replicas
         )
-        self.require(sent.range_id == RANGE, equal(number_of(sent.primary), replicas[0]))
+        self.require(sent.range_id == RANGE, equal(broker_number(sent.primary), replicas[0]))
         self.require(equal(sent.count, count), equal(symbolic_len(sent.records), count))
         place = 0
         for run in runs_of(sent.records):
@@ -344,7 +349,7 @@ class Scene:
         """Record the proof goal that a command is safe however late it arrives."""
         if isinstance(command, RegisterSegment):
             self.require(command.range_id == command.segment_id.range_id == RANGE)
-            self.require(invariant.are_replicas(numbers_of(command.replica_set)))
+            self.require(invariant.are_replicas(broker_numbers(command.replica_set)))
         elif isinstance(command, SealSegment | SetSegmentReplicas | DeleteSegment):
             part, *given = precondition_of(command)
             self.claim(part, command.segment_id, *given)
@@ -370,8 +375,8 @@ class Scene:
 
     def copy(self, it: Lifetime, broker: Broker, name: str) -> Log | None:
         """Return an arbitrary copy of a segment at a broker: open, fenced, or None."""
-        held, kind = it.copy_at(number_of(broker)), self.pick(name, "none", "open", "fenced")
-        self.assumed.append(invariant.a_copy_lies_within_its_segment(it, number_of(broker)))
+        held, kind = it.copy_at(broker_number(broker)), self.pick(name, "none", "open", "fenced")
+        self.assumed.append(invariant.a_copy_lies_within_its_segment(it, broker_number(broker)))
         if kind == "none":
             self.assumed.append(negation(held.is_stored))
             return None
@@ -387,7 +392,9 @@ class Scene:
         It also records the proof goal that each new copy has the form that the proof assumes of
         copies.
         """
-        changed = [(number_of(broker), self._checked_copy(log)) for broker, log in logs.items()]
+        changed = [
+            (broker_number(broker), self._claim_valid_copy(log)) for broker, log in logs.items()
+        ]
 
         def copy_at(broker: int) -> BrokerCopy:
             found = it.copy_at(broker)
@@ -403,7 +410,8 @@ class Scene:
 
         return replace(it, copy_at=copy_at)
 
-    def _checked_copy(self, log: Log | None) -> BrokerCopy:
+    def _claim_valid_copy(self, log: Log | None) -> BrokerCopy:
+        """Convert a log to a `BrokerCopy`, and record the proof goal that it is well formed."""
         if log is None:
             return NO_COPY
         end: int = log.start
@@ -430,10 +438,10 @@ class Scene:
         self.assumed += (formula for _, formula in invariant.segment_facts(old, brokers))
         self.assumed += (invariant.a_copy_lies_within_its_segment(old, b) for b in new.replicas)
         self.claims += invariant.segment_facts(new, brokers[:1])
-        for part, *given in self._other_conditions(brokers):
+        for part, *given in self._referrer_conditions(brokers):
             self.claims.append((part, implies(part(old, *given), part(new, *given))))
 
-    def _other_conditions(self, brokers: tuple[int, ...]) -> Iterator[tuple[Any, ...]]:
+    def _referrer_conditions(self, brokers: tuple[int, ...]) -> Iterator[tuple[Any, ...]]:
         """Yield each invariant about a frontend or a message, followed by unknown arguments."""
         start, end, moves = (unknown(f"other.{each}") for each in ("start", "end", "moves"))
         yield invariant.a_view_lists_what_the_log_has_listed, ListEntry(start, None, brokers, moves)
@@ -457,13 +465,15 @@ def precondition_of(command: SealSegment | SetSegmentReplicas | DeleteSegment) -
     if isinstance(command, DeleteSegment):
         return (invariant.only_an_opened_segment_is_deleted,)
     moves = command.moves if isinstance(command, ReplaceSegmentReplicas) else None
-    return invariant.a_move_keeps_a_majority, numbers_of(command.replica_set), moves
+    return invariant.a_move_keeps_a_majority, broker_numbers(command.replica_set), moves
 
 
 @lru_cache(maxsize=1 << 8)
-def _segment_facts(spelled: object) -> tuple[Formula, ...]:
+def _cached_segment_facts(spelled: object) -> tuple[Formula, ...]:
     seq, *brokers = _from_hashable(spelled)
-    return tuple(formula for _, formula in invariant.segment_facts(history_of(seq), tuple(brokers)))
+    return tuple(
+        formula for _, formula in invariant.segment_facts(lifetime_of(seq), tuple(brokers))
+    )
 
 
 def _any_segment(name: str, replicas: tuple[Broker, ...], *, is_active: bool) -> Segment:

@@ -29,19 +29,19 @@ class AnyBroker:
     def __eq__(self, other: object) -> bool:
         if isinstance(other, AnyBroker) and other.group == self.group:
             return other is self
-        return isinstance(other, AnyBroker | str) and self.number == number_of(other)
+        return isinstance(other, AnyBroker | str) and self.number == broker_number(other)
 
     def __lt__(self, other: object) -> bool:
-        return self.number < number_of(other)
+        return self.number < broker_number(other)
 
     def __gt__(self, other: object) -> bool:
-        return self.number > number_of(other)
+        return self.number > broker_number(other)
 
     def __hash__(self) -> int:
         return 0
 
 
-def number_of(broker: object) -> int:
+def broker_number(broker: object) -> int:
     """Return the number of a broker: 2 for b2."""
     if isinstance(broker, AnyBroker):
         return broker.number
@@ -50,16 +50,16 @@ def number_of(broker: object) -> int:
     raise ValueError(f"{broker!r} is not the name of a broker, such as b2")
 
 
-def numbers_of(brokers: Iterable[Broker]) -> tuple[int, ...]:
+def broker_numbers(brokers: Iterable[Broker]) -> tuple[int, ...]:
     """Return the numbers of some brokers."""
-    return tuple(map(number_of, brokers))
+    return tuple(map(broker_number, brokers))
 
 
 def entry_of(segment: Segment) -> ListEntry:
     """Convert a segment from a view into the `ListEntry` that the invariant's functions take."""
     edge = None if segment.length is None else segment.start_offset + segment.length
     moves = segment.moves if isinstance(segment, MovedSegment) else 0
-    return ListEntry(segment.start_offset, edge, numbers_of(segment.replica_set), moves)
+    return ListEntry(segment.start_offset, edge, broker_numbers(segment.replica_set), moves)
 
 
 class AnyMetadata(Metadata):

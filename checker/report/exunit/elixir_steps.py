@@ -142,7 +142,7 @@ def _action_lines(run: HarmfulRun, at: int, task: Task) -> Iterator[str]:  # noq
         case ("settle",):
             yield helper_call("settle")
         case ("sweep_and_fence",):
-            yield from _roll_line(run, task, later)
+            yield from _roll_lines(run, task, later)
         case "fence_is_answered", *_:
             if at == 0 or run.moments[at - 1].task.name != "fence_arrives":
                 yield helper_call("finish_roll", own, "answers")
@@ -195,8 +195,8 @@ def _is_answered_next(task: Task, later: Sequence[Task]) -> bool:
     return answer is None or (answer.front == task.front and not answer.words)
 
 
-def _roll_line(run: HarmfulRun, task: Task, later: Sequence[Task]) -> Iterator[str]:
-    """Yield the Elixir line for a roll of a segment.
+def _roll_lines(run: HarmfulRun, task: Task, later: Sequence[Task]) -> Iterator[str]:
+    """Yield the Elixir lines for a roll of a segment.
 
     It is one call of `roll`, unless the fence's answer arrives after other steps, or twice; then
     the line only starts the roll.

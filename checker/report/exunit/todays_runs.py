@@ -44,7 +44,7 @@ class HarmfulRun:
 
 
 def shortest_run(scope: str) -> HarmfulRun | None:
-    """Return the shortest run of a scope's fixed script that harms a client, or None."""
+    """Return a scripted scope's shortest run that harms a client, or None if there is none."""
     world = settings_named(scope)
     assert world is not None, f"{scope} names a world"
     assert world.script is not None, f"{scope} is a script"

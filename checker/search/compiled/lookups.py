@@ -128,7 +128,7 @@ class RuleEvaluator:
         return True
 
     def fits(self) -> bool:
-        """Return whether every value id still fits its bit field in a packed state.
+        """Return whether every value id still fits its bit field; call it after each batch.
 
         If not, the latest outcomes are saved, to be packed again in a wider layout.
         """
@@ -165,7 +165,7 @@ class PredicateEvaluator:
         self._outcome = [0] * (layout.words + 1)
 
     def answer(self, who: int, words: Words) -> Records:
-        """Evaluate a group of invariants, or a goal, on the packed state `words`.
+        """Evaluate a group of invariants, or a goal, on a packed state, and record the result.
 
         Returns one dummy outcome if an invariant is broken or the goal is reached, and otherwise
         none. Nothing is evaluated twice on the same values.
@@ -281,13 +281,13 @@ class ResultCache:
     def tally_misses(self, context: Block) -> None:
         """Count the states that break an invariant or reach a goal, among the cache misses.
 
-        Call this after `learn` has computed their results.
+        Call this after `fill_misses` has computed their results.
         """
         self.attach(context)
         self.machine.tally_misses(context.address)
 
     def grow_if_full(self, context: Block) -> None:
-        """Enlarge the table if it has reached its maximum load factor."""
+        """Double the size of the table if it has reached its maximum load factor."""
         if self._count >= int(FULL * (1 << self._bits)):
             self.grow(context)
 

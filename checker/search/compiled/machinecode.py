@@ -98,7 +98,7 @@ def load_or_compile(words: int, warn: Callable[[str], None] | None = None) -> by
 
 
 def compile_kernels(words: int) -> bytes:
-    """Compile the search's inner loops. Raises NoMachineCodeError if memory is too short."""
+    """Compile the search's inner loops. Raises TooLittleToCompileError if memory is short."""
     left = address_space_left()
     if left < COMPILER_BYTES:
         raise TooLittleToCompileError(

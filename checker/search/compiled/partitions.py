@@ -132,7 +132,7 @@ class Buffers:
         return view[k.OUT + partition], view[k.OUT_COUNT + partition]
 
     def hits(self) -> list[int]:
-        """Return the indices of the states that the last compiled loop was looking for.
+        """Return the indices of the states that matched in the last compiled loop.
 
         For example, these are the states that break an invariant.
         """
@@ -158,7 +158,7 @@ class Partition:
 
     @property
     def log(self) -> int:
-        """The address of the array of visited states. `make_room` and `take_in` may change it."""
+        """The address of the array of visited states. It may change when the array grows."""
         return self._log.address
 
     def add_states(self, machine: Kernels, rows: tuple[int, int]) -> None:
@@ -190,7 +190,7 @@ class Partition:
                 self._grow(machine)
 
     def limit_pass_size(self, size: int) -> None:
-        """Make later insertions run in passes that touch at most `size` bytes of the hash index."""
+        """Split later insertions into passes over about `size` bytes of the hash index, or less."""
         self._portion_bits = min(MOST_PORTION_BITS, (2 * self.index_bytes // size).bit_length())
 
     def attach(self, view: memoryview, portion: int = 0) -> None:
@@ -364,7 +364,7 @@ class RamBudget:
             partition.spill(self.folder, f"rows-{os.getpid()}-{number}")
 
     def stop_reason(self, partitions: Sequence[Partition], rows: int) -> StopReason | None:
-        """Check the memory budget: return why the search must stop, or None if it can go on.
+        """Move states to files if needed; return why the search must stop, or None to go on.
 
         If memory is short, the visited states are first moved to files. `rows` is the most states
         that will be added before the next call.
@@ -406,7 +406,7 @@ class RamBudget:
 def memory_budget(
     most: int | None, folder: Path | None, warn: Callable[[str], None] | None = None
 ) -> RamBudget:
-    """Return a search's memory budget: `most` bytes, or all available memory if that is None.
+    """Return a search's memory budget: the available memory, or `most` bytes if that is less.
 
     Visited states are moved to files only if `most` is given.
     """

@@ -42,7 +42,7 @@ from malachi_model.checker.search.compiled.partitions import (
 )
 from malachi_model.checker.search.report import Progress, Trace
 from malachi_model.checker.search.tables import Row
-from malachi_model.checker.search.traces import PathLayers, first_trace
+from malachi_model.checker.search.traces import PathLayers, first_counterexample
 from malachi_model.checker.support.errors import ModelError
 
 CHUNK = 1 << 16
@@ -261,7 +261,7 @@ class Compiled:
         return tuple(each.context.view[k.NEXT] for each in self.buffers)
 
     def _regroup(self) -> None:
-        """Merge the steps into larger groups, each of which needs only one cache look-up.
+        """Regroup the steps to share more cache look-ups, if the layer is big enough to sample.
 
         The groups are chosen from a sample of the states.
         """
@@ -531,7 +531,7 @@ def trace_of(search: Compiled) -> Trace | None:
                 hits = _merge_hits(hits, _states_with(search, layer, step, read_ids))
         marked.append(hits)
     rows = [partial(_unpack_hits, search, hits) for hits in reversed(marked)]
-    return first_trace(search.tables, PathLayers(rows, breaches))
+    return first_counterexample(search.tables, PathLayers(rows, breaches))
 
 
 def _cache_layer(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:

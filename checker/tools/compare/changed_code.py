@@ -50,12 +50,12 @@ def role_of(path: str) -> Subject | None:
 
     Returns None if the file does not affect the specification.
     """
-    now = path_today(path)
+    now = current_path(path)
     return next((role for some, role in ROLES for x in some.split() if fnmatchcase(now, x)), None)
 
 
-def path_today(path: str) -> str:
-    """Return the path that a module of any version has in this one."""
+def current_path(path: str) -> str:
+    """Return the path that a module has now, given its path in any older or newer version."""
     new = MOVED.places().get(f"{PACKAGE}.{path.removesuffix('.py').replace('/', '.')}")
     return f"{new.partition('.')[2].replace('.', '/')}.py" if new else path
 
@@ -248,9 +248,9 @@ class Sources:
     def __init__(self, old: Path, new: Path) -> None:
         self.roots = old, new
         before, after = ({}, {}) if old == new else map(files_of, self.roots)
-        gone = {path_today(each): each for each in sorted(before.keys() - after.keys())}
+        gone = {current_path(each): each for each in sorted(before.keys() - after.keys())}
         added = sorted(after.keys() - before.keys())
-        self._older = {x: gone.pop(path_today(x)) for x in added if path_today(x) in gone}
+        self._older = {x: gone.pop(current_path(x)) for x in added if current_path(x) in gone}
         """The old version's path of each file that has another one in the new version."""
         before.update({path: before.pop(older) for path, older in self._older.items()})
         self.paths = sorted(each for each in before | after if before.get(each) != after.get(each))
@@ -304,7 +304,7 @@ class Sources:
     def _add_probes(
         self, side: int, path: str, name: str, own: Definition | None, other: Definition | None
     ) -> None:
-        """Watch the branches and conditions that a function has in only one version."""
+        """Add a probe for each branch and condition that `own` has and `other` lacks."""
         if own is not None and isinstance(own.node, ast.FunctionDef):
             shared = dict(branches(other.node)) if other else {}
             self.probes += (
@@ -344,11 +344,11 @@ class Sources:
         return ast.fix_missing_locations(tree)
 
     def gaps(self, ran: Collection[int], is_imported: Callable[[str], bool]) -> Iterator[Gap]:
-        """Yield a "not compared" note for each change in the source that was never executed."""
+        """Yield a "not compared" note for each change that never ran, or that no run can test."""
         missed: dict[tuple[str, str], dict[int, CodeProbe]] = {}
         for number, each in enumerate(self.probes):
             if number not in ran:
-                lines = missed.setdefault((path_today(each.path), each.function), {})
+                lines = missed.setdefault((current_path(each.path), each.function), {})
                 lines.setdefault(each.side, each)
         for (_, function), lines in missed.items():
             first = lines[max(lines)]

@@ -6,7 +6,7 @@ from typing import Any
 
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import case_types
-from malachi_model.checker.model.cases.scope_cases import CaseModel, as_broken, run_scope_case
+from malachi_model.checker.model.cases.scope_cases import CaseModel, broken_reports, run_scope_case
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
@@ -16,7 +16,7 @@ from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, 
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 
 
-def findings_in(pair: Pair, scopes: Collection[str]) -> list[str]:
+def findings_to_compare(pair: Pair, scopes: Collection[str]) -> list[str]:
     """Return the names of the findings to compare; all findings if no scope is given.
 
     Otherwise these are the findings of the given scopes, ignoring settings such as `:acts=1`. If a
@@ -67,7 +67,7 @@ def unlisted_model(version: SpecVersion, finding: Any) -> Iterator[Model]:  # no
     if version.overlay is None and version["scope_named"](finding.scope) is not None:
         with suppress(CommandError):  # the first release cannot add a law to a scope
             model = version["world_with"](finding.scope, {}, tempting=finding.law)
-            if any(each.name == finding.law for each in as_broken(model)):
+            if any(each.name == finding.law for each in broken_reports(model)):
                 yield version["judged_by"](model, {finding.law})
 
 

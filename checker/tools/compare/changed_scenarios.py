@@ -11,9 +11,9 @@ from fnmatch import fnmatchcase
 from itertools import takewhile, zip_longest
 from typing import Any
 
-from malachi_model.checker.conform.mismatches import brief
+from malachi_model.checker.conform.mismatches import format_truncated
 from malachi_model.checker.support.wording import in_brief
-from malachi_model.checker.tools.compare.culprits import FunctionCall, cause_of, recording
+from malachi_model.checker.tools.compare.culprits import FunctionCall, cause_of, record_calls
 from malachi_model.checker.tools.compare.results import (
     SIDES,
     Comparison,
@@ -34,7 +34,7 @@ Steps = tuple[Any, ...]
 Message = dict[str, Any]
 
 
-def broker_of(version: SpecVersion) -> Callable[[], Any] | None:
+def broker_factory(version: SpecVersion) -> Callable[[], Any] | None:
     """Return a factory for the broker that represents a version in conformance tests.
 
     Returns None if the version's defect or remedy cannot be put into a broker.
@@ -119,7 +119,7 @@ class WatchedBroker:
 
     def handle(self, message: Message, effect: object) -> object:
         """Pass a message to the broker, recording its function calls, and return its answer."""
-        with recording(self._version) as self.calls[message.get("id")]:
+        with record_calls(self._version) as self.calls[message.get("id")]:
             return self._broker.handle(message, effect)
 
 
@@ -162,7 +162,7 @@ class Suites:
         return result
 
     def _cross_play(self, name: str, scenarios: dict[int, Any], result: Comparison) -> None:
-        """Run a scenario of each version's suite against both brokers, and record differences.
+        """Play each version's scenario against both brokers; add the differences to `result`.
 
         A version that only adds a defect or a remedy to the working copy has no suite of its own.
         """
@@ -201,24 +201,24 @@ class Suites:
             return Comparison(gaps=[Gap("suite", name, "the versions play or judge it otherwise")])
         calls = []
         for suite in self.suites:
-            with recording(suite.version) as made:
+            with record_calls(suite.version) as made:
                 again = suite.scenario(name)
                 suite.play(again, again.steps, suite.broker())
             calls.append(made)
         cause = cause_of(self.pair, calls[0], calls[1], Origin("the control plane or a store"))
-        cases = cases_of(self.pair, self.suites[1].version, scenarios[1], scenarios[1].steps)
-        return Comparison([difference("replaced", cause, name, (own[0], own[1]), cases)])
+        cases = case_texts(self.pair, self.suites[1].version, scenarios[1], scenarios[1].steps)
+        return Comparison([first_difference("replaced", cause, name, (own[0], own[1]), cases)])
 
     def _explain(self, side: int, scenario: Any, steps: Steps, kind: Kind) -> VersionDifference:  # noqa: ANN401
-        """Play steps against both brokers, and return the difference with its cause."""
+        """Play steps on which the two brokers differ; return the difference with its cause."""
         suite, brokers = self.suites[side], [WatchedBroker(each) for each in self.suites]
         old, new = (suite.play(scenario, steps, each) for each in brokers)
-        last = calls_before(old, new)[-1]
+        last = calls_to_divergence(old, new)[-1]
         clauses = tuple(x.finding.clause for x in (old, new) if x.finding and x.finding.clause)
         before, after = (each.calls.get(last["id"], []) for each in brokers)
         cause = cause_of(self.pair, before, after, Origin(last.get("op", "state"), "", clauses[:1]))
-        cases = cases_of(self.pair, suite.version, scenario, steps)
-        return difference(kind, cause, scenario.id, (old, new), cases)
+        cases = case_texts(self.pair, suite.version, scenario, steps)
+        return first_difference(kind, cause, scenario.id, (old, new), cases)
 
     def shrink(self, found: VersionDifference) -> VersionDifference:
         """Shrink a difference between brokers by removing the steps that it does not need."""
@@ -243,8 +243,8 @@ class Suites:
         return replace(self._explain(side, scenario, steps, found.kind), scenarios=found.scenarios)
 
 
-def calls_before(old: Conversation, new: Conversation) -> list[Message]:
-    """Return the call messages of two runs of a scenario, up to the call in which they differ."""
+def calls_to_divergence(old: Conversation, new: Conversation) -> list[Message]:
+    """Return the call messages of two diverging runs, through the call in which they differ."""
     found = first_divergence(old, new)
     assert found is not None, "they differ"
     shared = new.messages[: found[0] + 1]
@@ -256,26 +256,26 @@ def run_lines(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
     coming = iter(steps)
     for call in calls:
         for step in takewhile(lambda each: not hasattr(each, "op"), coming):
-            yield f"somebody else: {brief(getattr(step, 'command', step))}"
+            yield f"somebody else: {format_truncated(getattr(step, 'command', step))}"
         args = {key: each for key, each in call.get("args", {}).items() if key != "view"}
         said = in_brief(without_tags(args)) if args else ""
         yield f"{call.get('broker')} calls {call.get('op')}({said})"
 
 
-def difference(
+def first_difference(
     kind: Kind,
     cause: Origin,
     name: str,
     both: tuple[Conversation, Conversation],
     cases: Sequence[str | None],
 ) -> VersionDifference:
-    """Return the difference for the first message at which two runs of a scenario differ."""
+    """Build the report entry for the first message at which two runs of a scenario differ."""
     found = first_divergence(*both)
     assert found is not None, "they differ"
-    *run, last = run_lines(both[1].steps, calls_before(*both))
+    *run, last = run_lines(both[1].steps, calls_to_divergence(*both))
     old, new = map(without_tags, found[1:])
     if old.get("type") == new.get("type"):
-        values = tuple(changes(old, new)) or tuple(changes(*found[1:]))
+        values = tuple(message_diffs(old, new)) or tuple(message_diffs(*found[1:]))
     else:
         sides = zip((old, new), both, strict=True)
         said = (in_brief(x) if x or not it.finding else it.finding.text for x, it in sides)
@@ -305,13 +305,13 @@ def without_tags(term: object) -> Any:  # noqa: ANN401, PLR0911 - any term, and 
             return term
 
 
-def changes(old: Message, new: Message) -> Iterator[ValueDiff]:
+def message_diffs(old: Message, new: Message) -> Iterator[ValueDiff]:
     """Yield a `ValueDiff` for each path at which two messages of the same type differ."""
     for path, before, after in ValueComparer().places(old, new, old["type"]):
         yield ValueDiff(path.replace("[", ".").replace("]", ""), in_brief(before), in_brief(after))
 
 
-def cases_of(pair: Pair, writer: SpecVersion, scenario: object, steps: Steps) -> list[str | None]:
+def case_texts(pair: Pair, writer: SpecVersion, scenario: object, steps: Steps) -> list[str | None]:
     """Return, for each version, the text of a case file that repeats a scenario's steps.
 
     An entry is None if the case format cannot express the steps.
@@ -321,11 +321,11 @@ def cases_of(pair: Pair, writer: SpecVersion, scenario: object, steps: Steps) ->
     except writer["UnwritableError"]:
         return [None, None]
     text = str(writer["written"](case))
-    return [text if each.overlay else with_reply(each, text) for each in pair]
+    return [text if each.overlay else with_expected_reply(each, text) for each in pair]
 
 
-def with_reply(version: SpecVersion, text: str) -> str:
-    """Return a case file's text, changed so that its last step expects this version's reply."""
+def with_expected_reply(version: SpecVersion, text: str) -> str:
+    """Run a case in a version; return its text with the last reply as the expected one."""
     try:
         case = version["parse"](text)
         run = version["begun"](case)

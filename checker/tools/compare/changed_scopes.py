@@ -3,18 +3,23 @@
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 
-from malachi_model.checker.conform.mismatches import brief
+from malachi_model.checker.conform.mismatches import format_truncated
 from malachi_model.checker.conform.phrases import with_short_ids
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import written
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, ScopeStep
-from malachi_model.checker.model.cases.scope_cases import CaseModel, ScopeRun, as_broken, new_values
+from malachi_model.checker.model.cases.scope_cases import (
+    CaseModel,
+    ScopeRun,
+    broken_reports,
+    new_values,
+)
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.tools.compare import results, structural
-from malachi_model.checker.tools.compare.culprits import cause_of, clauses_at_issue, recording
+from malachi_model.checker.tools.compare.culprits import cause_of, clauses_at_issue, record_calls
 from malachi_model.checker.tools.compare.product import Divergence, Product, SharedOutcome, StepEnd
 from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, Origin, ValueDiff
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
@@ -95,7 +100,9 @@ def definition_gaps(pair: Pair, name: str, old: Model, new: Model) -> Iterator[G
             yield Gap("scope", name, f"{only} has the parts {', '.join(parts)}")
         if not pair.sources.paths:
             continue
-        laws = {law.name for law in as_broken(own)} - {law.name for law in as_broken(other)}
+        laws = {law.name for law in broken_reports(own)} - {
+            law.name for law in broken_reports(other)
+        }
         yield from (Gap("law", law, f"judged in some scopes by {only}") for law in sorted(laws))
         if fair := sorted(own.fair - other.fair):
             yield Gap("scope", name, f"{only} is fair to {', '.join(fair)}")
@@ -142,7 +149,7 @@ class ScopeComparison:
         for version, again in zip(self.pair, parting.again, strict=True):
             if self.has_clients:  # a step that is remembered would make no call
                 version.forget_steps()
-            with recording(version) as made:
+            with record_calls(version) as made:
                 again()
             calls.append(made)
         otherwise = Origin(f"the rule {parting.rule}", "", clauses_at_issue(*calls))
@@ -158,29 +165,35 @@ class ScopeComparison:
                 own.append((parting.step, end))
         shown = [displayed_states(*each) for each in zip(self.stages, moves, strict=True)]
         old, new = shown[0][-1], shown[1][-1]
-        apart = [key for key in new if key in old and brief(old[key]) != brief(new[key])]
-        values = tuple(ValueDiff(key, brief(old[key]), brief(new[key])) for key in apart)
+        apart = [
+            key
+            for key in new
+            if key in old and format_truncated(old[key]) != format_truncated(new[key])
+        ]
+        values = tuple(
+            ValueDiff(key, format_truncated(old[key]), format_truncated(new[key])) for key in apart
+        )
         if parting.holds:
             values = (ValueDiff(parting.rule, *parting.holds),)
         endings = []
         for side, version in enumerate(self.pair):
-            steps = tuple(steps_of(moves[side], shown[side], apart))
+            steps = tuple(as_case_steps(moves[side], shown[side], apart))
             about = f"A run in {version.name}; the other version differs in {cause.function}."
             heading = Heading(f"{self.name}, {SIDES[side]} version", about)
             case, end = ScopeCase(heading, case_types.Setup(self.name), steps), parting.ends[side]
             ending = run_case(version, self.stages[side], case)
             endings.append(replace(ending, outcome=end.label if end else None))
         labels = tuple(each.ends[1].label for each in run)
-        values = values or changes_of(parting.places)
+        values = values or value_diffs(parting.places)
         return results.VersionDifference(
             parting.kind, cause, labels, endings[0], endings[1], values, (self.name,)
         )
 
 
-def changes_of(places: structural.Places) -> tuple[ValueDiff, ...]:
+def value_diffs(places: structural.Places) -> tuple[ValueDiff, ...]:
     """Convert differing values to `ValueDiff` entries with short display strings."""
     return tuple(
-        ValueDiff(with_short_ids(path), brief(old), brief(new))
+        ValueDiff(with_short_ids(path), format_truncated(old), format_truncated(new))
         for place in places
         for path, old, new in structural.split_by_field(place)
     )
@@ -194,7 +207,9 @@ def displayed_states(stage: CaseModel, moves: Moves) -> list[Parts]:
     return [stage.show(each) for each in states]
 
 
-def steps_of(moves: Moves, shown: Sequence[Parts], apart: Sequence[str]) -> Iterator[ScopeStep]:
+def as_case_steps(
+    moves: Moves, shown: Sequence[Parts], apart: Sequence[str]
+) -> Iterator[ScopeStep]:
     """Convert a run to the steps of a case file.
 
     The last step also expects this version's value wherever the two versions differ.
@@ -207,7 +222,7 @@ def steps_of(moves: Moves, shown: Sequence[Parts], apart: Sequence[str]) -> Iter
 
 
 def run_case(version: SpecVersion, stage: CaseModel, case: ScopeCase) -> results.VersionEnding:
-    """Run a case in one version, and return the invariants that it breaks.
+    """Run a case in one version, and return an ending that lists the invariants it breaks.
 
     The result also holds the text of a case file that expects this violation.
     """

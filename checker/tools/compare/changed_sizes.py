@@ -44,7 +44,7 @@ class Reachable:
         self.states = [tuple(map(getitem, texts, row)) for row in run.rows]
 
     def missing_from(self, other: "Reachable") -> tuple[int, Trace]:
-        """Count the states that `other` lacks; return the count and the shortest run to one."""
+        """Return how many of these states `other` lacks, and the shortest run to one of them."""
         known = set(other.states)
         own = [at for at, state in enumerate(self.states) if state not in known]
         rows = self.run.path_to(min(own, default=0))
@@ -104,7 +104,7 @@ def state_change_lines(scope: Scope, report: Report) -> tuple[str, ...]:
 
 
 def _baseline_commits() -> list[str]:
-    """Return the latest commit, and the latest commit that changed the recorded sizes."""
+    """Return the latest commit, and the last that changed the recorded sizes, if in a checkout."""
     with suppress(CommandError):
         if working_copy() == INSTALLED:
             logs = (git("log", "-1", "--format=%h", "--", *paths) for paths in ((), RECORD))

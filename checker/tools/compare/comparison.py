@@ -14,11 +14,14 @@ from malachi_model.checker.model.scopes.naming import is_scripted, settings_name
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
-from malachi_model.checker.support.output import watched
+from malachi_model.checker.support.output import track_progress
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
 from malachi_model.checker.tools.compare import results
-from malachi_model.checker.tools.compare.changed_findings import compare_finding, findings_in
-from malachi_model.checker.tools.compare.changed_scenarios import Suite, Suites, broker_of
+from malachi_model.checker.tools.compare.changed_findings import (
+    compare_finding,
+    findings_to_compare,
+)
+from malachi_model.checker.tools.compare.changed_scenarios import Suite, Suites, broker_factory
 from malachi_model.checker.tools.compare.changed_scopes import compare_scope
 from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, VersionDifference
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
@@ -72,9 +75,9 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
     if "findings" not in selection.skipped:
         tasks += (
             CompareTask("finding", name, partial(compare_finding, pair, name, selection.max_states))
-            for name in findings_in(pair, scopes)
+            for name in findings_to_compare(pair, scopes)
         )
-    suites = None if "scenarios" in selection.skipped else suites_of(pair, selection, result)
+    suites = None if "scenarios" in selection.skipped else load_suites(pair, selection, result)
     if suites is not None:
         tasks += (
             CompareTask("scenario", name, partial(suites.compare, name)) for name in suites.names
@@ -126,7 +129,7 @@ def omitted_scope_gaps(pair: Pair, scopes: Sequence[str]) -> Iterator[Gap]:
 
 
 def check_applicable(pair: Pair, scopes: Sequence[str]) -> None:
-    """Raise CommandError if a defect, remedy or repair cannot be applied to a named scope."""
+    """Raise CommandError if a version's defect, remedy or repair does not fit one of `scopes`."""
     for name in scopes if pair.new.repairs else ():
         if scope_named(name) is not None and not is_scripted(name):
             raise CommandError(no_such_scope(with_repairs(name, pair.new.repairs)))
@@ -163,11 +166,11 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Itera
             raise unknown_name("scope", name, [x.name for x in listed], "malachi-model scopes")
 
 
-def suites_of(pair: Pair, selection: CompareSelection, result: Comparison) -> Suites | None:
-    """Return the conformance suites of both versions, or None if one has no broker to run."""
+def load_suites(pair: Pair, selection: CompareSelection, result: Comparison) -> Suites | None:
+    """Return both versions' suites; if one has no broker, note that in `result` and return None."""
     found = []
     for version in pair:
-        broker = broker_of(version)
+        broker = broker_factory(version)
         if broker is None:
             result.gaps.append(Gap("scenario", "all", f"no broker plays {version.name}"))
             return None
@@ -184,7 +187,7 @@ def run_tasks(pair: Pair, tasks: Sequence[CompareTask], seconds: float) -> Compa
     gc.freeze()  # three copies of the program: the collector need not walk them again and again
     with REQUEST:
         answers = map_in_workers(partial(run_task, pair, seconds), tasks, cores())
-        found = dict(watched(answers, [each.subject for each in tasks]))
+        found = dict(track_progress(answers, [each.subject for each in tasks]))
     gc.unfreeze()
     result = Comparison()
     for index, task in enumerate(tasks):
@@ -225,7 +228,7 @@ def run_task(pair: Pair, seconds: float, task: CompareTask) -> Comparison:
 
 
 def describe_error(pair: Pair, error: BaseException) -> str:
-    """Describe an exception, with the version and the line that raised it."""
+    """Describe an exception's root cause, with the version and line that raised it if known."""
     while error.__cause__ is not None:
         error = error.__cause__
     for frame, _ in reversed([*walk_tb(error.__traceback__)]):

@@ -82,7 +82,7 @@ class ComparisonReport:
         return "\n".join(lines)
 
     def markdown(self) -> str:
-        """Return the report as Markdown, truncated with a note if it exceeds a comment's size."""
+        """Return the report as Markdown; unless verbose, cut it to fit a pull request comment."""
         before = {"heading": "### ", "line": "", "list": "- ", "run": "    "}
         page = ""
         for kind, lines in self._blocks():
@@ -93,7 +93,7 @@ class ComparisonReport:
             page += f"{block}\n" if block else ""
         return page.rstrip()
 
-    def _first_lines(self, lines: Sequence[str]) -> list[str]:
+    def _abridged(self, lines: Sequence[str]) -> list[str]:
         """Return the first few lines, shortened; in a verbose report, all of them."""
         if self.is_verbose:
             return [*lines]
@@ -109,7 +109,7 @@ class ComparisonReport:
         for clauses, group in groupby(numbered, lambda each: each[1].cause.clauses):
             yield "heading", [", ".join(clauses) or "Without a clause"]
             known = [each for each in clauses if each in self.sentences]
-            yield "list", self._first_lines([f"{each}: {self.sentences[each]}" for each in known])
+            yield "list", self._abridged([f"{each}: {self.sentences[each]}" for each in known])
             for number, each in group:
                 place = f" ({each.cause.place})" if each.cause.place else ""
                 said = f"Difference {number}, in {each.cause.function}{place}: {KINDS[each.kind]}"
@@ -118,7 +118,7 @@ class ComparisonReport:
         if result.verdicts:
             yield "heading", ["Scenarios whose verdict changes (old broker -> new broker)"]
             rows = [f"{x.name}, {x.suite} suite: {x.old} -> {x.new}" for x in result.verdicts]
-            yield "list", self._first_lines(rows)
+            yield "list", self._abridged(rows)
         if result.changed_findings:
             yield "heading", ["Findings that open or close"]
             yield "list", [f"{x.name}: {x.old} -> {x.new}" for x in result.changed_findings]
@@ -127,7 +127,7 @@ class ComparisonReport:
         for subject, title in SUBJECTS.items():
             if rows := [f"{x.name}: {x.reason}" for x in result.gaps if x.subject == subject]:
                 yield "line", [title]
-                yield "list", self._first_lines(rows)
+                yield "list", self._abridged(rows)
 
     def _summary(self) -> Iterator[str]:
         """Yield the first lines of the report: the verdict, and what was compared."""
@@ -161,7 +161,7 @@ class ComparisonReport:
         )
         if result.functions:
             many = len(result.functions) > FUNCTIONS
-            listed = ", ".join(self._first_lines(result.functions) if many else result.functions)
+            listed = ", ".join(self._abridged(result.functions) if many else result.functions)
             yield f"Edited and run, without a difference of their own: {listed}."
 
     def _run_lines(self, found: results.VersionDifference) -> Iterator[str]:
@@ -175,7 +175,7 @@ class ComparisonReport:
             for word, ending in zip(words, (found.old, found.new), strict=True):
                 yield from [f"{last}. {word}: {ending.outcome}"] if ending.outcome else []
         values = [f"{each.name}: old {each.old} | new {each.new}" for each in found.values]
-        yield from (f"     {each}" for each in self._first_lines(values))
+        yield from (f"     {each}" for each in self._abridged(values))
         for side, ending in zip(results.SIDES, (found.old, found.new), strict=True):
             if ending.breaks:
                 yield f"In the {side} version this run breaks {', '.join(ending.breaks)}."
@@ -183,4 +183,4 @@ class ComparisonReport:
             yield f"Its run in {scope} breaks {law} in the new version."
         for noun, names in (("scope", found.scopes), ("scenario", found.scenarios)):
             if names:
-                yield f"Shows in {counted(len(names), noun)}: {', '.join(self._first_lines(names))}"
+                yield f"Shows in {counted(len(names), noun)}: {', '.join(self._abridged(names))}"

@@ -13,9 +13,9 @@ from inspect import CO_GENERATOR, unwrap
 from types import CodeType, FrameType
 
 from malachi_model.checker.support.checkouts import MODELLED
-from malachi_model.checker.tools.compare.changed_code import path_today
+from malachi_model.checker.tools.compare.changed_code import current_path
 from malachi_model.checker.tools.compare.results import Origin
-from malachi_model.checker.tools.compare.structural import ValueComparer, field_names
+from malachi_model.checker.tools.compare.structural import ValueComparer, field_paths
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 
 CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
@@ -46,10 +46,10 @@ class FunctionCall:
     @property
     def function(self) -> tuple[str, str]:
         """The file and the qualified name of the called function."""
-        return path_today(self.path), self.code.co_qualname
+        return current_path(self.path), self.code.co_qualname
 
     def as_cause(self, fields: tuple[str, ...] = ()) -> Origin:
-        """Return a `Origin` that names the called function."""
+        """Return an `Origin` that names the called function as the cause of a difference."""
         place = f"{self.path}:{self.code.co_firstlineno}"
         return Origin(self.code.co_qualname, place, self.clauses, fields)
 
@@ -69,8 +69,8 @@ def clauses_of(code: CodeType) -> tuple[str, ...]:
 
 
 @contextmanager
-def recording(version: SpecVersion) -> Iterator[list[FunctionCall]]:
-    """Record the calls that a version makes in the `with` block, in the order they return."""
+def record_calls(version: SpecVersion) -> Iterator[list[FunctionCall]]:
+    """Record a version's function calls in the `with` block, in the order in which they return."""
     calls: list[FunctionCall] = []
     stack: list[FunctionCall] = []
 
@@ -102,7 +102,7 @@ def cause_of(
     if len(pair.overlays) == 1 and not pair.sources.paths:
         return cause_of_overlay(pair.new if pair.new.overlay else pair.old)
     values = CallValues()
-    edited = {(path_today(each.path), each.function) for each in pair.sources.probes}
+    edited = {(current_path(each.path), each.function) for each in pair.sources.probes}
     called = {each.function: each for each in (*old, *new)}
     suspects = edited & called.keys()
     suspect = called[min(suspects)].as_cause() if len(suspects) == 1 else None
@@ -114,7 +114,7 @@ def cause_of(
         ):
             # An edited function may answer as before, and have told the control plane otherwise.
             is_caller = call.function not in edited and not pair.sources.declarations
-            return suspect if suspect and is_caller else call.as_cause(field_names(places))
+            return suspect if suspect and is_caller else call.as_cause(field_paths(places))
     return suspect or otherwise
 
 
@@ -145,7 +145,7 @@ def is_same_call(values: ValueComparer, old: FunctionCall, new: FunctionCall) ->
 
 
 def cause_of_overlay(version: SpecVersion) -> Origin:
-    """Return a `Origin` that names the seeded defect or the remedy applied to a version."""
+    """Return an `Origin` that names a version's defect or remedy as the cause of a difference."""
     if version.defect is None:
         return Origin(version.name, FINDINGS, version.finding.remedy.amends)
     code = unwrap(version.defect.function).__code__

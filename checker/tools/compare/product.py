@@ -16,7 +16,7 @@ from malachi_model.checker.search.model import Guard, Law, Model, Outcome, Parts
 from malachi_model.checker.search.tables import Row, Successors, applies_to_step, run_rule
 from malachi_model.checker.support.differences import ABSENT
 from malachi_model.checker.tools.compare.results import Kind, error_line
-from malachi_model.checker.tools.compare.structural import Places, ValueComparer, field_names
+from malachi_model.checker.tools.compare.structural import Places, ValueComparer, field_paths
 
 Answers = Callable[[Step, Parts, Parts], Parts]
 """A function that returns the answers that clients get in a step; no state holds them.
@@ -59,7 +59,7 @@ class Divergence:
     """The invariant's verdict in each version: `holds` or `is broken`."""
 
 
-def ends_of(step: Step | None, state: Parts) -> list[StepEnd]:
+def outcomes_of_step(step: Step | None, state: Parts) -> list[StepEnd]:
     """Return the outcomes of a step in a state. An exception counts as an outcome."""
     if step is None or not passes_guard(step, state):
         return []
@@ -143,7 +143,7 @@ class Product:
         return number
 
     def states(self, names: Sequence[str], numbers: Row) -> list[Parts]:
-        """Decode ids of (old, new) value pairs into one partial state for each version."""
+        """Decode ids of (old, new) value pairs into the named state variables of each version."""
         pairs = [(name, self.pairs[number]) for name, number in zip(names, numbers, strict=True)]
         return [{name: pair[side] for name, pair in pairs} for side in (0, 1)]
 
@@ -217,7 +217,7 @@ class Joint:
         return [Outcome(each.ends[1].label, each.numbers) for each in answer[0]] if answer else []
 
     def answer(self, numbers: Row) -> JointResult | None:
-        """Run this step in both versions on the inputs with these ids, and cache the result.
+        """Run this step in both versions, cache the result, and record its divergences.
 
         Returns the outcomes that agree and those that differ, or None if there are none.
         """
@@ -228,7 +228,7 @@ class Joint:
                 if isinstance(each, SharedOutcome):
                     answer.agreed.append(each)
                 else:
-                    key = each.kind, each.rule, frozenset(product.ran), field_names(each.places)
+                    key = each.kind, each.rule, frozenset(product.ran), field_paths(each.places)
                     answer.partings.setdefault(key, each)
                     product.partings.setdefault(key, each)
             self._answers[numbers] = answer if any(answer) else None
@@ -286,7 +286,7 @@ class JointStep(Joint):
             self.guard = Guard(guarded, partial(self._passes_guard, guarded))
 
     def _passes_guard(self, names: Sequence[str], *numbers: int) -> bool:
-        """Return whether the step's guard allows it in at least one version."""
+        """Return whether either version's guard allows the step; record the probes that ran."""
         self.product.ran.clear()
         sides = zip(self.steps, self.product.states(names, numbers), strict=True)
         found = any(step is not None and passes_guard(step, state) for step, state in sides)
@@ -298,7 +298,9 @@ class JointStep(Joint):
 
         Equal outcomes are paired first, then the remaining ones.
         """
-        again = tuple(partial(ends_of, *each) for each in zip(self.steps, states, strict=True))
+        again = tuple(
+            partial(outcomes_of_step, *each) for each in zip(self.steps, states, strict=True)
+        )
         old, new = (call() for call in again)
         self.product.probes |= self.product.ran
         parting = partial(Divergence, step=self.name, rule=self.rule, again=again)

@@ -29,7 +29,7 @@ class Origin:
     """The fields of the function's result that differ; empty if they are unknown."""
 
     def is_like(self, other: "Origin") -> bool:
-        """Return whether two causes count as one change: same function, and overlapping fields."""
+        """Return whether two causes name the same function, with overlapping or unknown fields."""
         overlap = not self.fields or not other.fields or {*self.fields} & {*other.fields}
         files = {each.place.partition(":")[0] for each in (self, other)}
         return self.function == other.function and len(files) == 1 and bool(overlap)

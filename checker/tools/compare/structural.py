@@ -29,7 +29,7 @@ def shape_of(kind: type) -> tuple[str, ...]:
     return kind.__name__, *(fields_of(kind) or ())
 
 
-def field_names(places: Iterable[PathChange]) -> tuple[str, ...]:
+def field_paths(places: Iterable[PathChange]) -> tuple[str, ...]:
     """Return the distinct field paths at which values differ, without map keys and indices."""
     return tuple(sorted({re.sub(r"\[.*?\]", "", each.path) for each in places}))
 
@@ -126,7 +126,7 @@ class ValueComparer:
         return sorted(found, key=lambda each: each.path)
 
     def _common_fields(self, old: type, new: type) -> tuple[str, ...] | None:
-        """Return the fields to compare, or None if the types are not two versions of one class."""
+        """Return the fields to compare, or None for unrelated types; add the others to `gaps`."""
         before, after = fields_of(old), fields_of(new)
         if before is None or after is None:
             return None

@@ -113,7 +113,7 @@ class SpecVersion:
         return path if path.startswith(FOLDERS) and "/compare/" not in path else None
 
     def failure(self, error: BaseException) -> str:
-        """Describe an exception, with the file and line of this version where it arose."""
+        """Describe an exception, with the last file and line of this version in its traceback."""
         frames = ((self.path_of(at.filename), at.lineno) for at in extract_tb(error.__traceback__))
         places = [f"{path}:{line}" for path, line in frames if path]
         said = error_line(error).replace(self.package, PACKAGE).replace(f"{self.root}/", "")
@@ -250,7 +250,7 @@ def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
 
 
 def root_of(name: str | None, stack: ExitStack) -> Path | None:
-    """Return the folder of a named version: a checkout, or a commit in a temporary folder.
+    """Return the folder of a named version; a commit is first extracted to a temporary folder.
 
     Returns None if the name is neither, and the working copy if there is no name.
     """
@@ -275,7 +275,7 @@ def root_of(name: str | None, stack: ExitStack) -> Path | None:
 
 
 def with_overlay(version: SpecVersion, name: str) -> SpecVersion:
-    """Return the version with the named defect, or the named finding's remedy, applied."""
+    """Return the version with the named defect or remedy applied, or raise CommandError."""
     if (defect := version["defect_named"](name)) is not None:
         return replace(version, name=f"the defect {defect.name}", defect=defect)
     finding = version["finding_named"](name)

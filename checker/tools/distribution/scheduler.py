@@ -17,7 +17,7 @@ from uuid import uuid4
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 import malachi_model
-from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, unused_edit
+from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, ignored_edited_file
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.output import Answer, Show, Task, complain
 from malachi_model.checker.support.processes import BREATH, REQUEST
@@ -60,11 +60,11 @@ def zip_package() -> bytes:
 
 
 @contextmanager
-def connected(address: str) -> Iterator["Scheduler"]:
-    """Connect to a Dask scheduler, and wait for a worker. Raises CommandError if that fails."""
+def connect_scheduler(address: str) -> Iterator["Scheduler"]:
+    """Yield a connection to a Dask scheduler once it has a worker, or raise CommandError."""
     if not address.strip():  # Dask would start a cluster of its own
         raise CommandError("--scheduler is empty: give an address such as tcp://10.0.0.5:8786")
-    if (edit := unused_edit()) is not None:
+    if (edit := ignored_edited_file()) is not None:
         raise CommandError(f"the workers would not get {edit}: run the command of that checkout")
     try:
         dask, distributed = map(import_module, ("dask", "distributed"))
@@ -93,7 +93,7 @@ class NoAnswerError(Exception):
 def _call_within(
     seconds: float, function: Callable[..., Any], *given: object, is_last: bool = False
 ) -> Any:  # noqa: ANN401 - Dask has few types
-    """Call a function of Dask, which may block for ever. Raises NoAnswerError after `seconds`.
+    """Return what a blocking Dask function returns, or raise NoAnswerError after `seconds`.
 
     A signal ends the wait too, unless this is one of the last calls, which clean up.
     """
@@ -164,16 +164,16 @@ class Scheduler:
         """The total number of worker threads when the scheduler first had a worker."""
         while self._check_workers() and not self.threads:
             sleep(BREATH)
-        self._ask(client.subscribe_topic, self._topic, self._on_progress)
+        self._call_client(client.subscribe_topic, self._topic, self._on_progress)
         # Dask computes the result of a task again if it is lost, but not data that is scattered.
-        self._sources = self._ask(
+        self._sources = self._call_client(
             partial(client.submit, key=f"sources-{self._topic}"), bytes, sources
         )
         if self._trouble:
             raise CommandError(f"nothing was done: {self._trouble}", Exit.UNFINISHED)
 
-    def _ask(self, function: Callable[..., Any], *given: object) -> Any:  # noqa: ANN401 - Dask has few types
-        """Call a function of the client. Return None if it fails, or if an earlier one did."""
+    def _call_client(self, function: Callable[..., Any], *given: object) -> Any:  # noqa: ANN401 - Dask has few types
+        """Call a client function; after any failure, keep its reason and return only None."""
         try:
             return None if self._trouble else _call_within(self._patience, function, *given)
         except Exception as error:  # noqa: BLE001 - Dask raises a bare Exception for a closed client
@@ -181,9 +181,11 @@ class Scheduler:
             return None
 
     def _check_workers(self) -> bool:
-        """Return whether to go on waiting. Raises CommandError for a machine of another Python."""
-        threads = self._ask(self._client.nthreads) or {}
-        if threads.keys() - self._known and (versions := self._ask(self._client.get_versions)):
+        """Poll the workers; return whether to keep waiting. Raises if a Python version differs."""
+        threads = self._call_client(self._client.nthreads) or {}
+        if threads.keys() - self._known and (
+            versions := self._call_client(self._client.get_versions)
+        ):
             self._known.update(versions["workers"])
             for name, found in {
                 "the scheduler": versions["scheduler"],
@@ -211,7 +213,7 @@ class Scheduler:
         as a CommandError. `tell` is called with the latest progress that the workers have reported.
         """
         calls = [pickle.dumps((work, task)) for task in tasks]
-        waiting = dict(enumerate(self._ask(self._submit, calls) or ()))
+        waiting = dict(enumerate(self._call_client(self._submit, calls) or ()))
         try:
             for at in self._as_completed(waiting, tell):
                 with suppress(TimeoutError):  # the answer died with its worker: Dask makes it again
@@ -225,7 +227,7 @@ class Scheduler:
             self._warn_once(f"work is missing: {self._trouble}")
 
     def _submit(self, calls: Sequence[bytes]) -> list[Any]:
-        """Submit pickled calls to the scheduler, the first to run first, and return the futures."""
+        """Submit pickled calls, earlier ones with higher priority, and return their futures."""
         names = {"text": Path(worker.__file__).read_text("utf-8"), "sources": self._sources}
         return [
             self._client.submit(

@@ -50,7 +50,7 @@ class Part(NamedTuple):
         return model
 
 
-def parts_of(acts: int, total: int) -> list[Part]:
+def split_search(acts: int, total: int) -> list[Part]:
     """Split a search over all sequences of up to `acts` acts into `total` parts.
 
     The first `acts - 1` acts of a run decide which part it belongs to.
@@ -100,8 +100,8 @@ def _merge_invariant(laws: Sequence[LawReport], *, is_whole: bool) -> LawReport:
     )
 
 
-def first_broken(whole: Model, reports: Sequence[Report]) -> Report:
-    """From a split search's reports, pick the counterexample that an unsplit search would find.
+def merge_broken_reports(whole: Model, reports: Sequence[Report]) -> Report:
+    """Merge a split search's reports, keeping the counterexample that one search would find.
 
     That is the shortest one. Ties are broken by the order of steps and outcomes.
     """

@@ -74,7 +74,7 @@ def _call_child(process: Any, call: bytes, worker: Any, topic: str) -> bytes | N
 
 
 def _unpack(sources: bytes, parent: Path) -> Path:
-    """Unzip `sources` into a folder under `parent` unless that is done, and return the folder.
+    """Unzip `sources` into a folder under `parent`, unless it exists, and return the folder.
 
     The folder is created atomically, since other tasks may look for it at the same time.
     """

@@ -6,9 +6,9 @@ from functools import cache
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.defects.harms import HARMS, witness_defects
 from malachi_model.checker.model.findings.findings import FINDINGS, finding_named
-from malachi_model.checker.model.scopes.vacuity import why_idle
+from malachi_model.checker.model.scopes.vacuity import why_vacuous
 from malachi_model.checker.report import explanations
-from malachi_model.checker.report.citations import laws_written
+from malachi_model.checker.report.citations import spec_invariant_names
 from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
 from malachi_model.spec.clauses import clauses
 from malachi_model.spec.premises import in_words, premises
@@ -26,16 +26,20 @@ def explanation_of(name: str) -> explanations.Explanation | None:
         return explanations.explain_finding(finding)
     if name in searched_invariants():
         return explain_invariant(searched_invariants()[name])
-    return explain_proved_invariant(only_proved()[name]) if name in only_proved() else None
+    return (
+        explain_proved_invariant(proved_only_invariants()[name])
+        if name in proved_only_invariants()
+        else None
+    )
 
 
 def known_names() -> Iterator[str]:
-    """Yield every name that `explanation_of` accepts."""
+    """Yield the name of each defect, finding and invariant, and the titles of the first two."""
     for each in DEFECTS + FINDINGS:
         yield each.name
         yield each.title
     yield from searched_invariants()
-    yield from only_proved()
+    yield from proved_only_invariants()
 
 
 def invariants_of_clause(name: str) -> tuple[str, ...]:
@@ -50,7 +54,11 @@ def invariants_of_clause(name: str) -> tuple[str, ...]:
         return ()
     judged = tuple(law.name for law in searched_invariants().values() if law.clause in ids)
     own = tuple(each for each in judged if each not in HARMS)  # a harm is about many clauses
-    return own or tuple(law.name for law in only_proved().values() if law.clause in ids) or judged
+    return (
+        own
+        or tuple(law.name for law in proved_only_invariants().values() if law.clause in ids)
+        or judged
+    )
 
 
 def explain_invariant(law: KnownInvariant) -> explanations.Explanation:
@@ -64,7 +72,7 @@ def explain_invariant(law: KnownInvariant) -> explanations.Explanation:
     breakers = defects + [each for each in FINDINGS if each.law == law.name]
     facts = [
         *precondition_facts(law),
-        ("searched in", first_scopes(law.scopes) or "findings alone"),
+        ("searched in", format_scopes(law.scopes) or "findings alone"),
     ]
     facts += [proof_fact(law.name)]
     facts += [("broken by", explanations.heading_of(each.name, each.title)) for each in breakers]
@@ -75,7 +83,7 @@ def explain_invariant(law: KnownInvariant) -> explanations.Explanation:
         words=law.sentence,
         law=law,
         facts=tuple(facts),
-        changed=tuple(explanations.replaced_functions(defects[0])) if defects else (),
+        changed=tuple(explanations.replacement_places(defects[0])) if defects else (),
         shown_by=next(iter(breakers), None),
     )
 
@@ -93,7 +101,7 @@ def explain_proved_invariant(law: KnownInvariant) -> explanations.Explanation:
     )
 
 
-def first_scopes(scopes: tuple[str, ...]) -> str:
+def format_scopes(scopes: tuple[str, ...]) -> str:
     """Return the first few scope names as a string, with a count of the rest."""
     more = len(scopes) - FIRST
     return ", ".join(scopes) if more <= 1 else f"{', '.join(scopes[:FIRST])} and {more} more scopes"
@@ -106,7 +114,7 @@ def precondition_facts(law: KnownInvariant) -> Iterator[tuple[str, str]]:
         yield "it applies", f"where {premise.words}" if premise.words else "always"
     idle: dict[str, list[str]] = {}
     for scope in law.scopes:
-        reason = why_idle(scope, law.name)
+        reason = why_vacuous(scope, law.name)
         if reason:
             idle.setdefault(reason, []).append(scope)
     yield from (("but not in", f"{', '.join(scopes)}: {said}") for said, scopes in idle.items())
@@ -122,13 +130,13 @@ def proof_fact(law: str) -> tuple[str, str]:
 
 
 @cache
-def only_proved() -> Mapping[str, KnownInvariant]:
+def proved_only_invariants() -> Mapping[str, KnownInvariant]:
     """Return the invariants that the prover checks but no search does, by name."""
     from malachi_model.checker.prove.obligations import invariant_clause, invariant_names  # noqa: PLC0415 - slow to import
 
     names = (
         name
-        for name in laws_written()
+        for name in spec_invariant_names()
         if name in invariant_names() and name not in searched_invariants()
     )
     return {name: KnownInvariant(name, invariant_clause(name), in_words(name)) for name in names}

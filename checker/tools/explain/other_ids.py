@@ -12,10 +12,10 @@ from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.exhaustive import SOURCES
 from malachi_model.checker.conform.faulty import ACCEPTED, FAULTY_BROKERS
 from malachi_model.checker.conform.messages import LEVELS
-from malachi_model.checker.conform.scenarios import shipped_named, shipped_names
+from malachi_model.checker.conform.scenarios import shipped_names, shipped_scenario
 from malachi_model.checker.model.calls.calls import CALLS, PROFILES
 from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
 from malachi_model.checker.model.defects.defects import defect_named
@@ -88,12 +88,12 @@ class Catalogue:
 
 
 def clause_sentences(ids: Iterable[str]) -> Facts:
-    """Yield each clause with its sentence."""
+    """Yield the pair ("clause", id and sentence) for each clause id."""
     return (("clause", f"{each}: {sentence_of(each)}") for each in ids)
 
 
 def clause_titles(found: Iterable[Clause]) -> Facts:
-    """Yield each clause with its title."""
+    """Yield (id, title) for each clause."""
     return ((each.id, each.title) for each in found)
 
 
@@ -137,7 +137,7 @@ def describe_repair(name: str) -> Facts:
     """Describe a repair, with the holes that it helps to close."""
     yield from clause_sentences([REPAIRS[name].clause])
     yield "why", find(REPAIRS[name].clause).clauses[0].why
-    yield "needs", ", ".join(each for each in with_needs([name]) if each != name)
+    yield "needs", ", ".join(each for each in with_dependencies([name]) if each != name)
     yield from (("closes", f"{it.name}: {it.title}") for it in HOLES if name in it.repairs)
     yield "try it", f"malachi-model check --repairs {name}"
 
@@ -192,7 +192,7 @@ def describe_scenario(name: str) -> Facts:
         yield "about", f"the calls that a frontend can make in one state of the scope {local[1]}"
         options = f"--exhaustive {local[1]} {options}"
     else:
-        scenario = shipped_named(name)
+        scenario = shipped_scenario(name)
         yield "about", scenario.about
         yield "profiles", ", ".join(scenario.spoken_for)
         yield "calls", ", ".join(sorted(scenario.ops))

@@ -59,13 +59,13 @@ class NoPyodideError(Exception):
 
 
 def pyodide_files() -> dict[str, bytes]:
-    """Return the files of Pyodide from the cache, or else from npm. Raises NoPyodideError."""
+    """Return Pyodide's files; download and cache them if needed. Raises NoPyodideError."""
     name, archive = f"pyodide-{VERSION}.base64", b""
     with suppress(ValueError):
         archive = b64decode(cache.read_file(name) or "")
-    if not is_genuine(archive):
+    if not has_pyodide_checksum(archive):
         archive = download_pyodide()
-        if not is_genuine(archive):
+        if not has_pyodide_checksum(archive):
             raise NoPyodideError(f"what npm fetched as Pyodide {VERSION} has the wrong checksum")
         with suppress(OSError):
             cache.write_file(name, b64encode(archive).decode())
@@ -74,7 +74,7 @@ def pyodide_files() -> dict[str, bytes]:
         return {name: file.read() for name, file in members if file and name in NEEDED}
 
 
-def is_genuine(archive: bytes) -> bool:
+def has_pyodide_checksum(archive: bytes) -> bool:
     """Return whether an archive has the checksum of the Pyodide package that was tested."""
     return sha512(archive).digest() == b64decode(INTEGRITY)
 

@@ -87,7 +87,7 @@ class CallStepper:
         These are the case's next step, each thing that can happen to a message, and some calls of
         each frontend.
         """
-        return [choice for choice, _ in self._offers(path)]
+        return [choice for choice, _ in self._next_steps(path)]
 
     def take(self, path: Path, token: str) -> Visit | None:
         """Take the step `token` after the run `path`, check invariants, and return the state.
@@ -96,7 +96,7 @@ class CallStepper:
         """
         if token in path[-1].following:
             return path[-1].following[token]
-        step = next((step for each, step in self._offers(path) if each.token == token), None)
+        step = next((step for each, step in self._next_steps(path) if each.token == token), None)
         if step is None:
             return None
         if self._at is not path[-1]:
@@ -138,19 +138,19 @@ class CallStepper:
         """
         due, steps = self._done[path[-1]], self.case.steps
         possible = {choice.label for choice, _ in self._kept[path[-1]].messages}
-        while not is_recorded(path) and due < len(steps):
+        while not follows_case(path) and due < len(steps):
             step = steps[due]
             if not isinstance(step, MessageStep) or step.again or describe_next(step) in possible:
                 break
             due += 1
         return due
 
-    def _offers(self, path: Path) -> Iterator[Offer]:
-        """Yield each step that the user can take next: the case's own, a message or a call."""
+    def _next_steps(self, path: Path) -> Iterator[Offer]:
+        """Yield (choice, step) for each possible next step: the case's, a message's or a call."""
         kept, due = self._kept[path[-1]], self._next_index(path)
         messages = kept.messages
         for step in self.case.steps[due : due + 1]:
-            taken = step if is_recorded(path) else replace(step, expected={})
+            taken = step if follows_case(path) else replace(step, expected={})
             yield Choice(NEXT, describe_next(step), CASE), taken
             messages = [each for each in messages if each[0].label != describe_next(step)]
         yield from messages
@@ -161,7 +161,7 @@ class CallStepper:
                     yield Choice(slug(f"{name} {words}"), f"{name} {words}", group), call
 
     def _handled_replies(self, before: Visit, step: AnyStep, made: MadeCall | None) -> Heard:
-        """Return the replies that frontends handled by explicit calls, through `step` itself."""
+        """Return the replies that explicit calls have handled, up to and including `step`."""
         heard = self._kept[before].heard
         if made is None or not isinstance(step, CallStep) or step.call not in HEARING:
             return heard
@@ -208,7 +208,7 @@ class CallStepper:
         return CaseSnapshot(step, cluster, run.shown(), offers, heard)
 
 
-def is_recorded(path: Path) -> bool:
+def follows_case(path: Path) -> bool:
     """Return whether a run has only steps of the case file, and none that the user inserted."""
     return all(each.token == NEXT for each in path[1:])
 

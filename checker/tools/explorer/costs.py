@@ -45,7 +45,7 @@ frontends' views.
 """
 
 
-def cost_of(clause: Clause) -> str:
+def user_impact(clause: Clause) -> str:
     """Describe what users may observe if a clause is violated."""
     costs = {name: cost for names, cost in COSTS.items() for name in names.split()}
     named = (*clause.properties, OF_CHAPTERS.get(clause.chapter, "S21"))

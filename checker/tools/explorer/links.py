@@ -52,7 +52,7 @@ class Link:
         )
 
 
-def link_of(text: str) -> Link:
+def parse_link(text: str) -> Link:
     """Parse a URL or its fragment into a `Link`, ignoring keys unknown to this version."""
     fragment = text.strip().rpartition("#")[2]
     if not re.match(r"\w+=", fragment):
@@ -73,7 +73,7 @@ def packed(text: str) -> str:
 
 
 def unpacked(word: str) -> str:
-    """Decode and decompress a string that `packed` produced."""
+    """Decode and decompress a string that `packed` produced. Raises ExplorerError if damaged."""
     stream = zlib.decompressobj()
     try:
         text = stream.decompress(urlsafe_b64decode(f"{word}=="), FILE_BYTES + 1).decode()

@@ -90,7 +90,7 @@ def excerpt_of_text(name: str, text: str) -> Excerpt:
 
 
 def judge_log(read: Reading) -> tuple[LogReport, LogViolation | None, LogEvent]:
-    """Judge a log, and return the report, the first violation and its event.
+    """Judge a log; return the report, the first impossible event or else harm, and its event.
 
     Without a violation, the event is the last one that concerns a range.
     """
@@ -125,7 +125,7 @@ def log_changed_error(place: EventPlace) -> ExplorerError:
 
 
 def ranges_of(event: LogEvent, found: LogViolation | None) -> set[RangeId]:
-    """Return the ranges that a violation concerns, or else those that the event shows."""
+    """Return at most `RANGES` ranges that the violation, if any, or the event concerns."""
     ranges = sorted(set(map(range_of, found.about))) if found else []
     with suppress(*UNREAD):
         before, after = stamps_of(event.fields)
@@ -150,7 +150,7 @@ class Frames:
     ) -> None:
         self._logged, self._place, self._pinned = logged, place, {place, *others}
         self._topics = [each.topic for each in logged.ranges]
-        self._frontends = {each.node for each in self._pinned if is_call(each)}
+        self._frontends = {each.node for each in self._pinned if is_from_frontend(each)}
         self._skipped = 0
         self.frames: list[Frame] = []
         self.numbers: dict[EventPlace, int] = {}
@@ -165,7 +165,7 @@ class Frames:
                 self._draw_or_skip(waiting.popleft())
             if event.place == self._place or not due:
                 for each in reversed(waiting):
-                    if is_call(each.place) and len(self._frontends) < FRONTENDS:
+                    if is_from_frontend(each.place) and len(self._frontends) < FRONTENDS:
                         self._frontends.add(each.place.node)
                 while waiting:
                     self._draw(waiting.popleft())
@@ -178,7 +178,7 @@ class Frames:
         place, line, ranges = event.place, event.fields, self._logged.ranges
         if place in self._pinned or place.name in {"open", "snapshot"} or not ranges:
             return True
-        if is_call(place) and CALLS[place.name].is_query and KIND_OF[place.name] != "read":
+        if is_from_frontend(place) and CALLS[place.name].is_query and KIND_OF[place.name] != "read":
             return False
         match line.get("command"):
             case [_, str(topic), *_] if topic in self._topics:
@@ -187,7 +187,7 @@ class Frames:
             named = ids_named_by(line)
         except UNREAD:
             return False
-        is_own = not named and place.node == self._place.node and is_call(place)
+        is_own = not named and place.node == self._place.node and is_from_frontend(place)
         if is_own and ("before" not in line or KIND_OF[place.name] == "start"):
             return True
         return any(range_of(e) in ranges for ids in (named, ids_in(line.get("after"))) for e in ids)
@@ -211,7 +211,7 @@ class Frames:
             self.frames.append(Frame("Before these events", picture, {}, notes))
             notes = []
         notes += [f"Events of {place.node} may be lost before this one."] * event.is_behind_gap
-        if is_call(place) and place.name != "open":
+        if is_from_frontend(place) and place.name != "open":
             with suppress(*UNREAD):  # both stamps of a call show the same segments
                 logged.record_frontend(event, stamps_of(event.fields)[0])
         shown = logged.segments()
@@ -229,6 +229,6 @@ class Frames:
         self.frames.append(Frame(f"{label} ({where})", picture, values, notes))
 
 
-def is_call(place: EventPlace) -> bool:
+def is_from_frontend(place: EventPlace) -> bool:
     """Return whether the event at a position in the log comes from a frontend."""
     return KIND_OF[place.name] in FRONTEND_KINDS

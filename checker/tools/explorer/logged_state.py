@@ -102,10 +102,10 @@ class LoggedState:
             self.record_frontend(event, stamps_of(line)[1])
             for each in () if self._has_commands else log_format.effects_in(line):
                 if each.get("kind") == "command":
-                    self._apply(each.get("request"), each.get("reply"))
+                    self._apply_command(each.get("request"), each.get("reply"))
 
     def record_frontend(self, event: LogEvent, stamp: Stamp) -> None:
-        """Record the state of the frontend that logged an event."""
+        """Store `stamp` as the known state of the frontend that logged the event."""
         node, incarnation = event.place.node, event.fields.get("incarnation")
         if event.place.name == "open" or self._incarnations.get(node) != incarnation:
             self._held.pop(node, None)
@@ -120,7 +120,7 @@ class LoggedState:
         last = self._indexes.get(vnode, 0)
         self._indexes[vnode] = max(last, index)
         if event.place.name == "command" and index > last:  # replicas may repeat an entry
-            self._apply(line.get("command"), line.get("reply"))
+            self._apply_command(line.get("command"), line.get("reply"))
         elif event.place.name == "snapshot" and index >= last:
             for range_id, one in read_stamp(line.get("state"), "state").ranges.items():
                 if range_id in self.ranges:
@@ -128,7 +128,7 @@ class LoggedState:
                     self._listed = dict([*others, *one.segments])
                     self._retired.update([range_id] * is_retired(one))
 
-    def _apply(self, command: Term, reply: Term) -> None:  # noqa: C901 - a case a command
+    def _apply_command(self, command: Term, reply: Term) -> None:  # noqa: C901 - a case a command
         """Apply a logged command to the listed segments, unless it was refused."""
         if reply != "ok" and not (isinstance(reply, dict) and "ok" in reply):
             return

@@ -9,7 +9,7 @@ from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_files import written
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, Violated
-from malachi_model.checker.model.cases.old_labels import as_released
+from malachi_model.checker.model.cases.old_labels import in_old_wording
 from malachi_model.checker.model.defects.seeding import judged_by
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.search.explore import Options, search
@@ -17,8 +17,14 @@ from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer.case_stepping import CallStepper
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, checksum, version
-from malachi_model.checker.tools.explorer.stages import FAULTS, TWIN, ModelStepper, Path, matching
-from malachi_model.checker.tools.explorer.subjects import check_length, subject_of, world_of
+from malachi_model.checker.tools.explorer.stages import (
+    FAULTS,
+    TWIN,
+    ModelStepper,
+    Path,
+    matching_choices,
+)
+from malachi_model.checker.tools.explorer.subjects import check_length, setup_for, subject_of
 
 SECONDS, MOST_SECONDS = 5, 80
 """The time limit of the first search, and the highest limit of repeated searches, in seconds."""
@@ -36,7 +42,7 @@ class ViolationSearch:
     """The time limit in seconds to offer next, if the search did not finish."""
 
 
-def broken_on(path: Path) -> dict[str, Violated]:
+def violations_of_run(path: Path) -> dict[str, Violated]:
     """Return the invariants that a run breaks, each with the first step that breaks it."""
     found: dict[str, Violated] = {}
     for number, visit in enumerate(path):
@@ -77,10 +83,10 @@ class Walk:
             begun = subject.failure.step
         wanted = link.at if link.at is not None else len(link.steps) if link.steps else begun
         self.at = min(wanted, len(self.path) - 1)
-        self._compare_with_sender(wanted)
+        self._warn_if_link_differs(wanted)
 
-    def _compare_with_sender(self, wanted: int) -> None:
-        """Warn the user if the state shown differs from the one that the link's author saw."""
+    def _warn_if_link_differs(self, wanted: int) -> None:
+        """Add notices if the scope, state or version differs from what the link's author saw."""
         link, notices = self.given, self.notices
         if link.scope not in {"", self.subject.scope}:
             notices.insert(0, f"The scope was {link.scope}, and is {self.subject.scope} now.")
@@ -114,7 +120,7 @@ class Walk:
             rule="" if self.rule == self.subject.rule else self.rule,
             beside=self.beside,
             version=version(),
-            state=checksum(str(sorted((name, as_released(values[name])) for name in values))),
+            state=checksum(str(sorted((name, in_old_wording(values[name])) for name in values))),
             at=self.at,
             steps=None if self.given.case and self.tokens == self.subject.recorded else self.tokens,
         )
@@ -129,7 +135,10 @@ class Walk:
             except ExplorerError as error:
                 self.notices.append(f"The run stops before {error}")
                 return
-            if visit is None and len(same := matching(self.stage.choices(self.path), token)) == 1:
+            if (
+                visit is None
+                and len(same := matching_choices(self.stage.choices(self.path), token)) == 1
+            ):
                 visit = self.stage.take(self.path, same[0].token)
                 self.notices += [f"{step} has another outcome here: {same[0].label}."] * (
                     "~" in token
@@ -140,7 +149,7 @@ class Walk:
             self.path.append(visit)
 
     def take(self, tokens: tuple[str, ...]) -> None:
-        """Take steps from the current position; drop the old steps if the run went otherwise."""
+        """Take steps from the current position; if they leave the run, they replace its rest."""
         if self.tokens[self.at : self.at + len(tokens)] != tokens:
             del self.path[self.at + 1 :]
             self.extend(tokens)
@@ -156,7 +165,8 @@ class Walk:
         taken, aligned, notes = [stage.first], [stage.first], []
         for number, own in enumerate(self.past[1:], 1):
             is_fault = (
-                matching(self.stage.choices(self.path[:number]), own.token)[0].group == FAULTS
+                matching_choices(self.stage.choices(self.path[:number]), own.token)[0].group
+                == FAULTS
             )
             ranked = [
                 (
@@ -164,7 +174,7 @@ class Walk:
                     SequenceMatcher(None, each.label, own.label).ratio(),
                     each,
                 )
-                for each in matching(stage.choices(taken), own.token)
+                for each in matching_choices(stage.choices(taken), own.token)
                 if (each.group == FAULTS) == is_fault
             ]
             try:
@@ -180,7 +190,7 @@ class Walk:
         return aligned, notes
 
     def swap(self) -> None:
-        """Swap the current rules with the rules that they are being compared to."""
+        """Switch to the rules shown for comparison, and replay the run up to here under them."""
         self.path = list(dict.fromkeys(self.replay_under(self.beside)[0]))
         self.rule, self.beside = self.beside, self.rule
         self.stage, self.at = self.subject.stage(self.rule), len(self.path) - 1
@@ -189,7 +199,7 @@ class Walk:
         """Search for the shortest path from here that breaks an invariant not yet broken."""
         if not isinstance(self.stage, ModelStepper):
             return self._look_ahead()
-        broken = broken_on(self.past)
+        broken = violations_of_run(self.past)
         model = judged_by(self.stage.model, self.stage.laws.keys() - broken.keys())
         report = search(
             replace(model, initial=self.path[self.at].parts, accepting=None, symmetries=()),
@@ -221,7 +231,7 @@ class Walk:
 
         Unlike a scope, such a case has no bounds, so other runs cannot be searched.
         """
-        for each in broken_on(self.path).values():
+        for each in violations_of_run(self.path).values():
             if each.step > self.at:
                 return ViolationSearch(
                     f"Yes, at step {each.step} of this run: {each.sentence} ({each.clause})",
@@ -238,7 +248,7 @@ class Walk:
         if not self.at:
             raise ExplorerError("a case has at least one step: take one first")
         heading, own = Heading(self.subject.title, "Saved from the explorer."), self.subject.case
-        first = next(iter(broken_on(self.past).values()), None)
+        first = next(iter(violations_of_run(self.past).values()), None)
         breaks = None if first is None else Breaks(first.law, first.step)
         if isinstance(self.stage, CallStepper):
             pairs = zip(self.stage.steps(self.past), self.past[1:], strict=True)
@@ -250,7 +260,7 @@ class Walk:
             breaks = own.breaks if own is not None and breaks.step == self.at else None
         moves = tuple(Move(each.step, each.label, each.parts) for each in self.past[1:])
         trace = Trace(self.stage.first.parts, moves, scope_cases.NO_LAW)
-        world = world_of(self.subject.scope, self.rule)
+        world = setup_for(self.subject.scope, self.rule)
         case = scope_cases.case_of(trace, world, self.stage.show, heading.name, heading.about)
         twins = [at for at, each in enumerate(self.past) if each.token.endswith(TWIN)]
         if twins and not is_played_alike(case, trace):

@@ -49,7 +49,7 @@ class Box:
 
 
 def mark_changes(now: list[Box], before: list[Box]) -> None:
-    """Mark each box in `now` that is new or differs from its counterpart in `before`."""
+    """Mark the boxes in `now` that differ from `before`; add placeholders for vanished ones."""
     known = dict(_with_keys(before))
     for key, box in _with_keys(now):
         old = known.get(key)
@@ -154,7 +154,7 @@ class ClusterDrawing:
         return [Box("fact", *each) for each in self.cluster.facts.get(owner, {}).items()]
 
     def listing(self, listed: Metadata) -> Iterator[Box]:
-        """Yield boxes for the ranges and their segments, the policies and the commits."""
+        """Yield boxes for the metadata: ranges, segments, topic policies and committed offsets."""
         detail = self.detail
         for range_id, block in sorted(listed.ranges.items()):
             segments = [

@@ -16,11 +16,17 @@ from malachi_model.checker.support.inputs import UnreadableError, decode_text
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import open_run, subjects
 from malachi_model.checker.tools.explorer.case_stepping import CASE, NEXT
-from malachi_model.checker.tools.explorer.costs import cost_of
+from malachi_model.checker.tools.explorer.costs import user_impact
 from malachi_model.checker.tools.explorer.excerpts import unpack_excerpt
 from malachi_model.checker.tools.explorer.lessons import LessonAnswer, lessons
-from malachi_model.checker.tools.explorer.links import ExplorerError, Link, link_of, packed, version
-from malachi_model.checker.tools.explorer.open_run import ViolationSearch, Walk, broken_on
+from malachi_model.checker.tools.explorer.links import (
+    ExplorerError,
+    Link,
+    packed,
+    parse_link,
+    version,
+)
+from malachi_model.checker.tools.explorer.open_run import ViolationSearch, Walk, violations_of_run
 from malachi_model.checker.tools.explorer.picture import Box, mark_changes, pictures
 from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path
 from malachi_model.checker.tools.explorer.subjects import REMEDY, catalog, evidence_named, rule_menu
@@ -126,7 +132,7 @@ class Screen:
 
 def screen_for(request: ScreenRequest) -> Screen:
     """Perform a request and return the resulting screen. Raises ExplorerError."""
-    link = link_of(request.link)
+    link = parse_link(request.link)
     try:
         return screen_of_log(link, request) if link.log else _apply_request(Walk(link), request)
     except (ExplorerError, MalformedError, ModelError) as error:
@@ -173,7 +179,7 @@ def screen_of(walk: Walk) -> Screen:
         notices=walk.notices,
         at=walk.at,
         labels=[each.label for each in walk.path],
-        breaking=sorted({each.step for each in broken_on(walk.path).values()}),
+        breaking=sorted({each.step for each in violations_of_run(walk.path).values()}),
         noted=[at for at, each in enumerate(walk.path) if each.notes],
         flags={each.step: f"✗ {each.verb}" for each in saved_failure(walk, walk.path)},
         sides=panels_of(walk),
@@ -241,7 +247,7 @@ def clause_violation(step: int, sentence: str, name: str, verb: str = "breaks") 
     if clause is None:
         return ShownViolation(step, sentence, name, "", "", "", verb)
     return ShownViolation(
-        step, sentence, name, clause.sentence, clause.chapter, cost_of(clause), verb
+        step, sentence, name, clause.sentence, clause.chapter, user_impact(clause), verb
     )
 
 
@@ -284,7 +290,7 @@ def panels_of(walk: Walk) -> list[Panel]:
 def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[str]) -> Panel:
     """Return one panel: the picture of a state with its verdict."""
     stage, case = walk.subject.stage(rule), walk.subject.case
-    broken = list(violations(path, rule, case.breaks.law if case and case.breaks else ""))
+    broken = list(shown_violations(path, rule, case.breaks.law if case and case.breaks else ""))
     verdict = f"{counted(len(broken), 'invariant')} broken"
     if not broken:
         judged = len(stage.laws)
@@ -301,12 +307,14 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
     )
 
 
-def violations(path: Path, rule: str, first: str) -> Iterator[ShownViolation]:
-    """Yield the violations in a run, the latest first.
+def shown_violations(path: Path, rule: str, first: str) -> Iterator[ShownViolation]:
+    """Yield the first violation of each invariant that a run breaks, the latest step first.
 
     Within one step, the invariant named `first` comes before the others.
     """
-    for each in sorted(broken_on(path).values(), key=lambda one: (-one.step, one.law != first)):
+    for each in sorted(
+        violations_of_run(path).values(), key=lambda one: (-one.step, one.law != first)
+    ):
         plain = clause_violation(each.step, each.sentence, each.clause)
         match evidence_named((each.finding or rule).partition(" ")[0].removesuffix(REMEDY)):
             case Finding(law=law, seen_as=cost) | Assumption(law=law, clients_see=cost) if (
@@ -349,7 +357,7 @@ def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - any part of a sc
     return {name: getattr(value, name) for name in value.__slots__}
 
 
-def link_to_text(name: str, text: str) -> Link:
+def link_with_file(name: str, text: str) -> Link:
     """Return a link that embeds the given case, or an excerpt of the given event log."""
     if not OF_A_LOG.search(text.encode()):
         return Link(case=packed(text))
@@ -368,7 +376,7 @@ def answer(text: str) -> str:
     try:
         if "file" in asked:
             content = decode_text(b64decode(asked.pop("file")))
-            asked["link"] = str(link_to_text(asked.pop("name", "log"), content))
+            asked["link"] = str(link_with_file(asked.pop("name", "log"), content))
         if asked["link"]:
             return json.dumps({"screen": screen_for(ScreenRequest(**asked))}, default=_fields)
     except (ExplorerError, UnreadableError, CommandError) as error:

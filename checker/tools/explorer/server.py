@@ -39,7 +39,7 @@ class ExplorerServer(ThreadingTCPServer):
         self.links: dict[str, str] = {}
 
     def address_of(self, link: str) -> str:
-        """Return a URL for a link that is short enough for a terminal.
+        """Return the URL of a link; for a long link, register and return a short redirect.
 
         A shortened URL cannot be guessed, because a link may contain records.
         """

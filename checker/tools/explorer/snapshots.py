@@ -124,14 +124,14 @@ def message_of(
 def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> DrawnCluster:
     """Convert the components of a model state to a `DrawnCluster`, for drawing."""
     if any(isinstance(each, fencecore.Store) for each in parts.values()):
-        return _of_fencecore(parts)
+        return _fencecore_cluster(parts)
     cluster = DrawnCluster(now=NOW)
     cluster.frontends = {name: each for name, each in parts.items() if isinstance(each, Frontend)}
     for name, value in parts.items():
         owner = re.split(r"[./]", name)[0]
         if name in cluster.frontends or (value is None and name != "coordinator"):
             continue
-        if _add_stored(cluster, name, value) or _add_sent(cluster, owner, name, value):
+        if _add_stored(cluster, name, value) or _add_batch_or_fence(cluster, owner, name, value):
             continue
         if not _add_scripted(cluster, name, value):
             _add_other(cluster, owner, name, value, show({name: value}))
@@ -139,7 +139,7 @@ def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> DrawnCluster:
 
 
 def _add_stored(cluster: DrawnCluster, name: str, value: Hashable) -> bool:
-    """Add a state variable to `cluster` if the control plane or a broker owns it; return if so."""
+    """Add the control plane's or a broker's state to `cluster`; return False for other values."""
     match value:
         case View() if cluster.plane is None:
             cluster.plane = value
@@ -167,7 +167,7 @@ def _add_stored(cluster: DrawnCluster, name: str, value: Hashable) -> bool:
     return True
 
 
-def _add_sent(cluster: DrawnCluster, owner: str, name: str, value: Hashable) -> bool:
+def _add_batch_or_fence(cluster: DrawnCluster, owner: str, name: str, value: Hashable) -> bool:
     """Add a state component to `cluster` if it is a fence or a batch; return whether it was."""
     match value:
         case part.Fence(roll, closed):
@@ -252,7 +252,7 @@ def _carried_message(task: Task) -> MessageInFlight | None:
 
 
 def _add_other(cluster: DrawnCluster, owner: str, name: str, value: Hashable, said: Parts) -> None:
-    """Add a state component that cannot be drawn to `cluster`, as a line of text."""
+    """Add any other state component to `cluster`: as a pending read, a cursor or a line of text."""
     facts, words = cluster.facts, {key: shown(each) for key, each in said.items()}
     match value:
         case part.Reading(left, view, is_recovering):
@@ -265,7 +265,7 @@ def _add_other(cluster: DrawnCluster, owner: str, name: str, value: Hashable, sa
         case part.Reshaping(fence=fence):
             if value.is_under_way or value.is_done:
                 facts[owner]["split or merge"] = "; ".join(words.values())
-            _add_sent(cluster, owner, name, fence)
+            _add_batch_or_fence(cluster, owner, name, fence)
         case part.Consumer(range_id, cursor, asked):
             cluster.cursors.append((name, range_id, cursor))
             facts[CONSUMERS] |= (
@@ -314,7 +314,7 @@ An entry has the message's name, its text, and whether it is a reply.
 """
 
 
-def _of_fencecore(parts: Mapping[str, Any]) -> DrawnCluster:
+def _fencecore_cluster(parts: Mapping[str, Any]) -> DrawnCluster:
     """Convert a state of the FenceCore model to a `DrawnCluster`.
 
     FenceCore stores plain integers where other models store the values of the reference.

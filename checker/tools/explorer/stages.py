@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol
 
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase, Setup, Violated
-from malachi_model.checker.model.cases.old_labels import as_released
+from malachi_model.checker.model.cases.old_labels import in_old_wording
 from malachi_model.checker.model.cluster.state import Surroundings, Task
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
 from malachi_model.checker.search.model import Model, Parts, Step
@@ -84,12 +84,12 @@ def slug(words: str) -> str:
 
 
 def token_of(step: str, label: str) -> str:
-    """Return the id of one outcome of a step in a link; it does not depend on other steps."""
-    return f"{slug(step)}~{checksum(as_released(label))[:4]}"
+    """Return the id by which a link names one outcome of a step."""
+    return f"{slug(step)}~{checksum(in_old_wording(label))[:4]}"
 
 
-def matching(choices: Sequence[Choice], token: str) -> list[Choice]:
-    """Return the choice whose id is `token`. If there is none, return its step's other outcomes."""
+def matching_choices(choices: Sequence[Choice], token: str) -> list[Choice]:
+    """Return the choice with the id `token`, in a list; failing that, all choices of its step."""
     step = token.partition("~")[0]
     same = [each for each in choices if each.token.partition("~")[0] == step]
     return [each for each in same if each.token == token] or same
@@ -124,7 +124,7 @@ class ModelStepper:
                     group = (
                         FAULTS
                         if is_fault(step, visit.parts, after)
-                        else actor(step, label, visit.parts)
+                        else actor_of_step(step, label, visit.parts)
                     )
                     found[token] = Choice(token, said, group), step, after, label
             self._known[visit] = found
@@ -142,7 +142,7 @@ class ModelStepper:
         return [choice for choice, *_ in self._outcomes(path[-1]).values()]
 
     def take(self, path: Path, token: str) -> Visit | None:
-        """Take a step, and check the invariants on the step and on the resulting state."""
+        """Take the step `token` and check invariants; return the state, or None if impossible."""
         visit = path[-1]
         if token not in visit.following and token in self._outcomes(visit):
             _, step, after, label = self._outcomes(visit)[token]
@@ -181,7 +181,7 @@ def next_task(part: object) -> Task | None:
 
 
 def is_fault(step: Step, before: Parts, after: Parts) -> bool:
-    """Return whether a step is a fault: it loses a message or spends from a fault budget."""
+    """Return whether a step is a fault, such as a lost message, a restart or a damaged copy."""
 
     def budgets(parts: Parts) -> Iterator[object]:
         """Yield the fault budgets among the state variables that the step writes."""
@@ -216,7 +216,7 @@ def actor_of_script(task: Task, words: str) -> str:
     return BROKERS if re.search(r"\bb\d|\.s\d", words) else OTHERS
 
 
-def actor(step: Step, label: str, before: Parts) -> str:  # noqa: PLR0911 - one for each participant
+def actor_of_step(step: Step, label: str, before: Parts) -> str:  # noqa: PLR0911 - one for each participant
     """Return the name of the participant, such as a frontend, that takes a step.
 
     This is the subject of the step's label, or else the owner of the state components that the step

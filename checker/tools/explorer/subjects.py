@@ -16,7 +16,7 @@ from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_files import parse, written
 from malachi_model.checker.model.cases.case_types import CallCase, Case, ScopeCase, Setup
-from malachi_model.checker.model.cases.scope_cases import fits
+from malachi_model.checker.model.cases.scope_cases import fits_scope
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.findings import assumptions
@@ -84,7 +84,7 @@ class ExplorerSubject:
         """Return the object that executes the opened scope or case under the named rules."""
         if rule not in self.stages:
             if not isinstance(self.case, CallCase):
-                scope = scope_of(self.scope)
+                scope = require_scope(self.scope)
                 self.stages[rule] = ModelStepper(model_of(scope, rule), scope.show)
             elif rule in {self.rule, *MODES}:
                 plane = replace(self.case.plane, mode=rule)  # type: ignore[arg-type] # it is one
@@ -94,7 +94,7 @@ class ExplorerSubject:
         return self.stages[rule]
 
 
-def scope_of(name: str) -> Scope:
+def require_scope(name: str) -> Scope:
     """Return the scope with this name. Raises ExplorerError if there is none."""
     scope = scope_named(name)
     if scope is None:
@@ -108,7 +108,7 @@ def evidence_named(name: str) -> Evidence | None:
 
 
 def rule_of_repairs(repairs: Collection[str]) -> str:
-    """Return the explorer's name for the protocol with these repairs."""
+    """Return the explorer's name for the rules with these repairs, such as `repaired`."""
     return REPAIRED if len(repairs) == len(REPAIRS) else f"{REPAIRED}:{'+'.join(repairs)}"
 
 
@@ -119,13 +119,13 @@ def repairs_in(rule: str) -> Collection[str]:
     return names if kind == REPAIRED and {*names} <= REPAIRS.keys() else ()
 
 
-def world_of(scope: str, rule: str) -> Setup:
+def setup_for(scope: str, rule: str) -> Setup:
     """Return the `Setup` entry by which a case file names this scope and the rules `rule`.
 
     `rule` is the name of a set of rules, such as a defect or `repaired`.
     """
     if repairs_in(rule) and is_scripted(scope):
-        return Setup(repaired_scope(scope_of(scope), repairs_in(rule))[0])
+        return Setup(repaired_scope(require_scope(scope), repairs_in(rule))[0])
     match evidence_named(rule.removesuffix(REMEDY)):
         case Finding(name=name) if rule.endswith(REMEDY):
             return Setup(scope, remedy=name)
@@ -149,8 +149,8 @@ def model_of(scope: Scope, rule: str) -> Model:
     assumption = assumptions.assumption_named(rule)
     if assumption is not None and assumption.scope == scope.name:
         return assumption.build()
-    world = world_of(scope.name, rule)
-    return scope_cases.whole_model(world, scope_of(world.scope))[0]
+    world = setup_for(scope.name, rule)
+    return scope_cases.model_and_target(world, require_scope(world.scope))[0]
 
 
 def rule_in_words(rule: str, scope: str = "") -> str:
@@ -173,7 +173,7 @@ def rule_in_words(rule: str, scope: str = "") -> str:
 
 @lru_cache(maxsize=32)
 def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
-    """Return a menu entry for the current rules, and each set under which a run can be replayed."""
+    """Return menu entries for the sets of rules that a run can use, including the current one."""
     finding = finding_named(rule.removesuffix(REMEDY))
     if not scope:
         groups = {"Modes": list(dict.fromkeys((rule, *MODES)))}
@@ -182,11 +182,13 @@ def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
     else:
         groups = {
             "Rules": list(dict.fromkeys((SPECIFIED, rule))),
-            "Defects": [e.name for e in DEFECTS if fits(e.scope, scope) and e.name != rule],
+            "Defects": [e.name for e in DEFECTS if fits_scope(e.scope, scope) and e.name != rule],
             "Remedies": [
                 each.name + REMEDY
                 for each in FINDINGS
-                if each.remedy is not None and each.remedy.functions and fits(each.scope, scope)
+                if each.remedy is not None
+                and each.remedy.functions
+                and fits_scope(each.scope, scope)
                 if each.mode != "raft" or rules_of(scope).is_raft
             ],
         }
@@ -226,7 +228,7 @@ def subject_of(name: str, packed_case: str = "") -> ExplorerSubject:
         names = [each.name for each in catalog()]
         kind = "scope, lesson, defect or finding"
         raise ExplorerError(unknown(kind, name, names, "malachi-model explore --list"))
-    return ExplorerSubject(f"Scope {name}", scope_of(name).sentence, name)
+    return ExplorerSubject(f"Scope {name}", require_scope(name).sentence, name)
 
 
 def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
@@ -247,12 +249,12 @@ def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
 
 def counterexample_case(found: Evidence, trace: Trace) -> str:
     """Return the counterexample of a defect, finding or assumption as the text of a case."""
-    show = scope_of(found.scope).show
+    show = require_scope(found.scope).show
     return written(scope_cases.case_of(trace, Setup(found.scope), show, found.name))
 
 
 def evidence_subject(found: Evidence) -> ExplorerSubject:
-    """Return a defect, finding or assumption as a subject, with its shortest counterexample."""
+    """Return a defect, finding or assumption as a subject; load or search its counterexample."""
     match found:
         case Defect():
             about = f"A fault that is built in on purpose: {found.change}."

@@ -175,7 +175,7 @@ class Terminal:
                 self.write([str(error)])
 
     def write(self, lines: Iterable[str]) -> None:
-        """Print lines, followed by a prompt if the session is interactive."""
+        """Print lines wrapped to the terminal's width, then a prompt if output is a terminal."""
         say("\n".join(wrap_lines(lines, get_terminal_size().columns)))
         say("\nexplore> " if is_terminal() else "\n", nl=False)
         flush_stdout()

@@ -92,7 +92,7 @@ class FailureRecorder:
 def run_tests(
     items: Sequence[pytest.Item], limits: Sequence[float], failures: FailureRecorder
 ) -> Iterator[Catch]:
-    """Run tests in order, each with its time limit, and yield which ones failed and how."""
+    """Run tests with time limits and yield each failure; stop after `PATIENCE` timeouts."""
     late = 0
     for place, item in enumerate(items):
         following = items[place + 1] if place + 1 < len(items) else None
@@ -110,8 +110,8 @@ def run_tests(
             return
 
 
-def catch_by_scope(scope: Scope, limit: float) -> Catch | None:
-    """Search a scope with a mutant installed; return how the search failed, or None if it passed.
+def scope_failure(scope: Scope, limit: float) -> Catch | None:
+    """Search a scope within `limit` CPU seconds; return how it failed, or None if it passed.
 
     It may find a broken invariant, a changed number of states or an unreached goal, or it may raise
     or time out.
@@ -205,7 +205,7 @@ class MutantServer:
         self.items = {item.nodeid: item for item in session.items}
         self.send_answer({"tests": list(self.items), "failed": session.testsfailed})
         for line in self.requests:
-            self.send_answer(in_a_fork(self.answer, json.loads(line)))
+            self.send_answer(run_in_fork(self.answer, json.loads(line)))
         return True
 
     def send_answer(self, answer: Answer) -> None:
@@ -246,7 +246,7 @@ class MutantServer:
         probing = CoverageProbes(modules_in(self.root / "reference"))
         probing.start()
         begun = time.process_time()
-        notice = catch_by_scope(_scope_named(name), 3600.0)
+        notice = scope_failure(_scope_named(name), 3600.0)
         seconds = time.process_time() - begun
         entry = {"name": name, "seconds": seconds, "failed": notice is not None}
         return {"probed": [entry | {"reached": probing.reached()}]}
@@ -264,7 +264,7 @@ class MutantServer:
             }
         tests = [(self.items[name], limit) for name, limit in request["tests"]]
         told = run_tests([item for item, _ in tests], [limit for _, limit in tests], self.failures)
-        searched = (catch_by_scope(_scope_named(name), limit) for name, limit in request["scopes"])
+        searched = (scope_failure(_scope_named(name), limit) for name, limit in request["scopes"])
         notice = first_wrong_result(chain(told, (each for each in searched if each is not None)))
         return verdict_of(notice)
 
@@ -276,7 +276,7 @@ def verdict_of(notice: Catch | None) -> Answer:
     return {"verdict": "killed" if notice.is_wrong_result else "raised", **asdict(notice)}
 
 
-def in_a_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
+def run_in_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
     """Run `action` on a request in a forked process, and return its answer."""
     source, sink = os.pipe()
     child = os.fork()
@@ -285,7 +285,7 @@ def in_a_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
         code = 1
         try:
             with os.fdopen(sink, "w", encoding="utf-8") as stream:
-                stream.write(json.dumps(_run_catching(action, request)))
+                stream.write(json.dumps(_answer_or_error(action, request)))
             code = 0
         finally:
             os._exit(code)
@@ -298,7 +298,7 @@ def in_a_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
     )
 
 
-def _run_catching(action: Callable[[Request], Answer], request: Request) -> Answer:
+def _answer_or_error(action: Callable[[Request], Answer], request: Request) -> Answer:
     try:
         return action(request)
     except Exception as error:  # noqa: BLE001 - whatever it is, somebody has to hear of it

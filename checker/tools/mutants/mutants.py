@@ -128,13 +128,13 @@ def changed_function(page: Module, function: Function, edit: Edit) -> str:
 def _sections(page: Module) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
     """Yield the sections of a module to mutate: its constants and defaults, then each function."""
     nobody = ast.FunctionDef("", ast.arguments([], [], None, [], [], None, []), [], [])
-    constants = [node for each in _constants(page) for node in ast.walk(each)]
+    constants = [node for each in _constants_and_defaults(page) for node in ast.walk(each)]
     yield OUTSIDE, nobody, list(constants), CONSTANTS
     for place, function in page.functions:
         yield place, function, list(executed_nodes(function)), OPERATORS
 
 
-def _constants(page: Module) -> Iterator[ast.expr]:
+def _constants_and_defaults(page: Module) -> Iterator[ast.expr]:
     statements_of = [
         page.tree.body,
         *(n.body for n in page.tree.body if isinstance(n, ast.ClassDef)),
@@ -162,7 +162,7 @@ class Survivor:
 
 
 def survivors() -> tuple[Survivor, ...]:
-    """Return the known surviving mutants that `survivors.toml` lists."""
+    """Read `survivors.toml`, and return the mutants that no test or search is known to catch."""
     return tuple(
         Survivor(**entry)
         for entry in shipped_toml("malachi_model.checker.tools.mutants", "survivors.toml").get(
@@ -206,12 +206,12 @@ def well_typed(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
         owners: dict[str, dict[int, str]] = {}
         for page, some in by_page.items():
             copy = copied / "reference" / page.path.name
-            owners[f"reference/{page.path.name}"] = _write_copies(copy, page, some)
-        wrong = _ill_typed(copied, root / "pyproject.toml", owners)
+            owners[f"reference/{page.path.name}"] = _write_with_mutants(copy, page, some)
+        wrong = _ill_typed_names(copied, root / "pyproject.toml", owners)
     return frozenset(mutant.name for mutant in mutants) - wrong
 
 
-def _write_copies(copy: Path, page: Module, mutants: Iterable[Mutant]) -> dict[int, str]:
+def _write_with_mutants(copy: Path, page: Module, mutants: Iterable[Mutant]) -> dict[int, str]:
     """Write a copy of a module with every mutant's changed definition appended, for mypy.
 
     Return the name of the mutant that each appended line belongs to, by line number.
@@ -243,7 +243,9 @@ def renamed_definition(mutant: Mutant, number: int) -> str:
     return re.sub(r"^(\w+)", rf"\1__{number}", text)
 
 
-def _ill_typed(copied: Path, config: Path, owners: Mapping[str, Mapping[int, str]]) -> set[str]:
+def _ill_typed_names(
+    copied: Path, config: Path, owners: Mapping[str, Mapping[int, str]]
+) -> set[str]:
     """Run mypy, and return the names of the mutants in which it reports errors."""
     command = [sys.executable, "-m", "mypy", "--config-file", str(config), "--no-error-summary"]
     command += ["--no-color-output", "--show-absolute-path", "--cache-dir", str(copied / "cache")]

@@ -166,16 +166,16 @@ class Pool:
         waiting = iter(requests)
         with selectors.DefaultSelector() as selector:
             for server in self.servers:
-                self._send_next(waiting, server, selector)
+                self._send_next_request(waiting, server, selector)
             while selector.get_map():
                 for key, _ in selector.select():
                     server, request = key.data
                     answer = self._read_answer(server)
                     selector.unregister(server.stdout)
-                    self._send_next(waiting, server, selector)
+                    self._send_next_request(waiting, server, selector)
                     yield request, answer
 
-    def _send_next(
+    def _send_next_request(
         self,
         waiting: Iterator[Request],
         server: "subprocess.Popen[str]",
@@ -310,9 +310,12 @@ class MutationRun:
             return
         self.show("collecting the tests")
         with Pool(ROOT, relevant_test_files(ROOT), self.plan.workers) as pool:
-            tests, scopes = self._measure(pool)
+            tests, scopes = self._measure_coverage(pool)
             names = {mutant.name: mutant for mutant in self.untried()}
-            requests = (self._request_for(mutant, tests, scopes) for mutant in self._while_time())
+            requests = (
+                self._mutant_request(mutant, tests, scopes)
+                for mutant in self._untried_until_deadline()
+            )
             for request, answer in pool.ask(requests):
                 entry = {"name": request["name"], **answer}
                 self.journal.append_line("tried", entry)
@@ -320,6 +323,7 @@ class MutationRun:
                 self.show(self._progress_line(names))
 
     def _select_mutants(self, mutants: tuple[Mutant, ...]) -> MutantSets:
+        """Choose the mutants to try; in a new run, first find and journal the invalid ones."""
         kept = self.journal.of("refused")
         if not kept:
             self.show("checking the types of mutants")
@@ -328,11 +332,13 @@ class MutationRun:
             self.journal.append_line("refused", [m.name for m in mutants if m.name not in typed])
             kept = self.journal.of("refused")
         refused = frozenset(kept[0])
-        named = [m for m in mutants if m.name not in refused and is_named(m, self.plan.names)]
+        named = [m for m in mutants if m.name not in refused and is_selected(m, self.plan.names)]
         return MutantSets(mutants, refused, sample_of(named, self.plan.sample, self.plan.seed))
 
-    def _measure(self, pool: Pool) -> tuple[dict[Probe, list[Catcher]], dict[Probe, list[Catcher]]]:
-        """Measure and return which tests, and which scopes, execute each statement."""
+    def _measure_coverage(
+        self, pool: Pool
+    ) -> tuple[dict[Probe, list[Catcher]], dict[Probe, list[Catcher]]]:
+        """Measure, journal and return which tests, and which scopes, execute each statement."""
         known = {each["name"] for each in self.journal.of("probed")}
         scopes = [s.name for s in scopes_for_mutants() if s.name not in known]
         tests = [name for name in pool.tests if name not in known]
@@ -356,14 +362,14 @@ class MutationRun:
             catchers_by_probe([each for each in probed if each["name"] in names]),
         )
 
-    def _while_time(self) -> Iterator[Mutant]:
+    def _untried_until_deadline(self) -> Iterator[Mutant]:
         for mutant in self.untried():
             limit = self.plan.max_seconds
             if limit is not None and time.monotonic() - self.begun > limit:
                 return
             yield mutant
 
-    def _request_for(
+    def _mutant_request(
         self,
         mutant: Mutant,
         tests: Mapping[Probe, Sequence[Catcher]],
@@ -395,6 +401,7 @@ def scopes_for_mutants() -> list[Scope]:
 
 
 def _state_count(scope: Scope) -> int:
+    """Return a scope's recorded number of states; if it has none, more than `MOST_STATES`."""
     return scope.size.states if scope.size is not None else MOST_STATES + 1
 
 
@@ -444,13 +451,13 @@ def is_importable(mutant: Mutant) -> bool:
     return loads_cleanly(mutant.page.name, compile(mutant.source, str(mutant.page.path), "exec"))
 
 
-def is_named(mutant: Mutant, names: Sequence[str]) -> bool:
-    """Return whether a mutant's name equals one of `names`, or has one as a prefix."""
+def is_selected(mutant: Mutant, names: Sequence[str]) -> bool:
+    """Return whether `names` is empty, or has the mutant's name or its leading `:` parts."""
     return not names or any(f"{mutant.name}:".startswith(f"{name}:") for name in names)
 
 
 def relevant_test_files(root: Path) -> list[str]:
-    """Return the test files that import the reference, or code that runs it."""
+    """Return the test files to run on mutants. Raises NoTestsError without tests or pytest."""
     folder = root / "tests"
     if not folder.is_dir():
         raise NoTestsError(f"mutants need the tests of a checkout, and there are none in {root}")
@@ -466,7 +473,7 @@ def relevant_test_files(root: Path) -> list[str]:
 
 
 def imports_reference(text: str) -> bool:
-    """Return whether a test file imports one of the modules in `REACHES`."""
+    """Return whether a test file's text imports the reference, or a module that runs it."""
     starts = [f"{word} {name}" for word in ("from", "import") for name in REACHES]
     return any(line.startswith(tuple(starts)) for line in text.splitlines())
 

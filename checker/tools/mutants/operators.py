@@ -193,7 +193,7 @@ def operand_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `a and b` to `a`, or to `b`."""
     if isinstance(node, ast.BoolOp):
         word = "and" if isinstance(node.op, ast.And) else "or"
-        for kept in all_but_one(operands(page, node)):
+        for kept in each_left_out(operands(page, node)):
             yield page.replaced(node, f"({f' {word} '.join(kept)})")
 
 
@@ -208,7 +208,7 @@ def operands(page: Module, node: ast.BoolOp) -> list[str]:
     return [*texts, page.source[start : page.end(node)].strip()]
 
 
-def all_but_one(texts: list[str]) -> Iterator[list[str]]:
+def each_left_out(texts: list[str]) -> Iterator[list[str]]:
     """Yield a copy of the list for each of its items, with that item left out."""
     return (texts[:place] + texts[place + 1 :] for place in range(len(texts)))
 
@@ -321,14 +321,14 @@ def field_not_updated(page: Module, node: ast.AST) -> Iterator[Edit]:
             texts += [
                 (f"{each.arg}=" if each.arg else "**") + page.text(each.value) for each in named
             ]
-            for kept in list(all_but_one(texts))[len(given) :]:
+            for kept in list(each_left_out(texts))[len(given) :]:
                 yield page.replaced(node, f"{name}({', '.join(kept)})")
 
 
 def union_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `(*a, b)` to `(*a,)`, or to `(b,)`."""
     if isinstance(node, ast.Tuple) and any(isinstance(each, ast.Starred) for each in node.elts):
-        for kept in all_but_one([page.text(each) for each in node.elts]):
+        for kept in each_left_out([page.text(each) for each in node.elts]):
             yield page.replaced(node, f"({', '.join(kept)},)")
 
 
@@ -392,11 +392,11 @@ def wrong_member(page: Module, node: ast.AST) -> Iterator[Edit]:
 
 
 def wrong_reply(page: Module, node: ast.AST) -> Iterator[Edit]:
-    """Replace a reply that has no fields by another such reply, or by `Ok`."""
+    """Replace a reply without fields by the next such reply in alphabetical order, or by `Ok`."""
     if not isinstance(node, ast.Call) or node.args or node.keywords:
         return
     prefix, _, name = page.text(node.func).rpartition(".")
-    if name not in plain_replies() or prefix not in {"", "replies"}:
+    if name not in fieldless_replies() or prefix not in {"", "replies"}:
         return
     imported = {
         alias.name
@@ -404,7 +404,7 @@ def wrong_reply(page: Module, node: ast.AST) -> Iterator[Edit]:
         if isinstance(each, ast.ImportFrom)
         for alias in each.names
     }
-    known = [each for each in plain_replies() if prefix or each in imported]
+    known = [each for each in fieldless_replies() if prefix or each in imported]
     after = known[(known.index(name) + 1) % len(known)]
     for other in sorted({after, "Ok"} - {name}):
         if prefix and other != "Ok":
@@ -414,7 +414,7 @@ def wrong_reply(page: Module, node: ast.AST) -> Iterator[Edit]:
 
 
 @cache
-def plain_replies() -> tuple[str, ...]:
+def fieldless_replies() -> tuple[str, ...]:
     """Return the sorted names of the reply classes that have no fields."""
     return tuple(
         sorted(
@@ -431,13 +431,13 @@ def plain_replies() -> tuple[str, ...]:
 
 
 def guard_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
-    """Remove a guard such as `if a: return b`."""
+    """Mutate an early exit, such as `if a: return b`, to `pass`."""
     if isinstance(node, ast.If) and not node.orelse and isinstance(node.body[-1], LEAVES):
         yield page.replaced(node, "pass")
 
 
 def condition_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
-    """Mutate an `if` statement so that its body runs never, or always."""
+    """Mutate an `if` that is not an early exit, so that its body runs never, or always."""
     if isinstance(node, ast.If) and not isinstance(node.body[-1], LEAVES):
         if not node.orelse:
             yield page.replaced(node, "pass")
@@ -451,11 +451,11 @@ def step_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     match node:
         case ast.Expr(value=ast.Call()):
             yield page.replaced(node, "pass")
-        case ast.Assign() | ast.AugAssign() if _is_bound(page.function_around(node), node):
+        case ast.Assign() | ast.AugAssign() if _is_reassignment(page.function_around(node), node):
             yield page.replaced(node, "pass")
 
 
-def _is_bound(function: Function, node: ast.Assign | ast.AugAssign) -> bool:
+def _is_reassignment(function: Function, node: ast.Assign | ast.AugAssign) -> bool:
     """Return whether every name that a statement assigns to was already bound before it."""
     targets = node.targets if isinstance(node, ast.Assign) else [node.target]
     names = {each.id for target in targets for each in _assigned_names(target)}
@@ -519,7 +519,7 @@ def alternative_moved(page: Module, node: ast.AST) -> Iterator[Edit]:
         texts = (
             [page.text(each) for each in giver.patterns] if isinstance(giver, ast.MatchOr) else []
         )
-        for moved, kept in zip(texts, all_but_one(texts), strict=True):
+        for moved, kept in zip(texts, each_left_out(texts), strict=True):
             given, taken = " | ".join(kept), f"{moved} | {page.text(taker)}"
             # Both change in one edit, with what stands between them.
             pair = sorted(((giver, given), (taker, taken)), key=lambda each: page.start(each[0]))

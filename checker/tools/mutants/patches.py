@@ -25,7 +25,7 @@ PACKAGES = {"malachi_model", "tests"}
 
 
 def install_mutant(name: str, code: CodeType) -> None:
-    """Patch a module of the reference in place with mutated code. Raises what that code raises."""
+    """Patch a loaded reference module with `code`, and clear all caches. Raises if `code` does."""
     real = import_module(f"{REFERENCE}.{name}")
     other = ModuleType(real.__name__)
     other.__file__ = real.__file__
@@ -33,10 +33,10 @@ def install_mutant(name: str, code: CodeType) -> None:
     for key, new in list(vars(other).items()):
         old = vars(real).get(key)
         if isinstance(old, type) and old.__module__ == real.__name__:
-            _install_class(old, new)
+            _patch_methods(old, new)
         elif (function := function_of(old)) is not None:
             if function.__module__ == real.__name__:
-                _install_function(function, function_of(new))
+                _patch_function(function, function_of(new))
         elif isinstance(new, PLAIN) and old != new:
             _replace_constant(key, old, new)
     clear_caches()
@@ -59,14 +59,14 @@ def clear_caches() -> None:
                     value.cache_clear()
 
 
-def _install_class(old: type, new: Any) -> None:  # noqa: ANN401 - whatever the changed module has
+def _patch_methods(old: type, new: Any) -> None:  # noqa: ANN401 - whatever the changed module has
     for key, value in vars(new).items():
         function = function_of(vars(old).get(key))
         if function is not None:
-            _install_function(function, function_of(value))
+            _patch_function(function, function_of(value))
 
 
-def _install_function(old: FunctionType, new: FunctionType | None) -> None:
+def _patch_function(old: FunctionType, new: FunctionType | None) -> None:
     if new is None:
         return
     if not old.__code__.co_freevars:
@@ -101,7 +101,7 @@ Probe = tuple[str, int]
 
 def probes_of(page: Module) -> tuple[Probe, ...]:
     """Return (module name, line) of each statement in a module's functions, in source order."""
-    return tuple((page.name, node.lineno) for node in _statements(page.tree))
+    return tuple((page.name, node.lineno) for node in _function_statements(page.tree))
 
 
 def probe_of(mutant: Mutant) -> Probe | None:
@@ -114,7 +114,7 @@ def probe_of(mutant: Mutant) -> Probe | None:
     page, edit = mutant.page, mutant.edit
     around = [
         node
-        for node in _statements(page.tree)
+        for node in _function_statements(page.tree)
         if page.start(node) <= edit.start and edit.end <= page.end(node)
     ]
     return page.name, max(around, key=page.start).lineno
@@ -145,7 +145,7 @@ class CoverageProbes:
         return [probe for probe, hit in zip(self.known, self.hits, strict=True) if hit]
 
 
-def _statements(tree: ast.Module) -> Iterator[ast.stmt]:
+def _function_statements(tree: ast.Module) -> Iterator[ast.stmt]:
     for _, function in functions(tree):
         yield from _nested_statements(function.body)
 
@@ -171,7 +171,7 @@ def _with_probes(page: Module, first: int) -> ast.Module:
     The markers are numbered from `first`.
     """
     tree = ast.parse(page.source)
-    numbers = {id(node): first + place for place, node in enumerate(_statements(tree))}
+    numbers = {id(node): first + place for place, node in enumerate(_function_statements(tree))}
     for _, function in functions(tree):
         _insert_probes(function.body, numbers)
     return ast.fix_missing_locations(tree)

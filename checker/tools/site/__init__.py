@@ -22,8 +22,8 @@ EXTRA = ("sphinx", "myst_parser", "furo")
 """The modules that the extra `site` installs."""
 
 
-def needs_extra() -> None:
-    """Raise CommandError, which says what to install, unless the extra `site` is installed."""
+def require_site_extra() -> None:
+    """Raise CommandError, which says what to install, if Sphinx, MyST or Furo is missing."""
     if not all(map(find_spec, EXTRA)):
         raise CommandError("site needs Sphinx, MyST and Furo: pip install 'malachi-model[site]'")
 
@@ -40,7 +40,7 @@ def build(
     `chosen` limits the counterexamples. Without the files of Pyodide, the explorer's page only says
     how to run the explorer locally. Each broken link is reported on standard error.
     """
-    needs_extra()
+    require_site_extra()
     # These two import Sphinx.
     from malachi_model.checker.tools.site.contents import contents  # noqa: PLC0415
     from malachi_model.checker.tools.site.generator import generate  # noqa: PLC0415

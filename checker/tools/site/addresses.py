@@ -14,7 +14,7 @@ from docutils import nodes
 
 from malachi_model.checker.tools.site.book import Book
 from malachi_model.checker.tools.site.elements import link
-from malachi_model.checker.tools.site.source_pages import source_page
+from malachi_model.checker.tools.site.source_pages import source_page_name
 
 MENTION = re.compile(
     r"(?<![\w/-])(?:(?P<id>[A-Z]{3}-\d+|[DF]\d+)|(?P<file>\w+/[\w/]+\.py):(?P<line>\d+))\b"
@@ -78,11 +78,13 @@ class Links:
         yield nodes.Text(text[done:])
 
     def _resolve_link(self, name: str, node: nodes.reference) -> None:
-        """Point a link at its page on the site; one to another host stays as it is."""
+        """Point a local link at its page on the site, or unlink it if its file is missing."""
         target = urlsplit(node.get("refuri", ""))
         if target.scheme or target.netloc:
             return
-        address = node.get("address") or self._address(name, target.path, unquote(target.fragment))
+        address = node.get("address") or self._resolve_address(
+            name, target.path, unquote(target.fragment)
+        )
         if address is None:
             self._unlink(name, node, target.path)
             return
@@ -91,21 +93,21 @@ class Links:
         path = posixpath.relpath(f"/{page}", posixpath.dirname(f"/{name}"))
         node["refuri"], node["internal"] = quote(path) + mark + anchor, True
 
-    def _address(self, name: str, path: str, anchor: str) -> str | None:
-        """Return the address on the site for a link to a file; None if there is no such file."""
+    def _resolve_address(self, name: str, path: str, anchor: str) -> str | None:
+        """Return a link's address on the site, or None; add a linked source file to `sources`."""
         file = self._target_path(name, path)
         if not path or file in self._pages:
             page = self._pages[file] if path else name
         elif self._exists(file):
             self.sources.add(file)
             line = LINE.fullmatch(anchor)
-            page, anchor = source_page(file), f"L-{line[1]}" if line else ""
+            page, anchor = source_page_name(file), f"L-{line[1]}" if line else ""
         else:
             return None
         return f"{page}.html#{anchor}" if anchor else f"{page}.html"
 
     def _copy_picture(self, name: str, image: nodes.image) -> None:
-        """Copy a picture to where Sphinx finds it. One from the network is left out."""
+        """Copy a picture for Sphinx and point the node at it; if it is missing, use its text."""
         file = self._target_path(name, image["uri"])
         if "svg" in image:
             content = image.attributes.pop("svg").encode()
@@ -124,7 +126,7 @@ class Links:
         image.parent["classes"].append("picture")
 
     def _unlink(self, name: str, node: nodes.Element, target: str) -> None:
-        """Replace a link or a picture by its words, since the site lacks its file."""
+        """Replace a link or picture with a missing file by its text; in a checkout, report it."""
         words = nodes.inline("", node.get("alt", ""), *node.children)
         if self.book.is_whole:
             where = self.book.pages[name].file or name
@@ -150,7 +152,7 @@ def _is_inside(node: nodes.Node, kinds: tuple[type, ...]) -> bool:
 
 
 def _set_anchors(document: nodes.document) -> set[str]:
-    """Give each section its own anchor or the one that GitHub would, and return all anchors."""
+    """Give each section a unique anchor, by default as GitHub does; return all the page's ids."""
     elements = list(document.findall(nodes.Element))
     sections = [each for each in elements if isinstance(each, nodes.section)]
     taken = {name for each in elements if each.tagname != "section" for name in each["ids"]}

@@ -15,7 +15,7 @@ TESTS = 3
 """The most tests that are listed beside a clause."""
 
 
-def annotate(
+def annotate_clauses(
     document: nodes.document, rows: Mapping[str, ClauseRow], told: Mapping[str, Story]
 ) -> None:
     """Give each clause of a chapter its id as anchor, and put its evidence beside it."""

@@ -12,7 +12,7 @@ from malachi_model.checker.report.spec_lookup import PAGES
 from malachi_model.checker.report.stories import Story
 from malachi_model.checker.tools.site import evidence, manual
 from malachi_model.checker.tools.site.book import Book, LinkTarget, Sidebar, SitePage
-from malachi_model.checker.tools.site.chapters import annotate
+from malachi_model.checker.tools.site.chapters import annotate_clauses
 from malachi_model.checker.tools.site.elements import link, paragraph, section
 from malachi_model.checker.tools.traceability.clauses import ClauseRow, available_rows
 from malachi_model.spec.clauses import clauses
@@ -36,7 +36,7 @@ EVIDENCE = {
 
 
 def contents(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> Book:
-    """Return the whole site, given the counterexamples and the results of conformance runs."""
+    """Return the `Book` that describes the site, given counterexamples and conformance runs."""
     rows, graphs = available_rows(), {each.name: each for each in drawings()}
     pages = {manual.page_name(file): SitePage(file) for file in manual.manual_files(ROOT)}
     pages["index"] = SitePage("README.md", _link_lessons)
@@ -109,7 +109,7 @@ def _extend_chapter(
     document: nodes.document,
 ) -> None:
     """Add the evidence of each clause, and the chapter's graph, to a chapter."""
-    annotate(document, {each.clause.id: each for each in rows}, told)
+    annotate_clauses(document, {each.clause.id: each for each in rows}, told)
     if graph is not None:
         next(document.findall(nodes.section)).append(
             section(graph.title, evidence.graph_picture(graph))

@@ -11,8 +11,8 @@ Inline = str | nodes.Node
 CODE = re.compile(r"`([^`]+)`")
 
 
-def inline(parts: Iterable[Inline]) -> list[nodes.Node]:
-    """Return strings and nodes as nodes. In a string, only words in backticks become code."""
+def inline_nodes(parts: Iterable[Inline]) -> list[nodes.Node]:
+    """Convert strings and nodes to a list of nodes; text in backticks becomes inline code."""
     found: list[nodes.Node] = []
     for part in parts:
         if isinstance(part, nodes.Node):
@@ -25,7 +25,7 @@ def inline(parts: Iterable[Inline]) -> list[nodes.Node]:
 
 def paragraph(*parts: Inline, style: str = "") -> nodes.paragraph:
     """Return a paragraph; `style` is its CSS class."""
-    return nodes.paragraph("", "", *inline(parts), classes=style.split())
+    return nodes.paragraph("", "", *inline_nodes(parts), classes=style.split())
 
 
 def code(text: str) -> nodes.literal:
@@ -35,13 +35,13 @@ def code(text: str) -> nodes.literal:
 
 def link(text: Inline, address: str) -> nodes.reference:
     """Return a link to an address from the root of the site, such as `rolling.html#ROL-3`."""
-    return nodes.reference("", "", *inline([text]), address=address)
+    return nodes.reference("", "", *inline_nodes([text]), address=address)
 
 
 def source_link(text: Inline, place: SourcePlace) -> nodes.reference:
     """Return a link to a function in the page of its source file."""
     target, title = f"/{place.file}#L{place.line}", f"{place.file}:{place.line}"
-    return nodes.reference("", "", *inline([text]), refuri=target, reftitle=title)
+    return nodes.reference("", "", *inline_nodes([text]), refuri=target, reftitle=title)
 
 
 def with_commas(parts: Iterable[Inline]) -> list[Inline]:
@@ -55,7 +55,7 @@ def section(title: str, *children: nodes.Node, anchor: str = "") -> nodes.sectio
 
 
 def bullets(items: Mapping[str, Sequence[Inline]]) -> nodes.bullet_list:
-    """Return a list with an item for each anchor."""
+    """Return a bullet list, given the content of each item by its anchor."""
     made = (nodes.list_item("", paragraph(*parts), ids=[name]) for name, parts in items.items())
     return nodes.bullet_list("", *made)
 
@@ -89,5 +89,5 @@ def table(head: Sequence[str], rows: Iterable[nodes.row]) -> nodes.table:
 
 
 def picture(name: str, svg: str, description: str) -> nodes.paragraph:
-    """Return a generated picture, which is written to the file `NAME.svg`."""
+    """Return a paragraph with an SVG image, which the build later writes to `NAME.svg`."""
     return paragraph(nodes.image(uri=f"{name}.svg", alt=description, svg=svg))

@@ -134,7 +134,7 @@ def defects_page(rows: Sequence[ClauseRow]) -> nodes.section:
         paragraph(
             "Each defect breaks a rule on purpose. Its page has the shortest run that shows it."
         ),
-        *_tables(head, listed, lambda each: chapters[each.id].capitalize()),
+        *_table_sections(head, listed, lambda each: chapters[each.id].capitalize()),
     )
 
 
@@ -207,7 +207,9 @@ def scopes_page() -> nodes.section:
     return section(
         "All scopes",
         paragraph("Every scope, with the number of states that a complete search has to find."),
-        *_tables(("scope", "what it is for", "size"), rows, lambda each: LEVELS[levels[each.id]]),
+        *_table_sections(
+            ("scope", "what it is for", "size"), rows, lambda each: LEVELS[levels[each.id]]
+        ),
     )
 
 
@@ -229,7 +231,7 @@ def names_page() -> nodes.section:
     return section(
         "All names",
         paragraph("Every name in the specification, with the clauses that mention it."),
-        *_tables(
+        *_table_sections(
             ("name", "clauses"),
             table_rows.name_rows(),
             lambda each: KINDS.get(find(each.id).kind, "Other words"),
@@ -242,7 +244,9 @@ def results_page(runs: Mapping[str, RunEvents]) -> nodes.section:
     return section(
         "Results",
         paragraph("What conformance runs found, clause by clause."),
-        *_tables(("clause", *runs), table_rows.result_rows(list(runs.values())), _chapter_title),
+        *_table_sections(
+            ("clause", *runs), table_rows.result_rows(list(runs.values())), _chapter_title
+        ),
     )
 
 
@@ -261,10 +265,10 @@ def _group_rows(
     return found
 
 
-def _tables(
+def _table_sections(
     head: Sequence[str], rows: Iterable[TableRow], heading: Callable[[TableRow], str]
 ) -> Iterator[nodes.section]:
-    """Yield a section with a table for each heading that the rows have."""
+    """Group the rows by `heading`, and yield a section with a table for each group."""
     for title, group in _group_rows(rows, heading).items():
         made = (
             row([[link(each.title, each.link) if each.link else each.title], *each.cells], each.id)

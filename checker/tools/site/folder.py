@@ -11,7 +11,7 @@ LIST = ".malachi-model-files"
 
 
 def replace_site(folder: Path, made: Path) -> None:
-    """Copy the files of `made` to `folder`, and remove those that only an earlier site had.
+    """Copy the site in `made` to `folder`, and remove the files that only an earlier site had.
 
     Raises CommandError, before anything changes, if a file of someone else has a page's name.
     """
@@ -38,7 +38,7 @@ def replace_site(folder: Path, made: Path) -> None:
 
 
 def _earlier_files(folder: Path, new: set[str]) -> set[str]:
-    """Return the files of an earlier site. Earlier releases kept no list, and overwrote by name."""
+    """Return the files of an earlier site: the listed ones, or without a list those in `new`."""
     present = {each.relative_to(folder).as_posix() for each in folder.rglob("*") if each.is_file()}
     if LIST not in present:
         return present & new

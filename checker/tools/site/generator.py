@@ -54,7 +54,7 @@ EARLY = 100
 
 
 def setup(app: Sphinx) -> None:
-    """Register the kinds of search results. Sphinx calls this when it loads the module."""
+    """Register clauses as a kind of search result. Sphinx calls this when it loads the module."""
     app.add_crossref_type("clause", "clause", objname="clause")
 
 
@@ -73,7 +73,7 @@ def generate(book: Book, folder: Path, show: Callable[[str], None]) -> list[str]
         app.build()
     (folder / "_static" / "weights.js").write_text(handlers.ranking.script(), "utf-8")
     for old, new in book.redirects.items():
-        (folder / f"{old}.html").write_text(_redirect(f"{new}.html"), "utf-8")
+        (folder / f"{old}.html").write_text(_redirect_page(f"{new}.html"), "utf-8")
     (folder / ".nojekyll").touch()  # or GitHub Pages hides `_static`
     return [*handlers.links.broken(), *strip_colors(warnings.getvalue()).splitlines()]
 
@@ -88,7 +88,7 @@ class Handlers:
         self.languages = {alias for _, aliases, _, _ in get_all_lexers() for alias in aliases}
 
     def complete(self, app: Sphinx, document: nodes.document) -> None:
-        """Add the generated content to a parsed page, and resolve its links."""
+        """Add a parsed page's generated content, resolve its links, and index it for search."""
         name = app.env.docname
         page = self.book.pages[name]
         self.show(f"reading {name}")
@@ -97,7 +97,7 @@ class Handlers:
         for block in document.findall(nodes.literal_block):
             if block.get("language") not in self.languages:
                 block["language"] = "text"
-        _mark_long(document)
+        _mark_long_text(document)
         self.links.resolve(name, document)
         self.ranking.add(name, document, is_generated=page.file is None)
         self._index_clauses(app, name)
@@ -115,7 +115,7 @@ class Handlers:
     def share_sidebar(
         self, _app: Sphinx, name: str, _template: str, context: dict[str, Any], _document: object
     ) -> None:
-        """Render the sidebar once for all pages of a folder that it does not list. It is slow."""
+        """Let a folder's pages that are not in the sidebar share one rendering, to save time."""
         render, folder = context["toctree"], name.rpartition("/")[0]
 
         def cached_sidebar(**options: object) -> str:
@@ -156,8 +156,8 @@ class Handlers:
             )
 
 
-def _mark_long(document: nodes.document) -> None:
-    """Mark for the style sheet the names that may break anywhere, and the cells that need room."""
+def _mark_long_text(document: nodes.document) -> None:
+    """Add CSS classes to code and table cells with a long word, and to cells with long text."""
     for node in document.findall(lambda each: isinstance(each, nodes.entry | nodes.literal)):
         assert isinstance(node, nodes.Element)
         text = node.astext()
@@ -175,7 +175,7 @@ def _write_sources(book: Book, folder: Path) -> None:
         (folder / f"{name}.md").write_text(as_on_github(text), "utf-8")
 
 
-def _redirect(address: str) -> str:
+def _redirect_page(address: str) -> str:
     """Return a page that sends the browser to another address, with the same anchor."""
     return (
         '<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>Moved</title>\n'

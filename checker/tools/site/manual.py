@@ -31,7 +31,7 @@ def page_name(file: str) -> str:
 
 
 def manual_files(root: Path) -> list[str]:
-    """Return the Markdown files of the manual: the README, all of `docs`, and what it lists."""
+    """Return the manual's Markdown files: the README, those in `docs`, and those in the index."""
     found = sorted(each.relative_to(root).as_posix() for each in (root / "docs").rglob("*.md"))
     listed = [file for group in index_groups(root).values() for file in group]
     return list(dict.fromkeys(["README.md", *found, *listed]))
@@ -63,7 +63,7 @@ def redirects(pages: Iterable[str]) -> dict[str, str]:
 
 
 def as_on_github(text: str) -> str:
-    """Return a Markdown page without its HTML comments, and with no code block a MyST directive."""
+    """Return Markdown that MyST renders as GitHub does: no HTML comments, and no directives."""
     lines = text.split("\n")
     for token in MarkdownIt().parse(text):
         first, end = token.map or (0, 0)

@@ -11,19 +11,19 @@ from pygments.lexers import TextLexer, get_lexer_for_filename
 from pygments.util import ClassNotFound
 
 
-def source_page(file: str) -> str:
-    """Return the name of the page that shows a file or a folder. Web servers hide `.names`."""
+def source_page_name(file: str) -> str:
+    """Return the page name for a file or folder; a leading dot, which servers hide, is `dot-`."""
     return f"source/{file}".replace("/.", "/dot-")
 
 
 def source_pages(root: Path, files: Iterable[str]) -> Iterator[tuple[str, str, str]]:
-    """Yield (page name, HTML title, HTML body) for each file, folder, and file in such a folder."""
+    """Yield (page name, HTML title, HTML body) for each path, and each file in a given folder."""
     wanted = set(files)
     wanted |= {f"{each}/{name}" for each in wanted for name in _files_in(root / each)}
     for file in sorted(wanted):
         shown = _listing(root, file) if (root / file).is_dir() else _highlighted(root / file)
         title = escape(file)
-        yield source_page(file), title, f'<h1 class="source">{title}</h1>{shown}'
+        yield source_page_name(file), title, f'<h1 class="source">{title}</h1>{shown}'
 
 
 def _files_in(path: Path) -> list[str]:
@@ -33,8 +33,8 @@ def _files_in(path: Path) -> list[str]:
 
 def _listing(root: Path, folder: str) -> str:
     """Return an HTML list with a link to each file of a folder."""
-    top = "../" * source_page(folder).count("/")
-    pages = {name: quote(source_page(f"{folder}/{name}")) for name in _files_in(root / folder)}
+    top = "../" * source_page_name(folder).count("/")
+    pages = {name: quote(source_page_name(f"{folder}/{name}")) for name in _files_in(root / folder)}
     items = (f'<li><a href="{top}{to}.html">{escape(name)}</a></li>' for name, to in pages.items())
     return f"<ul>{''.join(items)}</ul>"
 

@@ -49,7 +49,7 @@ def scope_rows() -> Iterator[TableRow]:
 
 
 def deviation_rows() -> Iterator[TableRow]:
-    """Yield a table row for each known difference of the recorded broker in `deviations.json`."""
+    """Yield a table row for each known difference between Malachi and the specification."""
     text = files("malachi_model.checker.model.cases").joinpath("deviations.json").read_text("utf-8")
     for each in json.loads(text)["deviations"]:
         yield TableRow(each["name"], ((each["clause"],), (each["reason"],), (each["call"],)))
@@ -91,13 +91,17 @@ def result_rows(runs: Sequence[event_stream.RunEvents]) -> Iterator[TableRow]:
         for name in scenario.clauses:
             about.setdefault(name, set()).add(scenario.id)
     for clause in clauses():
-        told = [tuple(_cell(run, clause.id, about.get(clause.id, set()))) for run in runs]
+        told = [
+            tuple(_result_cell_lines(run, clause.id, about.get(clause.id, set()))) for run in runs
+        ]
         if any(cell != ("not tested",) for cell in told):
             link = f"{clause.chapter}.html#{clause.id}"
             yield TableRow(f"{clause.id} {clause.title}", tuple(told), clause.id, link)
 
 
-def _cell(run: event_stream.RunEvents, clause: str, scenarios: set[str]) -> Iterator[str]:
+def _result_cell_lines(
+    run: event_stream.RunEvents, clause: str, scenarios: set[str]
+) -> Iterator[str]:
     """Yield the lines of the table cell for one clause in one implementation's conformance run.
 
     A failed scenario is shown if the failure names the clause. A passed scenario is counted if it

@@ -15,14 +15,14 @@ from malachi_model.checker.report.citations import (
     ID,
     ROOT,
     SourcePlace,
-    by_code,
-    by_invariants,
-    by_tests,
     citations,
     cited_anywhere,
-    needs_checkout,
+    citing_tests_by_clause,
+    code_by_clause,
+    invariants_by_clause,
+    require_checkout,
 )
-from malachi_model.checker.report.explanations import replaced_functions, searched_invariants
+from malachi_model.checker.report.explanations import replacement_places, searched_invariants
 from malachi_model.checker.report.spec_lookup import find, properties
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import read_toml
@@ -101,13 +101,17 @@ class ClauseRow:
 
 def clause_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
     """Return a row for each clause, in order. Raises `NoCheckoutError` if the tests are missing."""
-    needs_checkout("spec --trace", root)
+    require_checkout("spec --trace", root)
     return available_rows(root)
 
 
 def available_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
     """Return a row for each clause, in order. In an installed package, no row lists a test."""
-    code, tests, laws = by_code(root), by_tests(root), by_invariants(root)
+    code, tests, laws = (
+        code_by_clause(root),
+        citing_tests_by_clause(root),
+        invariants_by_clause(root),
+    )
     defects, mutants = defects_by_clause(), {each.clause: each for each in listed_mutants()}
     return tuple(
         ClauseRow(
@@ -194,7 +198,7 @@ def defects_by_clause() -> Mapping[str, tuple[str, ...]]:
     found: defaultdict[str, list[str]] = defaultdict(list)
     for defect in DEFECTS:
         cited = [searched_invariants()[defect.caught_by].clause]
-        cited += [each for place in replaced_functions(defect) for each in cited_clauses(place)]
+        cited += [each for place in replacement_places(defect) for each in cited_clauses(place)]
         for each in dict.fromkeys(cited):
             found[each].append(defect.name)
     return {each: tuple(names) for each, names in found.items()}
@@ -212,9 +216,9 @@ def cited_clauses(changed: SourcePlace) -> list[str]:
 
 
 def stale_entries(root: Path = ROOT) -> Iterator[str]:
-    """Yield each stale entry of `breaking.toml` that can be found without running tests."""
+    """Yield a message for each outdated entry of `breaking.toml`, without running tests."""
     mutants = {each.name: each for each in mutants_of(root / "reference")}
-    code, tests = by_code(root), by_tests(root)
+    code, tests = code_by_clause(root), citing_tests_by_clause(root)
     for each in listed_mutants():
         mutant = mutants.get(each.mutant)
         if mutant is None or mutant.change != each.change:
@@ -236,7 +240,7 @@ def pytest_id(test: SourcePlace) -> str:
 
 
 def mutates_any(mutant: Mutant, places: Iterable[SourcePlace]) -> bool:
-    """Whether a mutant changes one of these functions, or a method of one of these classes."""
+    """Return whether a mutant changes one of these functions, classes or modules."""
     words = mutant.name.split(":")[1].split(".")
     page = f"reference/{mutant.page.name}.py"
     return any(
@@ -255,7 +259,7 @@ def mutant_request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str,
     }
 
 
-def recheck(chosen: Iterable[Breaker], workers: int = 2) -> Iterator[tuple[Breaker, bool]]:
+def recheck_mutants(chosen: Iterable[Breaker], workers: int = 2) -> Iterator[tuple[Breaker, bool]]:
     """Rerun the mutants of `breaking.toml`; yield each with whether its test still catches it."""
     kept = {each.clause: each for each in chosen}
     mutants = {each.name: each for each in mutants_of(ROOT / "reference")}
@@ -276,7 +280,11 @@ def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker 
 
     Yield (clause id, result), where the result is None if no such mutant is found.
     """
-    mutants, code, tests = mutants_of(ROOT / "reference"), by_code(), by_tests()
+    mutants, code, tests = (
+        mutants_of(ROOT / "reference"),
+        code_by_clause(),
+        citing_tests_by_clause(),
+    )
     pages = sorted({place.file for each in wanted for place in tests.get(each, ())})
     if not pages:
         return
@@ -287,16 +295,21 @@ def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker 
             suited = [each for place in places for each in mutants if mutates_any(each, [place])]
             names = {pytest_id(place) for place in tests.get(clause, ())}
             chosen = [test for test in pool.tests if without_parameters(test) in names][:40]
-            yield clause, _catch_one(pool, clause, spread(suited), chosen) if chosen else None
+            yield (
+                clause,
+                _first_killed(pool, clause, sample_evenly(suited), chosen) if chosen else None,
+            )
 
 
-def spread(mutants: list[Mutant]) -> list[Mutant]:
-    """Return at most `MOST` mutants, spread evenly over the list."""
+def sample_evenly(mutants: list[Mutant]) -> list[Mutant]:
+    """Return at most `MOST` mutants, taken at equal intervals from the start of the list."""
     step = max(1, len(mutants) // MOST)
     return mutants[::step][:MOST]
 
 
-def _catch_one(pool: Pool, clause: str, mutants: list[Mutant], tests: list[str]) -> Breaker | None:
+def _first_killed(
+    pool: Pool, clause: str, mutants: list[Mutant], tests: list[str]
+) -> Breaker | None:
     for mutant in mutants:
         # One at a time: an answer that nobody waits for would be taken for the next one's.
         ((_, answer),) = pool.ask([mutant_request(mutant, tests, mutant.name)])
@@ -426,7 +439,7 @@ def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
 
 
 def rows_for(wanted: Sequence[str]) -> tuple[ClauseRow, ...]:
-    """Return the rows for the named chapters, clauses or functions, or all rows."""
+    """Return the rows of the named chapters, clauses or functions, or all. Raises CommandError."""
     table = clause_rows()
     for name in wanted:
         if not find(name).clauses:
@@ -436,12 +449,12 @@ def rows_for(wanted: Sequence[str]) -> tuple[ClauseRow, ...]:
     return tuple(row for row in table if not wanted or row.clause.id in ids)
 
 
-def break_clauses(wanted: Sequence[str]) -> Exit:
+def rewrite_breaking_list(wanted: Sequence[str]) -> Exit:
     """Find a mutant for each clause that no defect and no listed mutant breaks yet.
 
     One of the clause's own tests must kill the mutant. The results are written to `breaking.toml`.
     """
-    needs_checkout("spec --break")
+    require_checkout("spec --break")
     table = rows_for(wanted)
     stale = {problem.partition(":")[0] for problem in stale_entries()}
     broken = {r.clause.id for r in table if r.defects or (r.mutant and r.clause.id not in stale)}

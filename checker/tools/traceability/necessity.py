@@ -17,11 +17,11 @@ from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.harms import HARMS, witness_of
 from malachi_model.checker.model.defects.seeding import Defect, all_checks, judged_by, names_of
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.model.mechanisms.goals import kind_of
+from malachi_model.checker.model.mechanisms.goals import scope_kind
 from malachi_model.checker.model.scopes.naming import is_scripted, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
-from malachi_model.checker.model.scopes.vacuity import why_idle, why_unmet
+from malachi_model.checker.model.scopes.vacuity import why_never_met, why_vacuous
 from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, Parts, ProgressGoal, Step, StepLaw
@@ -87,11 +87,11 @@ def invariants_to_list() -> tuple[KnownInvariant, ...]:
         chapter, _, number = law.clause.partition("-")
         return chapter, int(number), law.name
 
-    ours = (law for law in searched_invariants().values() if any(map(is_broker, law.scopes)))
+    ours = (law for law in searched_invariants().values() if any(map(is_broker_scope, law.scopes)))
     return tuple(sorted((law for law in ours if law.name not in OF_REPAIRS), key=order))
 
 
-def is_broker(scope: str) -> bool:
+def is_broker_scope(scope: str) -> bool:
     """Return whether a scope models the broker, and is not a FenceCore benchmark."""
     return not scope.startswith("fencecore")
 
@@ -109,7 +109,7 @@ def format_entries(found: Iterable[Necessity]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def problems() -> Iterator[str]:
+def entry_problems() -> Iterator[str]:
     """Yield each inconsistency in `necessity.toml` that can be found without a search."""
     known = {each.name for each in invariants_to_list()}
     for law in sorted(known - read_entries().keys()):
@@ -169,7 +169,7 @@ def check_entry(entry: Necessity) -> NecessityResult:
 
 
 def find_entry(fault: Defect, scope: str) -> Necessity | None:
-    """Return a `necessity.toml` entry if exactly one invariant catches a defect in a scope.
+    """Search a scope with a defect; return an entry if exactly one invariant catches it.
 
     Return None if no invariant catches the defect, or if several do.
     """
@@ -192,12 +192,12 @@ def scopes_to_try(fault: Defect) -> Iterator[str]:
     yield fault.scope
     for scope in SCOPES:
         world = settings_named(scope.name)
-        is_alike = world is not None and kind_of(world) == kind_of(own)
+        is_alike = world is not None and scope_kind(world) == scope_kind(own)
         if scope.name != fault.scope and scope.is_small and is_alike:
             yield scope.name
 
 
-def first_of_each(entries: Sequence[Necessity]) -> Mapping[str, Necessity]:
+def best_entries(entries: Sequence[Necessity]) -> Mapping[str, Necessity]:
     """Choose one defect for each invariant, among the defects that no other invariant catches.
 
     A defect with an id such as `D09` is preferred, and then the one whose scope has the fewest
@@ -245,14 +245,14 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
     found: dict[str, Scope] = {}
     for fault in FAULTS.values():
         scope = scope_named(fault.scope)
-        if why_unmet(fault.caught_by) and scope is not None:
+        if why_never_met(fault.caught_by) and scope is not None:
             found.setdefault(fault.caught_by, scope)
     for scope in SCOPES:
         if scope.level is not Level.QUICK or is_scripted(scope.name):
             continue
         for law in all_checks(scope.build()):
             known = found.get(law.name)
-            if not (why_idle(scope.name, law.name) or why_unmet(law.name)) and (
+            if not (why_vacuous(scope.name, law.name) or why_never_met(law.name)) and (
                 known is None or recorded_states(scope) < recorded_states(known)
             ):
                 found[law.name] = scope

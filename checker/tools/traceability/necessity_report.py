@@ -8,13 +8,17 @@ from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.prove.obligations import invariant_names
-from malachi_model.checker.report.citations import is_checkout, laws_written
+from malachi_model.checker.report.citations import is_checkout, spec_invariant_names
 from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import complain, run_in_parallel, say, write_json
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.traceability import necessity
-from malachi_model.checker.tools.traceability.necessity import PAGE, invariants_to_list, problems
+from malachi_model.checker.tools.traceability.necessity import (
+    PAGE,
+    entry_problems,
+    invariants_to_list,
+)
 
 TEMPTING = "it only looks true: the unchanged machine breaks it, so no change is needed to show it"
 PROVED = "the prover alone asks it, of every integer and in no world that is searched"
@@ -39,7 +43,7 @@ def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
     """Yield each invariant that is exempt from `necessity.toml`, or only the named ones."""
     listed = {law.name for law in invariants_to_list()}
     broken = {finding.law: finding.name for finding in reversed(FINDINGS)}
-    for name in sorted((searched_invariants().keys() | set(laws_written())) - listed):
+    for name in sorted((searched_invariants().keys() | set(spec_invariant_names())) - listed):
         known = searched_invariants().get(name)
         if names and name not in names:
             continue
@@ -53,7 +57,7 @@ def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
         elif not known.scopes:
             yield Exempt(name, TEMPTING, f"malachi-model findings {broken[name]}")
         else:
-            assert not any(map(necessity.is_broker, known.scopes)), (
+            assert not any(map(necessity.is_broker_scope, known.scopes)), (
                 f"{name} judges a world and is not listed"
             )
             yield Exempt(name, MEASURE, "python -m pytest tests/model/mechanisms/test_fencecore.py")
@@ -114,7 +118,7 @@ def report_necessity(names: Sequence[str], form: str) -> Exit:
     came, unsearched = run_in_parallel(necessity.check_entry, to_try, lambda entry: entry.law)
     by_law = {one.entry.law: one for one in came.values()}
     rows = [NecessityRow(law, listed.get(law.name), by_law.get(law.name)) for law in chosen]
-    wrong = [*(each for row in rows for each in row.problems), *(() if names else problems())]
+    wrong = [*(each for row in rows for each in row.problems), *(() if names else entry_problems())]
     if form == "json":
         only = {"only": [row.as_json() for row in rows], "apart": [asdict(one) for one in standing]}
         write_json("defects", {"defects": [], "survivors": [], "unsearched": unsearched, **only})
@@ -155,7 +159,7 @@ def rewrite_necessity() -> Exit:
     if left:
         complain("interrupted: nothing is written")
         return Exit.UNFINISHED
-    chosen = necessity.first_of_each([each for (each,) in came.values() if each is not None])
+    chosen = necessity.best_entries([each for (each,) in came.values() if each is not None])
     kept = [
         chosen.get(law.name) or necessity.read_entries().get(law.name)
         for law in invariants_to_list()
@@ -167,6 +171,7 @@ def rewrite_necessity() -> Exit:
 
 
 def _entry_task(task: tuple[Defect, str]) -> tuple[necessity.Necessity | None]:
+    """Return `find_entry`'s result in a tuple, since a bare None would mean "interrupted"."""
     return (necessity.find_entry(*task),)
 
 

@@ -14,7 +14,7 @@ from typing import Literal
 
 from malachi_model.checker.model.defects.seeding import all_checks
 from malachi_model.checker.model.scopes.scopes import SCOPES
-from malachi_model.checker.report.citations import ROOT, needs_checkout, python_files
+from malachi_model.checker.report.citations import ROOT, python_files, require_checkout
 from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.search.model import Law, ProgressGoal
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -54,18 +54,20 @@ class Guarantee:
             yield f"{self.name}: no invariant and no goal looks at a run, and only tests pin it"
 
 
-def covered_properties(root: Path = ROOT) -> tuple[Guarantee, ...]:
+def properties_with_checks(root: Path = ROOT) -> tuple[Guarantee, ...]:
     """Return each property with its checks. Raises `NoCheckoutError` if the tests are missing."""
-    needs_checkout("spec --properties", root)
+    require_checkout("spec --properties", root)
     pinned = tests_by_property(python_files(root, "tests"))
     return tuple(
-        Guarantee(name, sentence, {**by_invariants().get(name, {}), "pinned": pinned.get(name, ())})
+        Guarantee(
+            name, sentence, {**checks_by_property().get(name, {}), "pinned": pinned.get(name, ())}
+        )
         for name, sentence in properties().items()
     )
 
 
 @cache
-def by_invariants() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
+def checks_by_property() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
     """Return, for each property of the specification, the invariants and goals that check it.
 
     An invariant checks the properties whose ids, such as `S6`, its description cites. If it cites
@@ -124,10 +126,10 @@ def check_names(kept: Guarantee, kind: Kind) -> tuple[str, ...]:
 
 
 def report_properties(wanted: Sequence[str], form: str) -> Exit:
-    """Print what checks each named property, or each property; fail if one has no check."""
+    """Print the checks of the named properties, or of all; fail if one is not checked enough."""
     if form != "text":
         raise CommandError("--properties has only the format text")
-    kept = covered_properties()
+    kept = properties_with_checks()
     names = {name.upper() for name in wanted}
     unknown = sorted(names - {each.name for each in kept})
     if unknown:

@@ -115,4 +115,4 @@ def test_one_string_in_a_configuration_is_a_list_of_one(key, tmp_path):
     one.write_text(f'{key} = "core"')
     listed.write_text(f'{key} = ["core"]')
 
-    assert configuration.read(one) == configuration.read(listed)
+    assert configuration.read_configuration(one) == configuration.read_configuration(listed)

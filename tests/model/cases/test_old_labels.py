@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.cases.old_labels import is_same_value, wordings
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.cases.old_labels import accepted_wordings, is_same_value
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.tools.explorer.screens import ScreenRequest, screen_for
@@ -21,7 +21,7 @@ STORED = re.compile(rf"({BATCH})\b.* stored at (\d+)(?: to (\d+))?")
 def walked(scope, batches):
     """Yield each state of seeded random walks, with its stage and the records of each batch."""
     world = replace(settings_named(scope), **{"batches": batches} if batches else {})
-    stage = ModelStepper(model_of(scope, world), scope_named(scope).show)
+    stage = ModelStepper(build_model(scope, world), scope_named(scope).show)
     for seed in range(60):
         path, chance = [stage.first], random.Random(seed)
         while len(path) < 20 and (choices := stage.choices(path)):
@@ -73,7 +73,7 @@ def test_a_batch_is_said_to_be_stored_at_the_offsets_of_its_records(scope, batch
     ],
 )
 def test_an_older_label_names_the_last_offset_and_no_other(label, older):
-    assert [last for last in range(6) if older.format(last) in wordings("", label)] == [4]
+    assert [last for last in range(6) if older.format(last) in accepted_wordings("", label)] == [4]
 
 
 def test_an_older_value_names_the_last_offset_and_no_other():

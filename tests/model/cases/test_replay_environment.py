@@ -7,7 +7,12 @@ import pytest
 
 from malachi_model.checker.model.calls.environment import Environment
 from malachi_model.checker.model.cases.case_types import Plane
-from malachi_model.checker.model.cases.machine import CallContext, do_call, entry_of, new_testbed
+from malachi_model.checker.model.cases.machine import (
+    CallContext,
+    call_spec_named,
+    do_call,
+    new_testbed,
+)
 from malachi_model.checker.model.cases.recordings import Preamble
 from malachi_model.checker.model.cases.replaying import replay_paths
 from tests.support.recordings import Line, lines_of, put, written
@@ -125,7 +130,10 @@ def test_an_exception_of_the_reference_is_a_reply_that_no_recording_has(golden) 
     running = new_testbed(Preamble("it", "it", Plane("memory")))
 
     reply = do_call(
-        CallContext(running, "a", Environment(running.world)), entry_of("restart"), {}, broken
+        CallContext(running, "a", Environment(running.world)),
+        call_spec_named("restart"),
+        {},
+        broken,
     )
 
     assert list(reply) == ["raise"]

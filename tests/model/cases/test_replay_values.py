@@ -105,7 +105,7 @@ def test_a_command_that_nobody_recorded_comes_back_too(term: Term) -> None:
     ],
 )
 def test_an_answer_to_a_command_comes_back(term: Term) -> None:
-    assert recorded_calls.answer(recorded_calls.ANSWERS["command"](term, "it")) == term
+    assert recorded_calls.write_reply(recorded_calls.ANSWERS["command"](term, "it")) == term
 
 
 def test_the_two_refusals_named_sealed_are_told_apart() -> None:

@@ -7,7 +7,7 @@ from itertools import combinations, permutations
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.calls.repairs import with_needs
+from malachi_model.checker.model.calls.repairs import with_dependencies
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.choices import Situation
 from malachi_model.checker.model.cluster.model import scripted
@@ -174,7 +174,9 @@ def test_the_run_of_a_finding_is_let_pass_as_its_own_hole_and_is_gone_with_the_r
     others = [each.name for each in CAUSES if each is not hole and each.name != "missing-copy"]
 
     passed = search(world_with(finding.scope, {}, findings=[hole.name, "closed-head"]))
-    repaired = search(scope_named(with_repairs(finding.scope, with_needs(hole.repairs))).build())
+    repaired = search(
+        scope_named(with_repairs(finding.scope, with_dependencies(hole.repairs))).build()
+    )
 
     assert (passed.verdict, hole.name in passed.but_for) == ("holds", True)
     assert (repaired.verdict, hole.name in repaired.but_for) == ("holds", False)

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.core.check_run import scopes_named, with_repairs
-from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs, with_needs
+from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs, with_dependencies
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.holes import OPENINGS
 from malachi_model.checker.model.cluster.model import scripted
@@ -431,7 +431,7 @@ def test_copies_that_nobody_lists_are_deleted_and_no_others():
 @pytest.mark.parametrize("repair", REPAIRS)
 def test_a_repair_can_be_adopted_alone_with_what_it_needs(repair):
     """`python -m bench.adoption` searches all scopes."""
-    names = "+".join(with_needs([repair]))
+    names = "+".join(with_dependencies([repair]))
 
     for scope in ("open-single:", "open-expired:acts=2,", "open-pair:acts=2,"):
         assert search(scope_named(f"{scope}repairs={names}").build()).verdict == "holds"

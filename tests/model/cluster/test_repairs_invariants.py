@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import pytest
 
-from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs, with_needs
+from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs, with_dependencies
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.calls.todays_rules import ADOPTED
 from malachi_model.checker.model.cluster.model import scripted
@@ -313,7 +313,7 @@ def searched(slip):
     """Search the slip's script with the fewest repairs that put its invariant in force."""
     (monitor,) = (each for each in MONITORS if each.invariant is slip.invariant)
     own, rules = OWNERS[clause_cited(slip.invariant)], RAFT
-    for name in with_needs(monitor.repairs):
+    for name in with_dependencies(monitor.repairs):
         changes = REPAIRS[name].changes.items()
         rules = with_changes(rules, {k: v for k, v in changes if (name, k) != (own, slip.undone)})
     rules = replace(with_changes(rules, slip.changes), repairs=monitor.repairs)
@@ -347,11 +347,11 @@ def clauses_in(scope):
 
 @pytest.mark.parametrize("repair", REPAIRS)
 def test_an_invariant_is_in_force_with_its_repair_and_what_that_needs(repair):
-    names = with_needs([repair])
+    names = with_dependencies([repair])
 
     assert clauses_in(f"open-single:repairs={'+'.join(names)}") == {*names}
     assert clauses_in(f"open-single-repaired:without={repair}") == {
-        each for each in REPAIRS if repair not in with_needs([each])
+        each for each in REPAIRS if repair not in with_dependencies([each])
     }
 
 

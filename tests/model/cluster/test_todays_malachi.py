@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.calls.repairs import with_needs
+from malachi_model.checker.model.calls.repairs import with_dependencies
 from malachi_model.checker.model.calls.rules import RAFT
 from malachi_model.checker.model.calls.todays_rules import with_todays_behaviour
 from malachi_model.checker.model.cluster.model import ScriptSpace, scripted
@@ -62,7 +62,7 @@ def test_a_reachable_finding_opens_a_hole_that_its_repairs_close(status):
     found = shortest_run(status.scope)
     moments = found.moments
     opened = {it.name for each in moments for it in each.facts if isinstance(it, facts.HoleOpened)}
-    repairs = with_needs(status.repairs)
+    repairs = with_dependencies(status.repairs)
 
     assert any({*each.repairs} & {*repairs} for each in CAUSES if each.name in opened)
     left = shortest_run(f"{status.scope},repairs={'+'.join(repairs)}")

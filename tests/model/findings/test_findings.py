@@ -23,7 +23,7 @@ from malachi_model.checker.model.findings.findings import (
 from malachi_model.checker.model.findings.holes import hole_of
 from malachi_model.checker.model.findings.suspicions import PLACES, SuspectedArea
 from malachi_model.checker.model.mechanisms.goals import every_batch_is_acknowledged
-from malachi_model.checker.model.scopes.building import model_of as shared_world
+from malachi_model.checker.model.scopes.building import build_model as shared_world
 from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import search

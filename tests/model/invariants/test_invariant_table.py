@@ -14,7 +14,7 @@ from malachi_model.checker.model.invariants.for_search import as_search_invarian
 from malachi_model.checker.model.invariants.known_findings import RECOGNISERS
 from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge
-from malachi_model.checker.model.invariants.subjects import kind_of
+from malachi_model.checker.model.invariants.subjects import event_kind
 from malachi_model.checker.model.mechanisms import state_access, stepping
 from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane, without_guesses
 from malachi_model.checker.model.mechanisms.settings import World
@@ -60,7 +60,7 @@ def test_a_step_declares_its_events_and_they_explain_what_it_does_to_a_frontend(
     for step, outcome, before, after in outcomes_in(scope_named(name).build()):
         events = getattr(outcome, "events", ())
         is_at_once = "left" in step.reads  # a whole act of the writer in the scopes `read-*`
-        assert is_at_once or {*map(kind_of, events)} <= stepping.event_kinds(step), step.name
+        assert is_at_once or {*map(event_kind, events)} <= stepping.event_kinds(step), step.name
         fronts = {each: before[each] for each in ("f1", "f2", "f3") if each in before}
         for event in events:
             if isinstance(event, Event):
@@ -123,7 +123,7 @@ def test_a_new_invariant_is_judged_without_a_line_in_the_table():
         return len(listing) < 2
 
     model = scope_named("age").build()
-    source = state_access.adapter_of(model, settings_named("age"), REFERENCE)
+    source = state_access.model_view_of(model, settings_named("age"), REFERENCE)
     of_steps, of_states = (
         as_search_invariant(source, no_seal_is_empty),
         as_search_invariant(source, no_range_has_two_segments),

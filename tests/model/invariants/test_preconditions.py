@@ -11,16 +11,16 @@ from types import FrameType
 
 import pytest
 
-from malachi_model.checker.commands.core.check_report import invariant_lines, problem_of
+from malachi_model.checker.commands.core.check_report import invariant_lines, recorded_mismatch
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.seeding import all_checks
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.vacuity import (
-    idle_problems,
+    coverage_problems,
     idle_reasons,
-    why_idle,
-    why_unmet,
+    why_never_met,
+    why_vacuous,
 )
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, StepLaw
@@ -119,10 +119,10 @@ def test_the_laws_that_are_idle_in_a_world_are_those_listed(name: str, golden) -
 
     report = found(scope)
 
-    assert list(idle_problems(scope, report)) == []
-    idle = [law.name for law in report.laws if law.met == 0 and not why_unmet(law.name)]
-    assert idle == [law.name for law in report.laws if why_idle(name, law.name)] != []
-    golden("check", list(invariant_lines(scope, report)), why_idle(name, idle[0]))
+    assert list(coverage_problems(scope, report)) == []
+    idle = [law.name for law in report.laws if law.met == 0 and not why_never_met(law.name)]
+    assert idle == [law.name for law in report.laws if why_vacuous(name, law.name)] != []
+    golden("check", list(invariant_lines(scope, report)), why_vacuous(name, idle[0]))
 
 
 def test_a_law_that_is_idle_without_a_reason_fails_the_check(golden) -> None:
@@ -136,9 +136,9 @@ def test_a_law_that_is_idle_without_a_reason_fails_the_check(golden) -> None:
     unlisted = replace(report, laws=(replace(law, met=0),))
     woken = replace(report, laws=(replace(idle, met=3),))
 
-    assert problem_of(scope, report) is None
-    golden("check", problem_of(scope, unlisted) or "", law.name)
-    golden("check", problem_of(scope, woken) or "", idle.name)
+    assert recorded_mismatch(scope, report) is None
+    golden("check", recorded_mismatch(scope, unlisted) or "", law.name)
+    golden("check", recorded_mismatch(scope, woken) or "", idle.name)
 
 
 def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further(golden) -> None:
@@ -213,7 +213,7 @@ def test_an_explanation_says_when_a_law_speaks_and_where_it_is_idle() -> None:
     facts = dict(found.facts)
 
     assert facts["it applies"] == "where a roll was owed before"
-    assert facts["but not in"].endswith(": " + why_idle("roll", "an_owed_roll_is_kept"))
+    assert facts["but not in"].endswith(": " + why_vacuous("roll", "an_owed_roll_is_kept"))
     assert dict(always.facts)["it applies"] == "always"
 
 

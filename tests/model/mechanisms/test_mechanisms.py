@@ -11,7 +11,7 @@ import pytest
 from malachi_model.checker.model.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Answered, Failed, Held, Reading
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scope_types import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -49,7 +49,7 @@ def run(scope: str) -> Run:
     """The world of a scope, at its start."""
     bounds = settings_named(scope)
     assert bounds is not None
-    return Run(model_of(scope, bounds))
+    return Run(build_model(scope, bounds))
 
 
 def test_a_batch_that_is_planned_delivered_and_answered_is_acknowledged() -> None:
@@ -284,7 +284,7 @@ def test_a_counterexample_is_the_same_whatever_the_hash_seed() -> None:
 
 @pytest.mark.slow
 def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing() -> None:
-    model = model_of("small", World())
+    model = build_model("small", World())
 
     report, counted = search(model), textbook.search(model)
 

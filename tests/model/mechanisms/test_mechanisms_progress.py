@@ -8,7 +8,7 @@ from malachi_model.checker.model.calls.rules import REFERENCE, Rules, with_chang
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.mechanisms.progress import FAIR
 from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import model_named
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model
@@ -22,7 +22,7 @@ ALONE = World(batches=((1,), ()), faults=1, settles="owed rolls")
 
 def settling(rules: Rules = REFERENCE, bounds: World = ALONE) -> Model:
     """Answer a world with its progress goals alone: no law and no goal speaks first."""
-    model = model_of("settling", bounds, rules)
+    model = build_model("settling", bounds, rules)
     return replace(model, laws=(), step_laws=(), goals=(), expected_dead=frozenset())
 
 
@@ -129,7 +129,7 @@ def test_a_held_batch_is_answered_in_the_end() -> None:
 def test_a_batch_stays_held_where_one_kind_of_step_may_be_put_off(rule: str) -> None:
     """[ROL-42, P4] Each fairness is needed; to plan without opening takes a second batch."""
     small = World(batches=((1,), ()), faults=1, settles="held batches")
-    model = model_named("holding") if rule == "plan" else model_of("small", small)
+    model = model_named("holding") if rule == "plan" else build_model("small", small)
     alone = replace(model, laws=(), step_laws=(), goals=())
 
     assert broken(alone) == set()

@@ -10,7 +10,7 @@ from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.mechanisms.formatting import of_reader
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import Consumer, Left, Troubles
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import rules_of, settings_named
 from malachi_model.checker.model.scopes.scope_types import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -64,7 +64,7 @@ def run(scope: str) -> Run:
     """The world of a scope, at its start."""
     bounds = settings_named(scope)
     assert bounds is not None
-    return Run(model_of(scope, bounds, rules_of(scope)))
+    return Run(build_model(scope, bounds, rules_of(scope)))
 
 
 def test_a_page_of_a_child_reads_the_parents_records_of_its_slice_first() -> None:
@@ -155,7 +155,7 @@ def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
     ],
 )
 def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing(bounds: World) -> None:
-    model = model_of("small", bounds)
+    model = build_model("small", bounds)
 
     report, counted = search(model), textbook.search(model)
 

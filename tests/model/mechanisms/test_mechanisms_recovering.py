@@ -12,9 +12,9 @@ from malachi_model.checker.model.mechanisms.variables import (
     Failed,
     Orphan,
     Reading,
-    listing_of,
+    topic_listing,
 )
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import model_of_scope, settings_named
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
@@ -71,7 +71,7 @@ def test_a_restart_leaves_nothing_but_the_view_that_is_read_anew() -> None:
 
     seen = seen_by(walk.front("f2"), RANGE)
     assert (seen.counter, seen.head) == (None, None)
-    assert seen.listing == listing_of(walk.control())
+    assert seen.listing == topic_listing(walk.control())
     assert walk.parts["f2.read"] == Reading(1, is_recovering=True)
 
 
@@ -106,7 +106,7 @@ def test_a_segment_expires_with_its_copies_and_what_was_acknowledged_in_it() -> 
 
     walk.take(*SEAL_S0, "s0 expires")
 
-    assert listing_of(walk.control()) == ()
+    assert topic_listing(walk.control()) == ()
     assert walk.parts["s0"] is None
     assert walk.parts["f1.1"] == Expired(Offset(0), Offset(0))
 
@@ -131,7 +131,7 @@ def test_a_state_is_shown_in_words() -> None:
 @pytest.mark.slow
 def test_the_search_of_a_world_of_restarts_agrees_with_a_loop_that_remembers_nothing() -> None:
     shared = World(batches=((1,), (1,)), segments=1, roll_at=0, refreshes=(0, 1))
-    model = model_of("small", replace(shared, restarts={"f2": 1}))
+    model = build_model("small", replace(shared, restarts={"f2": 1}))
 
     report, counted = search(model), textbook.search(model)
 

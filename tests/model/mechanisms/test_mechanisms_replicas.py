@@ -6,7 +6,7 @@ import pytest
 
 from malachi_model.checker.model.mechanisms.formatting import of_copies
 from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import model_named, settings_named
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.explore import search
@@ -214,7 +214,7 @@ def test_the_search_agrees_with_a_loop_that_remembers_nothing() -> None:
         kinds=frozenset({FaultKind.STOP}),
         duties=frozenset({Duty.FAILOVER, Duty.ORPHANS, Duty.OVERRUNS}),
     )
-    model = model_of("small", bounds)
+    model = build_model("small", bounds)
 
     report, counted = search(model), textbook.search(model)
 

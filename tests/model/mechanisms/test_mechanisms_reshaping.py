@@ -11,7 +11,7 @@ from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.mechanisms.formatting import of_ranges
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import Failed, Reshaping
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import rules_of, settings_by_name, settings_named
 from malachi_model.checker.model.scopes.scope_types import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -50,7 +50,7 @@ def run(scope: str) -> Run:
     """The world of a scope, at its start."""
     bounds = settings_named(scope)
     assert bounds is not None
-    return Run(model_of(scope, bounds, rules_of(scope)))
+    return Run(build_model(scope, bounds, rules_of(scope)))
 
 
 NO_LAW = "none: the world is judged on what it comes to"
@@ -144,7 +144,7 @@ def test_a_split_without_a_fence_is_refused() -> None:
     ],
 )
 def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing(bounds: World) -> None:
-    model = model_of("small", bounds)
+    model = build_model("small", bounds)
 
     report, counted = search(model), textbook.search(model)
 
@@ -158,7 +158,9 @@ def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing(bounds:
 
 def test_without_a_coordinator_an_orphaned_fence_stays() -> None:
     """[ROL-39, P2] The range takes no writes for ever, unless somebody splits it."""
-    report = search(model_of("small", replace(settings_by_name()["split-again"], is_healed=False)))
+    report = search(
+        build_model("small", replace(settings_by_name()["split-again"], is_healed=False))
+    )
 
     assert report.trace is not None
     assert report.trace.law.name == "a_closed_head_is_recorded_at_last"

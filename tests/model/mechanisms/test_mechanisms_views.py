@@ -7,7 +7,7 @@ from malachi_model.checker.model.mechanisms.formatting import of_calls
 from malachi_model.checker.model.mechanisms.orders import OTHER, Bind, Commit, Create, Open
 from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import TOPIC, Reads, Told
-from malachi_model.checker.model.scopes.building import model_of
+from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import model_named as built
 from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
@@ -64,7 +64,7 @@ class Run:
 
 def run(bounds: World) -> Run:
     """A world with these bounds, at its start."""
-    return Run(model_of("by hand", bounds))
+    return Run(build_model("by hand", bounds))
 
 
 def test_the_two_topics_live_on_two_vnodes() -> None:
@@ -172,7 +172,7 @@ def test_the_search_of_a_world_of_views_agrees_with_a_loop_that_remembers_nothin
         faults=1,
         policies=Map(),
     )
-    model = model_of("small", bounds)
+    model = build_model("small", bounds)
 
     report, counted = search(model), textbook.search(model)
 

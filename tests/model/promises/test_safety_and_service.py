@@ -10,7 +10,7 @@ from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.auditing import Service
 from malachi_model.checker.model.cluster.model import ScriptSpace, scripted
 from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.cluster.stepping import Stepper, first_parts
+from malachi_model.checker.model.cluster.stepping import Stepper, initial_parts
 from malachi_model.checker.model.defects.seeding import judged_by
 from malachi_model.checker.model.promises.harm import INVARIANTS
 from malachi_model.checker.search.explore import search
@@ -286,7 +286,7 @@ def test_a_fence_can_come_between_the_appends_to_two_followers():
 def test_the_fewest_brokers_return_that_leave_each_segment_a_majority(replicas, down, needed):
     setup = Script(brokers=4).setup
     opened = RegisterSegment(SEGMENT.range_id, SEGMENT, tuple(replicas.split()), 0)
-    control, _ = vnodes.command(first_parts(setup)[0].view, opened)
+    control, _ = vnodes.command(initial_parts(setup)[0].view, opened)
 
     assert Service(setup, control, frozenset(down.split())).needed == tuple(needed.split())
 

@@ -43,7 +43,7 @@ def test_the_counts_depend_on_neither_engine_nor_workers(name):
 
     for options in ways:
         report = search(scope_named(name).build(), options=options)
-        assert {law.name: counts.counts_of(law) for law in report.laws} == RECORD[name]
+        assert {law.name: counts.invariant_counts(law) for law in report.laws} == RECORD[name]
 
 
 def test_an_invariant_that_is_dropped_fails_the_check_until_it_is_recorded(

@@ -13,7 +13,7 @@ from malachi_model.checker.model.defects.seeding import judged_by, names_of, wor
 from malachi_model.checker.model.scopes.naming import mode_of, model_named, parse_name, rules_of
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
-from malachi_model.checker.model.scopes.vacuity import idle_problems
+from malachi_model.checker.model.scopes.vacuity import coverage_problems
 from malachi_model.checker.search.breadth_first import search
 from tests.support.releases import released
 from tests.support.written_cases import verdict_of
@@ -108,7 +108,7 @@ def test_another_breach_of_the_same_invariant_fails(fault, scope, law):
 def test_a_listed_finding_that_does_not_occur_fails(golden):
     scope = replace(scope_named("overlap-raft"), findings=("F6",))
 
-    problems = list(idle_problems(scope, search(scope.build())))
+    problems = list(coverage_problems(scope, search(scope.build())))
 
     golden("check", problems, "F6")
 

@@ -20,7 +20,7 @@ from malachi_model.checker.observe.histories.history_judge import judge
 from malachi_model.checker.observe.histories.native import events
 from malachi_model.checker.observe.live import live_report
 from malachi_model.checker.observe.live.fault_commands import read_plan
-from malachi_model.checker.observe.live.live_page import LETTER, SCREENS, labels_of
+from malachi_model.checker.observe.live.live_page import LETTER, SCREENS, fault_labels
 from malachi_model.checker.observe.live.timeline import FaultSpan
 from tests.project.test_docs import BLOCK, ROOT, is_shown, typed
 from tests.support.live_clusters import MARKUP, history_in, live
@@ -181,7 +181,7 @@ def test_the_page_shades_the_faults_and_shows_the_life_of_a_record_as_text(actio
 def test_the_names_of_crowded_faults_neither_overlap_nor_leave_the_chart(width):
     names = ["kill", "lose-messages", "split", "a name that is far too long"] * 20
     faults = [FaultSpan(name, "n1", at, at + 0.5, "") for at, name in enumerate(names)]
-    labels = list(labels_of(faults, 80, width))
+    labels = list(fault_labels(faults, 80, width))
 
     def end(label):
         return label.seconds + LETTER * len(label.text) / width * 80

@@ -164,7 +164,7 @@ def test_only_the_member_that_holds_a_range_commits_it(g3):
     wire, group = g3[0], {"topic": "t", "group": "g"}
 
     def commit(member, generation, topic="t"):
-        at = [{"range": 0, "token": positions.token_of(topic, 0, (0, 1))}]
+        at = [{"range": 0, "token": positions.encode_token(topic, 0, (0, 1))}]
         return wire.ask(
             ApiKey.COMMIT_OFFSETS, **group, member=member, generation=generation, positions=at
         )
@@ -179,7 +179,7 @@ def test_only_the_member_that_holds_a_range_commits_it(g3):
     assert commit("b", second["generation"]) == {}
     start = {"kind": Start.COMMIT, "group": "g"}
     opened = wire.ask(ApiKey.OPEN_CONSUME, **routed(wire), **READ, start=start, window=1)
-    assert positions.position_in(opened["token"], "t") == (0, (0, 1))
+    assert positions.decode_token(opened["token"], "t") == (0, (0, 1))
 
 
 def test_the_server_alone_prints_its_addresses_and_ends_with_ctrl_c():

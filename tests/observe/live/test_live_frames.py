@@ -52,16 +52,18 @@ def read(frame, *, is_request, layout):
     """The header and the fields of a frame, which has to be written again byte for byte."""
     assert int.from_bytes(frame[:4]) == len(frame) - 4
     if is_request:
-        key, correlation, payload = frames.split(frames.REQUEST, frame[4:])
+        key, correlation, payload = frames.split_frame(frames.REQUEST, frame[4:])
         layout = frames.LAYOUTS[key][0]
         fields = frames.decode_payload(layout, payload)
-        assert frames.request(key, correlation, fields) == frame
+        assert frames.request_frame(key, correlation, fields) == frame
         return {"api_key": key, "correlation": correlation}, layout, fields
-    correlation, code, payload = frames.split(frames.RESPONSE, frame[4:])
+    correlation, code, payload = frames.split_frame(frames.RESPONSE, frame[4:])
     layout = frames.ERROR if code else layout
     fields = frames.decode_payload(layout, payload)
     again = (
-        frames.error(correlation, **fields) if code else frames.success(layout, correlation, fields)
+        frames.error(correlation, **fields)
+        if code
+        else frames.success_frame(layout, correlation, fields)
     )
     assert again == frame
     return {"correlation": correlation, "code": code}, layout, fields
@@ -123,9 +125,9 @@ def test_every_frame_of_a_real_node_is_read_and_written_or_refused_as_the_node_r
         assert head | in_conversations(fields) == {n: wanted[n] for n in wanted.keys() - derived}
         if means := wanted.get("cursor_means"):
             topic = next(iter(means)).rpartition(".")[0]
-            found = positions.positions_in(fields["cursor"])
+            found = positions.decode_cursor(fields["cursor"])
             assert {f"{topic}.{at}": list(each) for at, each in found.items()} == means
-            assert positions.cursor_of(topic, found) == fields["cursor"]
+            assert positions.encode_cursor(topic, found) == fields["cursor"]
         checked += 1
     assert (checked, refused, foreign) == (174, [(1, 10), (1, 11)], {"list_users", "token_auth"})
 
@@ -133,9 +135,9 @@ def test_every_frame_of_a_real_node_is_read_and_written_or_refused_as_the_node_r
 def test_tokens_are_those_of_the_newest_version():
     token = bytes.fromhex("01e52ffdee0000000100010000000000000007")
 
-    assert positions.token_of("orders", 1, (1, 7)) == token
-    assert positions.position_in(token, "orders") == (1, (1, 7))
-    assert positions.position_in(token, "other") is None
+    assert positions.encode_token("orders", 1, (1, 7)) == token
+    assert positions.decode_token(token, "orders") == (1, (1, 7))
+    assert positions.decode_token(token, "other") is None
 
 
 def values_of(layout):  # noqa: PLR0911 - one for each kind of layout
@@ -188,11 +190,11 @@ NUMBERS = st.integers(0, (1 << 31) - 1)
     st.dictionaries(NUMBERS, st.tuples(NUMBERS, NUMBERS), max_size=4), st.text(), st.integers(1, 9)
 )
 def test_a_cursor_comes_back_and_other_text_is_no_cursor(places, text, cut):
-    cursor = positions.cursor_of("t", places)
+    cursor = positions.encode_cursor("t", places)
 
-    assert positions.positions_in(cursor) == places
-    assert positions.positions_in(cursor[: -4 * cut]) is None
-    assert positions.positions_in(text) is None
+    assert positions.decode_cursor(cursor) == places
+    assert positions.decode_cursor(cursor[: -4 * cut]) is None
+    assert positions.decode_cursor(text) is None
 
 
 def test_a_list_that_claims_billions_of_items_is_refused_at_once():

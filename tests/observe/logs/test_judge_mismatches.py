@@ -4,7 +4,11 @@ import pytest
 
 from malachi_model.checker.conform.ways import Behaviour
 from malachi_model.checker.model.calls.environment import CommandEffect, ReadEffect, RoundTrip
-from malachi_model.checker.observe.logs.logged_calls import LoggedCall, effects_mismatch, mismatch
+from malachi_model.checker.observe.logs.logged_calls import (
+    LoggedCall,
+    effects_mismatch,
+    first_mismatch,
+)
 from malachi_model.spec.commands import DeleteSegment
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
@@ -22,7 +26,7 @@ def records(*offsets):
     ],
 )
 def test_long_pages_are_shown_from_their_first_difference(allowed, observed, equal, shown):
-    text = str(mismatch("reply", allowed, observed))
+    text = str(first_mismatch("reply", allowed, observed))
 
     assert f" {equal} " in text.split(" is ", maxsplit=1)[0]
     assert shown in text
@@ -30,7 +34,7 @@ def test_long_pages_are_shown_from_their_first_difference(allowed, observed, equ
 
 
 def test_short_pages_are_shown_whole():
-    assert str(mismatch("reply", records(0, 1), records(0))).count("record 0") == 2
+    assert str(first_mismatch("reply", records(0, 1), records(0))).count("record 0") == 2
 
 
 def test_an_effect_of_another_kind_names_both_kinds():

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_needs
+from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.cases.case_types import Plane
 from malachi_model.checker.model.cases.machine import CaseCaller, recording_lines
 from malachi_model.checker.model.cases.recordings import Preamble
@@ -46,7 +46,7 @@ def test_the_log_of_a_repaired_cluster_names_its_repairs_and_passes(tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("repair", ALL)
 def test_no_event_of_a_cluster_with_one_repair_is_impossible(repair):
-    lines = log_with(with_needs([repair]), ALL.index(repair), actions=20)
+    lines = log_with(with_dependencies([repair]), ALL.index(repair), actions=20)
 
     assert judged(lines).impossible == judged(thinned(lines, RECOMMENDED)).impossible == []
 
@@ -93,7 +93,7 @@ def recording_with(repairs):
 
 
 def test_a_recording_is_judged_with_the_repairs_of_the_option_or_the_header(tmp_path):
-    header, *calls = recording_with(with_needs(["commit-upward"]))
+    header, *calls = recording_with(with_dependencies(["commit-upward"]))
     path, plain = tmp_path / "r.jsonl", saved(tmp_path / "plain.jsonl", recording_with(()))
     assert calls[-3]["reply"] != calls[-4]["reply"] == "ok"
     assert calls[-2]["reply"] == [["t", 1], ["t", 2]]

@@ -13,7 +13,7 @@ from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.observe.logs.json_documents import one_object_per_line
 from malachi_model.checker.observe.logs.log_format import FORMAT
 from malachi_model.checker.observe.logs.patterns import compile_pattern
-from malachi_model.checker.observe.logs.times import time_of, to_milliseconds
+from malachi_model.checker.observe.logs.times import parse_time, to_milliseconds
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import BROKERS
 from malachi_model.checker.support.exits import Exit
@@ -205,11 +205,11 @@ def test_a_cut_record_may_be_an_event_unless_the_footer_counts_them(judge):
 
 
 def test_the_unit_of_the_header_does_not_apply_to_converted_times(golden):
-    assert time_of(to_milliseconds(str(NOW * 10**6), "ns"), "time", "us") == pytest.approx(
+    assert parse_time(to_milliseconds(str(NOW * 10**6), "ns"), "time", "us") == pytest.approx(
         NOW, abs=0.01
     )
     with golden.raises("judge", MalformedError):
-        time_of(to_milliseconds(NOW * 10**6, "us"), "time")
+        parse_time(to_milliseconds(NOW * 10**6, "us"), "time")
 
 
 def test_a_folder_does_not_hide_the_mapping_that_ships(judge, tmp_path, monkeypatch):

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from malachi_model.checker.conform.faulty import FaultyBroker
-from malachi_model.checker.conform.ways import alternatives
+from malachi_model.checker.conform.ways import alternative_calls
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.observe.logs.continuity import SETS
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
@@ -77,7 +77,7 @@ def test_views_of_one_index_are_compared_without_the_replicated_log():
 @pytest.mark.parametrize("seed", range(3))
 def test_unlogged_calls_may_use_freedoms_and_remedies(seed):
     def call(random, op, front, *rest):
-        others = [each.operation for each in alternatives(op, front) if not each.bring]
+        others = [each.operation for each in alternative_calls(op, front) if not each.bring]
         return random.choice([OPERATIONS[op], *others]).run(front, *rest)
 
     free = FaultyBroker("free", "", {op: partial(call, Random(seed), op) for op in OPERATIONS})

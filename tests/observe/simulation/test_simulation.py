@@ -31,15 +31,15 @@ from malachi_model.checker.observe.simulation.campaign import (
     SERVICE,
     Campaign,
     Damage,
+    harm_beyond_reference,
     harm_kinds,
-    harm_of,
 )
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
 from malachi_model.checker.observe.simulation.monitor import judge_events, violations_in
 from malachi_model.checker.observe.simulation.schedule import OF_NODES, WORK, Shape, schedule_of
-from malachi_model.checker.observe.simulation.seeded_run import history_of, play
+from malachi_model.checker.observe.simulation.seeded_run import client_history_lines, play
 from malachi_model.checker.observe.simulation.shrinking import ScheduleShrinker
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
@@ -229,7 +229,9 @@ def test_shrinking_shows_its_progress(capsys, monkeypatch):
 @pytest.mark.slow
 def test_worse_service_is_shrunk_although_the_run_also_breaks_a_promise_by_chance():
     def is_by_chance(failure):
-        return failure.damage is Damage.SERVICE and harm_of(failure.run).kind != SERVICE
+        return (
+            failure.damage is Damage.SERVICE and harm_beyond_reference(failure.run).kind != SERVICE
+        )
 
     members = [LocalMember(faulty_broker_named("D02")), LocalMember()]
     for seed in range(99):
@@ -337,7 +339,7 @@ def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mo
         played, twin = play(schedule, [member] * 3), play(schedule, [LocalMember()] * 3)
 
         assert (played.departure, played.unjudged) == (None, set())
-        assert list(history_of(played)) == list(history_of(twin))
+        assert list(client_history_lines(played)) == list(client_history_lines(twin))
 
 
 @pytest.mark.slow_except("raft")

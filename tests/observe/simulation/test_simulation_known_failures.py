@@ -8,7 +8,7 @@ from malachi_model.checker.observe.logs.logged_calls import (
     Mismatch,
     reply_mismatch,
 )
-from malachi_model.checker.observe.simulation.known_failures import key_of
+from malachi_model.checker.observe.simulation.known_failures import known_failure_key
 from malachi_model.spec.replies import Ok
 
 REQUEST = {"primary": "b1", "offset": 3, "max": 1}
@@ -31,7 +31,7 @@ def test_a_read_that_was_left_out_counts_as_the_reply_without_its_records(
 ):
     known = frozenset({(op, place)})
 
-    assert key_of(op, found, known) == (op, place if is_known else "effect")
+    assert known_failure_key(op, found, known) == (op, place if is_known else "effect")
 
 
 def test_an_error_that_is_not_allowed_is_reported_with_the_clause_that_names_it():

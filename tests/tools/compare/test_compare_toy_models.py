@@ -9,7 +9,7 @@ from markdown_it import MarkdownIt
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Guard, Law, Model, Outcome, Step, StepLaw
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.tools.compare.changed_scopes import changes_of
+from malachi_model.checker.tools.compare.changed_scopes import value_diffs
 from malachi_model.checker.tools.compare.comparison import CompareTask, run_task
 from malachi_model.checker.tools.compare.comparison_report import COMMENT, ComparisonReport
 from malachi_model.checker.tools.compare.product import Product
@@ -276,7 +276,7 @@ def test_differing_values_are_printed_in_words_and_a_subclass_by_the_fields_that
     new = {first: moved(("b1",), 1, 2), second: plain(("b1", "b2"), None)}
 
     assert [
-        (e.name, e.old, e.new) for e in changes_of(ValueComparer().places(old, new, "listed"))
+        (e.name, e.old, e.new) for e in value_diffs(ValueComparer().places(old, new, "listed"))
     ] == [
         ("listed[t.0.0].moves", "nothing", "2"),
         ("listed[t.0.1]", "nothing", "segment (replicas [b1, b2], length none)"),

@@ -19,7 +19,11 @@ from malachi_model.checker.search import report as reports
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.shards import Shard
-from malachi_model.checker.tools.distribution.search_parts import Part, first_broken, parts_of
+from malachi_model.checker.tools.distribution.search_parts import (
+    Part,
+    merge_broken_reports,
+    split_search,
+)
 from tests.support.schemas import validator
 
 SMALL = "open-single:acts=2"
@@ -76,13 +80,13 @@ def test_the_parts_give_the_counterexample_of_the_whole_in_whichever_order_they_
 
     assert whole.trace is not None
     for order in (parts, parts[::-1]):
-        assert first_broken(world_with(name, {}), order).trace == whole.trace
+        assert merge_broken_reports(world_with(name, {}), order).trace == whole.trace
 
 
 @pytest.mark.slow
 def test_a_part_stops_where_it_cannot_beat_a_known_counterexample(monkeypatch):
     monkeypatch.setattr(reports, "SECONDS_BETWEEN_REPORTS", 0)
-    task = ScopeSearch(SMALL, (), GIVEN, None, None, parts_of(2, 2)[0])
+    task = ScopeSearch(SMALL, (), GIVEN, None, None, split_search(2, 2)[0])
     depth = task.report(None).depth
 
     assert replace(task, steps=depth - 1).report(None) is None
@@ -95,7 +99,7 @@ def test_parts_show_the_holes_of_the_whole_and_a_listed_hole_has_to_occur_in_one
 ):
     scope = scope_named(SMALL)
     holes = search(scope.build()).but_for
-    assert {*search(parts_of(2, 3)[0].narrow(scope.build())).but_for} < {*holes}
+    assert {*search(split_search(2, 3)[0].narrow(scope.build())).but_for} < {*holes}
 
     for listed, code in ((holes, Exit.OK), ((*holes, "closed-head"), Exit.BROKEN)):
         found = (replace(scope, findings=listed),)
@@ -139,7 +143,7 @@ def test_each_scope_part_defect_and_finding_is_in_exactly_one_shard(total):
             dealt.update((scope.name, each) for each in one.split.get(scope.name, [None]))
         dealt.update(each.name for each in one.records())
 
-    parts = parts_of(4, total) if total > 1 else [None]
+    parts = split_search(4, total) if total > 1 else [None]
     whole = [*((each.name, None) for each in scopes[:-1]), *((LARGE, each) for each in parts)]
     assert dealt == Counter([*whole, *(each.name for each in expected_records())])
 

@@ -13,11 +13,11 @@ from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.prove.obligations import invariant_names
 from malachi_model.checker.report.citations import implementers, place_of_invariant
-from malachi_model.checker.report.explanations import replaced_functions, searched_invariants
+from malachi_model.checker.report.explanations import replacement_places, searched_invariants
 from malachi_model.checker.report.sequence_diagrams import (
     DiagramEvent,
+    diagram_of_trace,
     escape_mermaid,
-    scene_of,
     sequence_diagram,
 )
 from malachi_model.checker.report.stories import DisplayedRun, FieldChange, markdown, plain_lines
@@ -25,7 +25,11 @@ from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.explain.by_name import explanation_of, known_names, only_proved
+from malachi_model.checker.tools.explain.by_name import (
+    explanation_of,
+    known_names,
+    proved_only_invariants,
+)
 from tests.support.diagram_grammar import faults_of
 from tests.support.schemas import validator
 from tests.support.toy_models import diners, relay
@@ -186,7 +190,7 @@ def test_every_name_can_be_explained_and_its_law_is_known() -> None:
     found = [explanation_of(name) for name in known_names()]
 
     assert None not in found
-    known = {*searched_invariants(), *only_proved()}
+    known = {*searched_invariants(), *proved_only_invariants()}
     assert all(each.law.name in known for each in found if each is not None)
 
 
@@ -224,7 +228,7 @@ def test_a_goal_of_progress_is_told_with_where_it_stands() -> None:
 
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
 def test_the_change_of_every_defect_is_found_where_it_stands(defect: Defect) -> None:
-    places = list(replaced_functions(defect))
+    places = list(replacement_places(defect))
 
     assert places
     for place in places:
@@ -304,14 +308,14 @@ def test_the_last_step_of_a_trace_is_what_happens_between_participants(
 ) -> None:
     model, trace = taken("faults", steps)
 
-    scene = scene_of(model, trace)
+    scene = diagram_of_trace(model, trace)
 
     assert list(scene.events[-1]) == events
 
 
 def test_a_world_without_participants_takes_all_steps_itself() -> None:
     model = diners()
-    scene = scene_of(model, trace_of(model))
+    scene = diagram_of_trace(model, trace_of(model))
 
     assert scene.participants == ("diners",)
     assert {event.kind for events in scene.events for event in events} == {"does"}
@@ -320,7 +324,7 @@ def test_a_world_without_participants_takes_all_steps_itself() -> None:
 def test_a_role_that_no_value_tells_is_given() -> None:
     model = relay(losses=None)
 
-    scene = scene_of(model, trace_of(model), {"post": "store", "receiver": "coordinator"})
+    scene = diagram_of_trace(model, trace_of(model), {"post": "store", "receiver": "coordinator"})
 
     assert set(scene.participants) <= {"post", "receiver", "relay"}
     assert "receiver" in scene.participants
@@ -334,7 +338,7 @@ def test_nothing_in_a_text_means_anything_in_a_diagram() -> None:
     moves = (Move("up", "the end; #1", {"x": 1}),)
     trace = replace(trace_of(diners()), initial={"x": 0}, moves=moves)
 
-    diagram = sequence_diagram(scene_of(model, trace), ["the end; #2"])
+    diagram = sequence_diagram(diagram_of_trace(model, trace), ["the end; #2"])
 
     assert faults_of(diagram) == []
     assert escape_mermaid("end; #1\nEnd") == '"end"#59; #35;1 "End"'

@@ -28,7 +28,7 @@ from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.log_report import LAWS
 from malachi_model.checker.prove.durability.invariant import PARTS
 from malachi_model.checker.prove.obligations import invariant_names
-from malachi_model.checker.report.citations import laws_written
+from malachi_model.checker.report.citations import spec_invariant_names
 from malachi_model.checker.report.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.lessons import lessons
@@ -49,7 +49,7 @@ IDS = {
     "clause|law": [each.id for each in clauses()],
     "property|law": properties(),
     "law": [
-        *laws_written(),
+        *spec_invariant_names(),
         *invariant_names(),
         *HARMS,
         *(each.law for each in (*FINDINGS, *ASSUMPTIONS) if each.law),

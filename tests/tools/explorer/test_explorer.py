@@ -28,12 +28,12 @@ from malachi_model.checker.tools.explorer.links import (
     MOST_STEPS,
     ExplorerError,
     Link,
-    link_of,
     packed,
+    parse_link,
     unpacked,
     version,
 )
-from malachi_model.checker.tools.explorer.open_run import Walk, broken_on
+from malachi_model.checker.tools.explorer.open_run import Walk, violations_of_run
 from malachi_model.checker.tools.explorer.screens import ScreenRequest, answer, screen_for
 from malachi_model.checker.tools.explorer.snapshots import OTHERS, cluster_of
 from malachi_model.checker.tools.explorer.terminal import box_lines
@@ -79,10 +79,10 @@ def test_a_stored_case_plays_as_run_plays_it(path):
 
     screen = look(link_to(str(path)), at=END)
 
-    walk = Walk(link_of(screen.link))
+    walk = Walk(parse_link(screen.link))
     states = [each.parts for each in run.moves] if is_of_world else run.states[1:]
     assert [each.parts for each in walk.past[1:]] == states
-    assert set(result.broken) <= set(broken_on(walk.past).values())
+    assert set(result.broken) <= set(violations_of_run(walk.past).values())
     assert verdict_when_saved(screen) == "as expected"
 
 
@@ -269,7 +269,7 @@ def test_who_leaves_a_lesson_is_shown_the_way_back():
     ],
 )
 def test_a_link_of_another_version_is_explained(changed, golden):
-    link = replace(link_of(after("roll", "f1 opens").link), version="1234", **changed)
+    link = replace(parse_link(after("roll", "f1 opens").link), version="1234", **changed)
 
     reply = json.loads(answer(json.dumps({"link": str(link)})))
 
@@ -284,7 +284,7 @@ def test_a_link_of_another_version_is_explained(changed, golden):
 def test_a_link_reads_back_as_it_was_written(name, case, at, steps):
     link = Link(name, at=at, steps=tuple(steps), case=packed(case))
 
-    assert link_of(f"index.html#{link}&later=1") == link
+    assert parse_link(f"index.html#{link}&later=1") == link
     assert unpacked(link.case) == case
 
 

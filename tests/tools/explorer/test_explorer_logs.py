@@ -16,7 +16,7 @@ from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, packed
 from malachi_model.checker.tools.explorer.log_excerpts import EVENTS
-from malachi_model.checker.tools.explorer.screens import answer, link_to_text
+from malachi_model.checker.tools.explorer.screens import answer, link_with_file
 from tests.support.cluster_logs import departing, judged, thinned
 from tests.tools.explorer.test_explorer import look, picture
 
@@ -50,7 +50,7 @@ def text_of(lines):
 
 
 def opened(lines):
-    return look(link_to_text("log", text_of(lines)))
+    return look(link_with_file("log", text_of(lines)))
 
 
 def test_a_refused_log_opens_with_clause_allowed_value_and_what_it_contradicts(golden):
@@ -133,7 +133,7 @@ def test_the_files_of_a_log_are_merged_and_mapped(tmp_path):
 
 
 def test_a_link_to_a_log_says_when_it_is_old_or_damaged():
-    link = link_to_text("log", text_of(night()))
+    link = link_with_file("log", text_of(night()))
 
     assert "version 1234" in look(replace(link, version="1234")).notices[0]
     for word in (link.log[:-9], packed("[1]"), packed('["","",[],0,"","","",[],[]]')):

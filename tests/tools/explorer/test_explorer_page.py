@@ -18,7 +18,7 @@ from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer import bundle
 from malachi_model.checker.tools.explorer.lessons import lessons
-from malachi_model.checker.tools.explorer.screens import answer, link_to_text
+from malachi_model.checker.tools.explorer.screens import answer, link_with_file
 from malachi_model.checker.tools.explorer.server import ExplorerServer
 from tests.tools.explorer.test_explorer_logs import night, text_of
 
@@ -224,7 +224,7 @@ def test_a_port_that_is_taken_is_one_line(server, capsys):
 
 @pytest.mark.slow
 def test_a_refused_log_opens_by_a_short_address_and_stays_text(page, server):
-    link = link_to_text("log", text_of(night()).replace("b1", "<i>b</i>"))
+    link = link_with_file("log", text_of(night()).replace("b1", "<i>b</i>"))
 
     page.goto(server.address_of(str(link)), wait_until="commit")
     page.click("text=It contradicts step 4")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.tools.mutants import exit_of, write_text
+from malachi_model.checker.commands.tools.mutants import exit_of, print_score
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.mutants import mutation_run as running
 from malachi_model.checker.tools.mutants.mutants import (
@@ -29,7 +29,7 @@ from malachi_model.checker.tools.mutants.mutation_run import (
     MutantSets,
     as_json,
     is_importable,
-    is_named,
+    is_selected,
 )
 from malachi_model.checker.tools.mutants.operators import Module
 from malachi_model.reference import rolling
@@ -166,8 +166,8 @@ def test_a_sample_of_some_keeps_the_others_when_one_is_gone() -> None:
 def test_a_mutant_is_asked_for_by_its_name_or_how_it_begins() -> None:
     mutant = mutant_named("rolling:owe_roll:guard_dropped:1")
 
-    assert all(is_named(mutant, [name]) for name in ("rolling", "rolling:owe_roll", mutant.name))
-    assert not is_named(mutant, ["roll"])
+    assert all(is_selected(mutant, [name]) for name in ("rolling", "rolling:owe_roll", mutant.name))
+    assert not is_selected(mutant, ["roll"])
 
 
 @pytest.mark.slow
@@ -299,7 +299,7 @@ def test_nothing_chosen_is_nothing_selected() -> None:
 def test_a_run_says_which_survived_and_the_share_of_each_module(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    write_text(RESULT)
+    print_score(RESULT)
 
     said = capsys.readouterr().out
     assert f"{SURVIVES.name}  reference/rolling.py:{SURVIVES.line}" in said

@@ -18,9 +18,9 @@ from malachi_model.checker.tools.mutants import mutation_run as running
 from malachi_model.checker.tools.mutants.mutant_worker import (
     FailureRecorder,
     Overtime,
-    catch_by_scope,
     cpu_time_limit,
-    in_a_fork,
+    run_in_fork,
+    scope_failure,
 )
 from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
 from malachi_model.checker.tools.mutants.mutation_run import (
@@ -86,7 +86,7 @@ UNCHANGED = {
 def test_a_planted_change_reaches_everybody_who_imported_it(
     name: str, old: str, new: str, moved: dict[str, int]
 ) -> None:
-    answer = in_a_fork(changed(name, old, new), {})
+    answer = run_in_fork(changed(name, old, new), {})
 
     assert answer == UNCHANGED | moved
     assert store.Log(Offset(3)).end == 3
@@ -102,7 +102,7 @@ def test_probes_say_which_statements_ran() -> None:
         store.fence(store.Log(Offset(0)))
         return {"reached": [list(probe) for probe in probing.reached()]}
 
-    lines = in_a_fork(reached, {})["reached"]
+    lines = run_in_fork(reached, {})["reached"]
 
     assert list(probe_of(mutant) or ()) in lines
     assert {module for module, _ in lines} == {"store"}
@@ -227,7 +227,7 @@ def test_an_interrupt_ends_a_run_with_what_it_found() -> None:
 
 
 def test_a_fork_that_dies_has_raised() -> None:
-    answer = in_a_fork(lambda _: os._exit(1), {})
+    answer = run_in_fork(lambda _: os._exit(1), {})
 
     assert (answer["verdict"], answer["how"]) == ("raised", "exception")
 
@@ -269,7 +269,7 @@ def test_only_an_assertion_of_a_test_is_a_judgement() -> None:
     assert failures.classify(raised(lambda: pytest.fail("did not raise"))) == "assertion"
     assert failures.classify(raised(lambda: ALL["a"])) == "exception"
     assert (
-        failures.classify(raised(lambda: catch_by_scope(fencecore_scope(1, 1, 1), 1.0)))
+        failures.classify(raised(lambda: scope_failure(fencecore_scope(1, 1, 1), 1.0)))
         == "exception"
     )
 
@@ -286,7 +286,7 @@ def test_what_takes_too_long_ends() -> None:
 def test_a_search_of_another_size_notices() -> None:
     scope = fencecore_scope(1, 1, 1, Size(1, 2, 3))
 
-    notice = catch_by_scope(scope, 60.0)
+    notice = scope_failure(scope, 60.0)
 
     assert notice is not None
     assert (notice.by, notice.how) == ("fencecore-1-1-1: its size", "size")

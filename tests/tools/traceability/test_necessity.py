@@ -11,7 +11,7 @@ from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.prove.obligations import invariant_names
-from malachi_model.checker.report.citations import laws_written
+from malachi_model.checker.report.citations import spec_invariant_names
 from malachi_model.checker.report.explanations import searched_invariants
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.traceability.necessity import (
@@ -19,12 +19,12 @@ from malachi_model.checker.tools.traceability.necessity import (
     UNCOUNTED,
     Necessity,
     NecessityResult,
+    best_entries,
     check_entry,
+    entry_problems,
     find_entry,
-    first_of_each,
     format_entries,
     invariants_to_list,
-    problems,
     read_entries,
 )
 from malachi_model.checker.tools.traceability.necessity_report import (
@@ -46,7 +46,7 @@ def listed(law: str) -> Necessity:
 
 
 def test_every_law_has_a_change_or_a_reason() -> None:
-    assert list(problems()) == []
+    assert list(entry_problems()) == []
 
 
 def test_every_other_law_stands_apart_by_a_rule() -> None:
@@ -56,7 +56,7 @@ def test_every_other_law_stands_apart_by_a_rule() -> None:
 
     assert not standing.keys() & read_entries().keys()
     assert (
-        set(laws_written()) | searched_invariants().keys()
+        set(spec_invariant_names()) | searched_invariants().keys()
         == standing.keys() | read_entries().keys()
     )
     assert Counter(standing.values()) == {
@@ -136,7 +136,7 @@ def test_a_defect_is_taken_before_what_has_no_number_and_a_small_world_first() -
         Necessity("a_law", "D10", "batches", 7),
     )
 
-    assert first_of_each([nameless, large, small]) == {"a_law": small}
+    assert best_entries([nameless, large, small]) == {"a_law": small}
 
 
 @pytest.mark.slow

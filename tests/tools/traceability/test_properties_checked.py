@@ -10,14 +10,14 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.traceability.properties import (
     Guarantee,
     as_text,
-    covered_properties,
+    properties_with_checks,
 )
 
 
 @pytest.fixture(scope="module")
 def kept() -> tuple[Guarantee, ...]:
     """The whole table."""
-    return covered_properties()
+    return properties_with_checks()
 
 
 @pytest.mark.slow

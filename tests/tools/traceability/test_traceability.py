@@ -9,7 +9,12 @@ import pytest
 
 from malachi_model.checker.commands.core.spec import schema_text
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.report.citations import ROOT, NoCheckoutError, by_code, by_tests
+from malachi_model.checker.report.citations import (
+    ROOT,
+    NoCheckoutError,
+    citing_tests_by_clause,
+    code_by_clause,
+)
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.traceability import clauses as breaking
 from malachi_model.checker.tools.traceability.clauses import (
@@ -92,8 +97,10 @@ def test_a_page_that_loses_a_citation_leaves_a_hole(tmp_path: Path) -> None:
     page.parent.mkdir()
     page.write_text('"""A page."""\n\n\ndef go() -> None:\n    """[ROL-7, ROL-8] Go."""\n')
 
-    assert [place.text() for place in by_code(tmp_path)["ROL-7"]] == ["reference/rolling.py:4: go"]
-    assert "ROL-9" not in by_code(tmp_path)
+    assert [place.text() for place in code_by_clause(tmp_path)["ROL-7"]] == [
+        "reference/rolling.py:4: go"
+    ]
+    assert "ROL-9" not in code_by_clause(tmp_path)
 
 
 @pytest.mark.parametrize("page", ["goals.py", "progress.py", "../defects/rolling.py"])
@@ -106,7 +113,7 @@ def test_what_judges_or_misbehaves_keeps_no_clause(page: str, tmp_path: Path) ->
         'def go():\n    """[ROL-8] Go."""\n\n\ndef mend():\n    """[ROL-9] An overlay: mend."""\n'
     )
 
-    assert list(by_code(tmp_path)) == ["ROL-8"]
+    assert list(code_by_clause(tmp_path)) == ["ROL-8"]
 
 
 def test_only_tests_show_a_clause(tmp_path: Path) -> None:
@@ -114,7 +121,7 @@ def test_only_tests_show_a_clause(tmp_path: Path) -> None:
     text = 'def test_it():\n    """[ROL-7] It."""\n\n\ndef arranged():\n    """[ROL-8]"""\n'
     (tmp_path / "tests" / "test_it.py").write_text(text)
 
-    assert list(by_tests(tmp_path)) == ["ROL-7"]
+    assert list(citing_tests_by_clause(tmp_path)) == ["ROL-7"]
 
 
 def test_what_is_listed_is_read_as_it_is_written(tmp_path: Path) -> None:
@@ -129,7 +136,9 @@ def test_a_listed_mutant_makes_the_test_of_its_clause_fail() -> None:
     quick = [each for each in breaking.listed_mutants() if "test_ranges.py" in each.test][::6]
 
     assert quick
-    assert [each.clause for each, is_noticed in breaking.recheck(quick, 1) if not is_noticed] == []
+    assert [
+        each.clause for each, is_noticed in breaking.recheck_mutants(quick, 1) if not is_noticed
+    ] == []
 
 
 def test_without_a_checkout_the_table_says_what_it_needs(tmp_path: Path, golden) -> None:

@@ -14,8 +14,8 @@ from malachi_model.checker.observe.live.frames import ApiKey, Fields
 from malachi_model.checker.observe.live.positions import (
     BEGINNING,
     Position,
-    cursor_of,
-    positions_in,
+    decode_cursor,
+    encode_cursor,
 )
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import START, Cursor, Group, Offset, RangeId, Sequence
@@ -48,7 +48,7 @@ class G1Session(sessions.DemoSession):
 
     async def _produce(self, asked: Fields) -> Fields:
         """Answer a produce request once all its records are acknowledged."""
-        records = list(map(sessions.record_of, asked["records"]))
+        records = list(map(sessions.record_from_wire, asked["records"]))
         if error := await self.cluster.produce(self.front, sessions.topic_of(asked), records):
             raise RequestError(error)
         return {"count": len(records)}
@@ -57,9 +57,9 @@ class G1Session(sessions.DemoSession):
         """Answer a fetch request, and wait up to `wait_ms` for records."""
         is_member = asked["group"] is not None and asked["member"] is not None
         if asked["cursor"] is not None and not is_member:
-            positions = _positions_of(asked)
+            positions = _require_positions(asked)
         else:
-            positions = self._committed(asked)
+            positions = self._committed_positions(asked)
 
         def poll() -> tuple[Fields, object]:
             """Return a page, and its records."""
@@ -68,7 +68,7 @@ class G1Session(sessions.DemoSession):
 
         return await self.long_poll(asked["wait_ms"], poll)
 
-    def _committed(self, asked: Fields) -> dict[int, Position]:
+    def _committed_positions(self, asked: Fields) -> dict[int, Position]:
         """Return the committed positions of the request's group, by range number."""
         if asked["group"] is None:
             return {}
@@ -76,7 +76,7 @@ class G1Session(sessions.DemoSession):
         return {at.seq: each for at, each in found.items() if isinstance(each, Cursor)}
 
     def _page(self, asked: Fields, positions: Mapping[int, Position], most: int) -> Fields:
-        """Return a page of records from all active ranges, or from a group member's ranges.
+        """Read a page from all active ranges, or join the group and read the member's ranges.
 
         The returned cursor keeps the positions of ranges that were split or merged.
         """
@@ -92,12 +92,15 @@ class G1Session(sessions.DemoSession):
             cursor = START if at is None else Cursor(at[0], Offset(at[1]))
             page, _ = self.cluster.page(self.front, each, cursor, most)
             after[each.seq] = page.cursor if isinstance(page.cursor, Cursor) else BEGINNING
-            records += map(sessions.fields_of, page.records)
-        return {"records": records, "cursor": cursor_of(topic, after)}
+            records += map(sessions.record_to_wire, page.records)
+        return {"records": records, "cursor": encode_cursor(topic, after)}
 
     async def _commit(self, asked: Fields) -> Fields:
         """Commit the positions in the request's cursor for its group."""
-        topic, given = sessions.topic_of(asked), _positions_of(asked) if asked["cursor"] else {}
+        topic, given = (
+            sessions.topic_of(asked),
+            _require_positions(asked) if asked["cursor"] else {},
+        )
         positions = {
             RangeId(topic, Sequence(number)): Cursor(source, Offset(offset))
             for number, (source, offset) in given.items()
@@ -113,16 +116,16 @@ class G1Session(sessions.DemoSession):
 
     async def _push_pages(self, asked: Fields, correlation: int) -> None:
         """Push pages to a subscriber whenever it has credit."""
-        positions = self._committed(asked)
+        positions = self._committed_positions(asked)
         while self._credit is not None:
             await self.wait_while_paused()
             with suppress(RequestError):
                 most = min(sessions.page_size(asked), self._credit)
                 page = self._page(asked, positions, most) if most > 0 else None
                 if page and page["records"]:
-                    positions = _positions_of(page)
+                    positions = _require_positions(page)
                     self._credit -= len(page["records"])
-                    await self.send(frames.success(frames.FETCHED, correlation, page))
+                    await self.send(frames.success_frame(frames.FETCHED, correlation, page))
             await asyncio.sleep(sessions.POLL)
 
     async def _acknowledge(self, asked: Fields) -> None:
@@ -132,9 +135,9 @@ class G1Session(sessions.DemoSession):
             self._credit += asked["count"]
 
 
-def _positions_of(fields: Fields) -> dict[int, Position]:
+def _require_positions(fields: Fields) -> dict[int, Position]:
     """Decode the cursor of a request or a page. Raises RequestError."""
-    positions = positions_in(fields["cursor"])
+    positions = decode_cursor(fields["cursor"])
     if positions is None:
         raise RequestError("invalid_cursor")
     return positions

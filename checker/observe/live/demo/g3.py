@@ -15,7 +15,7 @@ from malachi_model.checker.observe.live.demo.groups import SESSION_MS
 from malachi_model.checker.observe.live.demo.real_time import BITS, BROKERS, RequestError
 from malachi_model.checker.observe.live.demo.sessions import LARGEST_WINDOW, DemoSession, Handler
 from malachi_model.checker.observe.live.frames import ApiKey, Fields, Push, Start
-from malachi_model.checker.observe.live.positions import position_in, token_of
+from malachi_model.checker.observe.live.positions import decode_token, encode_token
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.hashing import position_of
 from malachi_model.spec.maps import Map
@@ -101,9 +101,9 @@ class G3Session(DemoSession):
 
     async def _topic_routes(self, asked: Fields) -> Fields:
         """Answer a request for a topic's routing table."""
-        return self._routes(asked)
+        return self._routing_table(asked)
 
-    def _routes(self, asked: Fields) -> Fields:
+    def _routing_table(self, asked: Fields) -> Fields:
         """Return a topic's routing table, with its version."""
         topic = sessions.topic_of(asked)
         ranges = [
@@ -112,14 +112,14 @@ class G3Session(DemoSession):
                 "key_start": each.key_start,
                 "key_end": each.key_end,
                 "state": int(each.state is not State.ACTIVE),
-                "seg": self._head(at),
+                "seg": self._active_segment(at),
             }
             for at, each in sorted(self.cluster.metadata(topic).ranges.items())
             if at.topic == topic
         ]
         return with_version(ApiKey.TOPIC_ROUTES, {"topic": topic, "bits": BITS, "ranges": ranges})
 
-    def _head(self, range_id: RangeId) -> Fields | None:
+    def _active_segment(self, range_id: RangeId) -> Fields | None:
         """Return the number and the primary of a range's active segment, or None."""
         found = active_segment(self.cluster.metadata(range_id.topic), range_id)
         if found is None or not found[1].replica_set:
@@ -133,9 +133,9 @@ class G3Session(DemoSession):
             raise RequestError("no_such_range")
         return block
 
-    def _is_here(self, range_id: RangeId) -> bool:
-        """Return whether this node serves a range: it is the primary, or the range has none."""
-        head = self._head(range_id)
+    def _serves_range(self, range_id: RangeId) -> bool:
+        """Return whether a range is active, and its primary is this node or it has none."""
+        head = self._active_segment(range_id)
         is_own = head is None or head["primary"] == BROKERS[self.front]
         return is_own and self._listed_range(range_id).state is State.ACTIVE
 
@@ -145,10 +145,10 @@ class G3Session(DemoSession):
         Raises RequestError if the client's routing table is stale, or this node does not serve the
         range.
         """
-        if asked["routes_version"] != self._routes(asked)["version"]:
+        if asked["routes_version"] != self._routing_table(asked)["version"]:
             raise RequestError("stale_routes")
         range_id = RangeId(sessions.topic_of(asked), Sequence(asked["range"]))
-        if not self._is_here(range_id):
+        if not self._serves_range(range_id):
             raise RequestError("moved")
         return range_id
 
@@ -157,7 +157,7 @@ class G3Session(DemoSession):
     async def _push(self, correlation: int, kind: Push, number: int, **fields: object) -> None:
         """Push a frame to the client on a stream."""
         push = {"kind": kind, "stream": number, **fields}
-        await self.send(frames.success(frames.PUSH, correlation, push))
+        await self.send(frames.success_frame(frames.PUSH, correlation, push))
 
     async def _end_if_moved(self, number: int) -> None:
         """End a stream if another node now serves its range, or if its segment is closed."""
@@ -165,18 +165,18 @@ class G3Session(DemoSession):
             return
         range_id, is_rolled = stream.range_id, False
         if isinstance(stream, Producer):
-            segment = (self._head(range_id) or {}).get("segment_number")
+            segment = (self._active_segment(range_id) or {}).get("segment_number")
             is_rolled, stream.segment = stream.segment not in {None, segment}, segment
-        if self._is_here(range_id) and not is_rolled:
+        if self._serves_range(range_id) and not is_rolled:
             return
         del self._streams[number]
         targets = [
-            {"range": each.seq, "seg": self._head(each)}
+            {"range": each.seq, "seg": self._active_segment(each)}
             for each in self.cluster.active(range_id.topic)
             if range_id in (each, *self._listed_range(each).parents)
         ]
         reason = "sealed" if self._listed_range(range_id).state is State.ACTIVE else "retired"
-        version = self._routes({"topic": range_id.topic})["version"]
+        version = self._routing_table({"topic": range_id.topic})["version"]
         moved = {"reason": reason, "routes_version": version, "targets": targets}
         await self._push(stream.correlation, Push.MOVED, number, **moved)
 
@@ -194,7 +194,7 @@ class G3Session(DemoSession):
         if asked["codec"]:
             raise RequestError("unsupported_codec")
         window = {name: min(most, asked[f"window_{name}"]) for name, most in WINDOW.items()}
-        segment = (self._head(range_id) or {}).get("segment_number")
+        segment = (self._active_segment(range_id) or {}).get("segment_number")
         self._streams[number] = Producer(self.correlation, range_id, window, segment)
         version = asked["routes_version"]
         return {"stream": number, "segment": segment or 0, "routes_version": version, **window}
@@ -210,7 +210,7 @@ class G3Session(DemoSession):
             reason = "sequence_gap" if sequence > stream.sequence else "sequence_repeat"
             await self._acknowledge(number, stream, [{"sequence": sequence, "reason": reason}])
             return
-        records = [sessions.record_of(each["record"]) for each in asked["batch"]]
+        records = [sessions.record_from_wire(each["record"]) for each in asked["batch"]]
         answer = asyncio.get_running_loop().create_future()
         if refusal := next(self._refusals(stream, asked["batch"]), None):
             answer.set_result(refusal)
@@ -249,13 +249,13 @@ class G3Session(DemoSession):
         await self._end_if_moved(number)
 
     async def _acknowledge(self, number: int, stream: Producer, errors: list[Fields]) -> None:
-        """Tell the client how many appends of a stream are answered, and their errors."""
+        """Push an acknowledgement with the number of answered appends and the given errors."""
         ack = {"n": stream.answered, "errors": errors, **stream.window}
         await self._push(stream.correlation, Push.APPEND_ACK, number, **ack)
 
     # Reads
 
-    def _sources(self, range_id: RangeId) -> tuple[RangeId, ...]:
+    def _lineage(self, range_id: RangeId) -> tuple[RangeId, ...]:
         """Return the ancestors of a range, followed by the range itself."""
         return (*self._listed_range(range_id).parents, range_id)
 
@@ -264,13 +264,13 @@ class G3Session(DemoSession):
 
         The token must come from the range itself, or from an ancestor that covers all its keys.
         """
-        number, (source, offset) = position_in(token, range_id.topic) or (-1, BEGINNING)
-        issuer, sources = RangeId(range_id.topic, Sequence(number)), self._sources(range_id)
+        number, (source, offset) = decode_token(token, range_id.topic) or (-1, BEGINNING)
+        issuer, sources = RangeId(range_id.topic, Sequence(number)), self._lineage(range_id)
         if issuer in sources:
             wide, narrow, named = (
                 self._listed_range(issuer),
                 self._listed_range(range_id),
-                self._sources(issuer),
+                self._lineage(issuer),
             )
             is_within = wide.key_start <= narrow.key_start and narrow.key_end <= wide.key_end
             if is_within and source < len(named):
@@ -293,24 +293,24 @@ class G3Session(DemoSession):
                 return cursor
         return BEGINNING
 
-    def _page(self, range_id: RangeId, cursor: Cursor, most: int, most_bytes: int) -> Fields:
+    def _read_page(self, range_id: RangeId, cursor: Cursor, most: int, most_bytes: int) -> Fields:
         """Read a page within the limits on records and bytes, and return it in the wire format."""
         page, homes = self.cluster.page(self.front, range_id, cursor, most)
         sizes = accumulate((len(each.value) for each in page.records), initial=0)
         fitting = max(1, len(list(takewhile(lambda size: size < most_bytes, sizes))))
         if fitting < len(page.records):
             page, homes = self.cluster.page(self.front, range_id, cursor, fitting)
-        sources = self._sources(range_id)
+        sources = self._lineage(range_id)
         after = page.cursor if isinstance(page.cursor, Cursor) else BEGINNING
         ends = [self.cluster.end_of(self.front, each) for each in sources[after.source :]]
         entries = [
             {"pos": {"source": sources.index(home), "offset": each.offset}}
-            | {"flags": 0, "record": sessions.fields_of(each)}
+            | {"flags": 0, "record": sessions.record_to_wire(each)}
             for each, home in zip(page.records, homes, strict=True)
         ]
         is_exact = all(each.offsets and each.source_range_id == range_id for each in page.skips)
         return {
-            "next": token_of(range_id.topic, range_id.seq, after),
+            "next": encode_token(range_id.topic, range_id.seq, after),
             "ack": after._asdict(),
             "skip": 0,
             "backlog": max(0, sum(ends) - after.offset),
@@ -326,9 +326,9 @@ class G3Session(DemoSession):
 
         def poll() -> tuple[Fields, object]:
             """Return a page and its records; raise RequestError if the range has moved."""
-            if not self._is_here(range_id):
+            if not self._serves_range(range_id):
                 raise RequestError("moved")
-            page = self._page(range_id, cursor, sessions.page_size(asked), asked["max_bytes"])
+            page = self._read_page(range_id, cursor, sessions.page_size(asked), asked["max_bytes"])
             return page, page["batch"]
 
         return {"page": await self.long_poll(asked["wait_ms"], poll)}
@@ -340,7 +340,7 @@ class G3Session(DemoSession):
         stream = ConsumerStream(self.correlation, range_id, min(asked["window"], LARGEST_WINDOW))
         self._streams[number] = stream
         self.start(self._push_pages(number, stream, cursor, asked))
-        return {"stream": number, "token": token_of(range_id.topic, range_id.seq, cursor)}
+        return {"stream": number, "token": encode_token(range_id.topic, range_id.seq, cursor)}
 
     async def _push_pages(
         self, number: int, stream: ConsumerStream, cursor: Cursor, asked: Fields
@@ -355,7 +355,7 @@ class G3Session(DemoSession):
                 continue
             most = min(room, sessions.page_size(asked))
             try:
-                page = self._page(stream.range_id, cursor, most, asked["max_bytes"])
+                page = self._read_page(stream.range_id, cursor, most, asked["max_bytes"])
             except RequestError:
                 continue
             cursor = Cursor(**page["ack"])
@@ -364,7 +364,7 @@ class G3Session(DemoSession):
                 await self._push(stream.correlation, Push.RECORDS, number, page=page)
 
     async def _consume_ack(self, asked: Fields) -> None:
-        """Free the window of a consumer stream up to the acknowledged position."""
+        """Handle a consumer's acknowledgement: free its window up to there, and resize it."""
         if not isinstance(stream := self._streams.get(asked["stream"]), ConsumerStream):
             raise RequestError("unknown_stream")
         reached = Cursor(**asked["pos"])

@@ -13,7 +13,7 @@ from malachi_model.checker.model.cluster import coordinating, producing, refresh
 from malachi_model.checker.model.cluster.cluster import ARRIVING, Cluster, Given, error_of
 from malachi_model.checker.model.cluster.consuming import read_copy
 from malachi_model.checker.model.cluster.state import Request, Setup, Task
-from malachi_model.checker.model.cluster.stepping import first_parts
+from malachi_model.checker.model.cluster.stepping import initial_parts
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.facts import Fact
 from malachi_model.checker.observe.live.clock import monotonic
@@ -73,7 +73,7 @@ class RunningCluster(Cluster):
     """
 
     def __init__(self, rules: Rules, seed: int, roll_ms: int) -> None:
-        super().__init__(SETUP, rules, first_parts(SETUP)[:-1])
+        super().__init__(SETUP, rules, initial_parts(SETUP)[:-1])
         self._random = Random(seed)  # noqa: S311 - delays are no secret
         self._roll_ms = roll_ms
         self._began, self._serials = monotonic(), count()
@@ -112,7 +112,7 @@ class RunningCluster(Cluster):
             self.perform(task)
         except Exception as error:  # noqa: BLE001 - it is raised where the cluster was started
             self.crash.set_exception(error)
-        self._send()
+        self._send_messages()
 
     def _switch_to(self, front: str) -> None:
         """Set the simulated clock to the real time, and make `front` the current frontend."""
@@ -120,7 +120,7 @@ class RunningCluster(Cluster):
         self.turn_to(front)
         self.is_stale = False
 
-    def _send(self) -> None:
+    def _send_messages(self) -> None:
         """Schedule each message of the last step for delivery after a random delay.
 
         Also drop the data that only invariant checks need.
@@ -132,7 +132,7 @@ class RunningCluster(Cluster):
         self.following, self.late, self.possible = [], [], []
 
     async def run_timers(self, front: str) -> None:
-        """Run a node's periodic tasks: refresh, roll and repair."""
+        """Run a node's periodic tasks for ever: rolls, refreshes, failover and orphan seals."""
         for tick in count():
             # A round takes the longer the more topics there are, so there are fewer rounds then.
             topics = list(self._created.items())
@@ -151,7 +151,7 @@ class RunningCluster(Cluster):
                 self.do(coordinating.seal_orphans, front)
 
     def chooses(self, _kind: str) -> bool:
-        """Decide at random whether a message is lost."""
+        """Return whether to lose a message: at random while the network fault is on, else not."""
         return self.is_lossy and self._random.random() < LOSS
 
     def report(self, fact: Fact) -> None:
@@ -164,12 +164,12 @@ class RunningCluster(Cluster):
                 if request := self._producing.pop(record.headers[-1][1], None):
                     request.left -= 1
                     if isinstance(fact, facts.Refused):
-                        request.error = request.error or reason_for(fact.error)
+                        request.error = request.error or client_error_for(fact.error)
                     if not request.left and not request.answer.done():
                         request.answer.set_result(request.error)
 
     def count_copies(self) -> None:
-        """Do nothing: counting each record's copies is slow, and only invariant checks need it."""
+        """Skip the slow count of record copies, which only invariants need; clear `_has_lost`."""
         self._has_lost = False
 
     def fenced_end(self, _record: Record) -> None:
@@ -190,7 +190,7 @@ class RunningCluster(Cluster):
         return sorted(at for at, each in ranges if at.topic == topic and each.state is State.ACTIVE)
 
     def known_ranges(self, front: str, topic: TopicName) -> tuple[RangeId, ...]:
-        """Return the ranges of a topic that a frontend believes to be active."""
+        """Switch to a frontend, and return the topic's ranges that are active in its view."""
         self.turn_to(front)
         return self.rules.active_range_ids(self.front, topic)
 
@@ -202,7 +202,7 @@ class RunningCluster(Cluster):
         self._raise_if_refused(reply)
 
     def produce(self, front: str, topic: TopicName, records: list[Record]) -> asyncio.Future[str]:
-        """Start a produce, and return a future for its error, which is empty on success."""
+        """Start a produce, and return a future that gets its error text, or "" on success."""
         request = OpenProduce(len(records), asyncio.get_running_loop().create_future())
         numbered = []
         for each in records:
@@ -245,7 +245,7 @@ class RunningCluster(Cluster):
         return reply
 
     def end_of(self, front: str, range_id: RangeId) -> int:
-        """Return the end offset of a range according to a frontend's counter."""
+        """Switch to a frontend, and return a range's end offset according to its counter."""
         self.turn_to(front)
         return self.front.offsets.get(range_id, 0)
 
@@ -256,17 +256,17 @@ class RunningCluster(Cluster):
         self._raise_if_refused(reply)
 
     def committed(self, front: str, topic: TopicName, group: Group) -> Positions:
-        """Return the positions of a group, as a frontend knows them."""
+        """Switch to a frontend, and return a group's committed positions in its view."""
         self.turn_to(front)
         return self.rules.committed_offsets(self.front, group, topic)
 
     def _raise_if_refused(self, reply: object) -> None:
         """Send the pending messages, and raise RequestError if the reply is an error."""
-        self._send()
+        self._send_messages()
         if error := error_of(reply):
-            raise RequestError(reason_for(error))
+            raise RequestError(client_error_for(error))
 
 
-def reason_for(error: str) -> str:
+def client_error_for(error: str) -> str:
     """Translate an error of the simulated cluster to the reason that is sent to clients."""
     return "unreachable" if error in UNANSWERED else error.replace(" ", "_")

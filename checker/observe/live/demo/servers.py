@@ -14,7 +14,7 @@ from malachi_model.checker.model.calls.repairs import add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.model.cluster import coordinating, refreshing, rolling
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
-from malachi_model.checker.observe.live.connections import Address, reason_of
+from malachi_model.checker.observe.live.connections import Address, describe_error
 from malachi_model.checker.observe.live.demo.g1 import G1Session
 from malachi_model.checker.observe.live.demo.g3 import G3Session
 from malachi_model.checker.observe.live.demo.real_time import BROKERS, RunningCluster
@@ -55,7 +55,7 @@ class DemoSettings:
     """
 
 
-def rules_with(wrong: str | None) -> Rules:
+def demo_rules(wrong: str | None) -> Rules:
     """Return the repaired protocol, with a seeded defect if one is named. Raises CommandError."""
     if wrong is None:
         return add_repairs(RAFT)
@@ -71,7 +71,7 @@ class Demo:
     """A demo cluster of three nodes that listen on the loopback."""
 
     def __init__(self, wanted: DemoSettings) -> None:
-        self.cluster = RunningCluster(rules_with(wanted.wrong), wanted.seed, wanted.roll_ms)
+        self.cluster = RunningCluster(demo_rules(wanted.wrong), wanted.seed, wanted.roll_ms)
         self.shared = Shared(self.cluster, wanted.login)
         self._session = SESSIONS[wanted.generation]
         self._sessions: dict[DemoSession, None] = {}
@@ -158,27 +158,27 @@ class Demo:
         self.cluster.do(coordinating.isolate, front, BROKERS[front])
 
     async def lose_messages(self, _: Variables) -> None:
-        """Lose some of the messages between the nodes."""
+        """Make the network lose messages between the nodes at random, until `resume`."""
         self.cluster.is_lossy = True
 
     async def split(self, variables: Variables) -> None:
         """Split a range."""
         range_id = RangeId(TopicName(variables["TOPIC"]), Sequence(int(variables["RANGE"])))
-        await self._reshape(self._target_frontend(variables), (range_id,))
+        await self._split_or_merge(self._target_frontend(variables), (range_id,))
 
     async def merge(self, variables: Variables) -> None:
-        """Merge two halves of one key interval; if there are none, split a range first."""
+        """Merge two buddy ranges; a topic's only range is split first. Raises FaultError."""
         topic = TopicName(variables["TOPIC"])
         if len(active := self.cluster.active(topic)) == 1:
-            await self._reshape(self._target_frontend(variables), tuple(active))
+            await self._split_or_merge(self._target_frontend(variables), tuple(active))
         blocks = self.cluster.metadata(topic).ranges
         for pair in combinations(self.cluster.active(topic), 2):
             if are_buddies(blocks[pair[0]], blocks[pair[1]]):
-                return await self._reshape(self._target_frontend(variables), pair)
+                return await self._split_or_merge(self._target_frontend(variables), pair)
         raise FaultError("no two ranges are buddies")
 
-    async def _reshape(self, front: str, parents: tuple[RangeId, ...]) -> None:
-        """Retry a split or a merge until the new ranges have replaced the old ones.
+    async def _split_or_merge(self, front: str, parents: tuple[RangeId, ...]) -> None:
+        """Split one range or merge two, with retries. Raises FaultError if all attempts fail.
 
         An attempt fails if a producer opens a segment in the middle of it.
         """
@@ -207,7 +207,7 @@ async def running_demo(wanted: DemoSettings) -> AsyncIterator[Demo]:
                 accept = partial(demo.accept, front)
                 server = await asyncio.start_server(accept, HOST, port, ssl=wanted.tls)
             except OSError as error:
-                said = f"{HOST}:{port} cannot be listened on ({reason_of(error)})"
+                said = f"{HOST}:{port} cannot be listened on ({describe_error(error)})"
                 raise CommandError(f"{said}: give another --port") from None
             stack.callback(server.close)
             demo.shared.addresses[front] = Address(HOST, server.sockets[0].getsockname()[1])

@@ -74,7 +74,7 @@ class DemoSession:
         return task
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
-        """Forget a finished task; if it raised an unexpected error, stop the cluster."""
+        """Forget a finished task; if it raised anything but an OSError, stop the cluster."""
         del self._tasks[task]
         error = None if task.cancelled() else task.exception()
         if error and not isinstance(error, OSError) and not self.cluster.crash.done():
@@ -116,7 +116,7 @@ class DemoSession:
         """Handle one request, and return the frame of its response if it has one."""
         self.correlation = 0
         try:
-            key, self.correlation, payload = frames.split(frames.REQUEST, body)
+            key, self.correlation, payload = frames.split_frame(frames.REQUEST, body)
             if refusal := self._refusal(key):
                 return frames.error(self.correlation, refusal)
             asked, answered = frames.LAYOUTS[key]
@@ -127,7 +127,7 @@ class DemoSession:
             return frames.error(self.correlation, "malformed_request")
         except RequestError as error:
             return frames.error(self.correlation, str(error))
-        return None if answer is None else frames.success(answered, self.correlation, answer)
+        return None if answer is None else frames.success_frame(answered, self.correlation, answer)
 
     def _refusal(self, key: int) -> str:
         """Return why a request is refused, such as a missing login, or an empty string."""
@@ -177,11 +177,11 @@ def topic_of(asked: Fields) -> TopicName:
 
 
 def page_size(asked: Fields) -> int:
-    """Return how many records a request asks for."""
+    """Return the page size for a request: its `max` or the default, at most `LARGEST_PAGE`."""
     return int(min(asked["max"] or DEFAULT_PAGE, LARGEST_PAGE))
 
 
-def record_of(fields: Fields) -> Record:
+def record_from_wire(fields: Fields) -> Record:
     """Convert a record from the wire format to the cluster's. Raises RequestError."""
     headers = tuple((each["name"], each["value"]) for each in fields["headers"])
     if any(None in each for each in headers):
@@ -189,7 +189,7 @@ def record_of(fields: Fields) -> Record:
     return Record(fields["key"], fields["value"], headers, Millis(fields["timestamp"]))
 
 
-def fields_of(record: Record) -> Fields:
+def record_to_wire(record: Record) -> Fields:
     """Convert a record of the cluster to the wire format, without its serial number."""
     headers = [{"name": name, "value": value} for name, value in record.headers[:-1]]
     return {
