@@ -16,12 +16,7 @@ from pathlib import Path
 from typing import IO
 
 from malachi_model.checker.conform import channel
-from malachi_model.checker.conform.channel import (
-    AnswerFun,
-    ChannelError,
-    DueFun,
-    forbidden_request_message,
-)
+from malachi_model.checker.conform.channel import AnswerFun, ChannelError, DueFun
 from malachi_model.checker.conform.messages import BYE, Limits, Message
 from malachi_model.checker.model.calls.terms import MalformedError, excerpt, read_line, write_line
 
@@ -85,7 +80,7 @@ class Streams:
             asked += 1
             if answer is None or asked > self._limits.effects:
                 raise ChannelError(
-                    "error/protocol", forbidden_request_message(asked, answer is not None)
+                    "error/protocol", channel.forbidden_request_message(asked, answer is not None)
                 )
             message = answer(received)
 

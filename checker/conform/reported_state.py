@@ -9,15 +9,10 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any
 
+from malachi_model.checker.model.calls import wire_values
 from malachi_model.checker.model.calls.calls import OPTIONS
 from malachi_model.checker.model.calls.terms import Term, fields, to_json_bytes
 from malachi_model.checker.model.calls.wire_codecs import Codec, fields_writer, memoize, record_of
-from malachi_model.checker.model.calls.wire_values import (
-    BOOK,
-    codecs_of,
-    record_codec,
-    without_deleted_ids,
-)
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
@@ -45,7 +40,7 @@ class State:
 
 
 merged: Callable[[vnodes.View], Metadata] = memoize(
-    lambda view: without_deleted_ids(vnodes.merged(view))
+    lambda view: wire_values.without_deleted_ids(vnodes.merged(view))
 )
 """Merges the metadata of all vnodes of a view, with caching."""
 
@@ -64,12 +59,12 @@ def state_of(front: Frontend) -> State:
     )
 
 
-PARTS: Mapping[str, Codec[Any]] = MappingProxyType(codecs_of(State))
+PARTS: Mapping[str, Codec[Any]] = MappingProxyType(wire_values.codecs_of(State))
 """Maps each field of a frontend's state to the codec that converts it to and from JSON."""
 state: Codec[State] = record_of(State, **PARTS)
 
-options: Codec[Options] = record_codec(Options, *OPTIONS)
-BOOK.update({"State": state.schema, "Options": options.schema})
+options: Codec[Options] = wire_values.record_codec(Options, *OPTIONS)
+wire_values.BOOK.update({"State": state.schema, "Options": options.schema})
 
 
 class StateReader:

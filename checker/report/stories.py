@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.scopes.naming import is_scripted
+from malachi_model.checker.report import sequence_diagrams
 from malachi_model.checker.report.counterexamples import displayed_trace, trace_json
 from malachi_model.checker.report.expectations import ExpectedSearch, record_of, scope_of
 from malachi_model.checker.report.explanations import (
@@ -18,11 +19,7 @@ from malachi_model.checker.report.explanations import (
     heading_of,
 )
 from malachi_model.checker.report.modes import mode_in_words
-from malachi_model.checker.report.sequence_diagrams import (
-    diagram_of_trace,
-    sequence_diagram,
-    sequence_svg,
-)
+from malachi_model.checker.report.sequence_diagrams import diagram_of_trace
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
@@ -262,7 +259,7 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
         steps=tuple(step_changes(displayed_trace(scope, trace))),
         loop=trace.loop,
         remark=trace.remark,
-        diagram=sequence_diagram(scene, notes),
+        diagram=sequence_diagrams.sequence_diagram(scene, notes),
         again=f"malachi-model {again}",
         trace=trace_json(displayed_trace(scope, trace)),
         legend=tuple(legend),
@@ -461,7 +458,7 @@ def story_of(found: Explanation, trace: Trace) -> Story:
     notes = [f"Breaks {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"]
     notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on it goes round."]
     scope = scope_of(record)
-    svg = sequence_svg(
+    svg = sequence_diagrams.sequence_svg(
         diagram_of_trace(record.build(), trace, scope.roles), f"{record.name} {record.title}", notes
     )
     tables = state_tables(displayed_trace(scope, trace))

@@ -12,26 +12,12 @@ import click
 from click.core import ParameterSource
 
 from malachi_model.checker.commands.options import repair_options
-from malachi_model.checker.conform import configuration, parallel, selection
+from malachi_model.checker.conform import configuration, known_failures, parallel, selection
 from malachi_model.checker.conform.channel import ChannelError, transcript
-from malachi_model.checker.conform.configuration import (
-    NAMES_ADAPTER,
-    AdapterSpec,
-    is_file,
-    read_configuration,
-)
+from malachi_model.checker.conform.configuration import NAMES_ADAPTER, AdapterSpec, is_file
 from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.exhaustive import SOURCES, exhaustive_suite
 from malachi_model.checker.conform.hashes import detect_wrong_hashes
-from malachi_model.checker.conform.known_failures import (
-    CheckedResult,
-    KnownFailure,
-    KnownFailures,
-    SharedDefect,
-    compare_with_known,
-    index_entries,
-    known_failures_toml,
-)
 from malachi_model.checker.conform.messages import LEVELS, Level, Limits, Welcome
 from malachi_model.checker.conform.parallel import MakeBench, Placed, WorkerError
 from malachi_model.checker.conform.pipes_and_sockets import NO_MESSAGE, StartError
@@ -104,7 +90,7 @@ def file_identity(path: Path) -> object:
 class EarlierKnown:
     """The list of known failures as it was before this run, and today's date."""
 
-    known: tuple[KnownFailure, ...]
+    known: tuple[known_failures.KnownFailure, ...]
     today: date
 
 
@@ -166,7 +152,7 @@ def report_writers(
             reports.write_known,
             lambda path: write_report(
                 path,
-                known_failures_toml(
+                known_failures.known_failures_toml(
                     summary.weighed, summary.mistakes, earlier.known, earlier.today
                 ),
             ),
@@ -334,7 +320,7 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
     bench = make()
     try:
         with parallel.rarely_collecting():
-            found = play_selected(asked, bench, make, every, index_entries(known))
+            found = play_selected(asked, bench, make, every, known_failures.index_entries(known))
     except StartError as error:
         nothing = empty_results(asked, error, len(asked.chosen(every)))
         write_report_files(asked.reports, *nothing, before)
@@ -415,7 +401,7 @@ def selection_phrase(asked: RunOptions) -> str:
     return f" by {', '.join(said)}" if said else ""
 
 
-def read_earlier_known(path: Path | None) -> tuple[KnownFailure, ...]:
+def read_earlier_known(path: Path | None) -> tuple[known_failures.KnownFailure, ...]:
     """Read the list of known failures that will be rewritten, so that its reasons are kept.
 
     A file that is not such a list raises an error and is not overwritten.
@@ -445,7 +431,7 @@ def play_selected(
     bench: Bench,
     make: MakeBench,
     available: list[Scenario],
-    known: KnownFailures,
+    known: known_failures.KnownFailures,
 ) -> RunResults:
     """Play the selected scenarios and return their results."""
     welcome = read_welcome(asked.adapter, bench)
@@ -460,15 +446,15 @@ def play_selected(
     scenarios = [*asked.chosen(available), *(one for one in every if id_matches(one, asked.only))]
     left_out = [one.id for one in scenarios if needs_missing_hash(welcome, one)]
     scenarios = [one for one in scenarios if one.id not in left_out]
-    found: dict[int, CheckedResult] = {}
+    found: dict[int, known_failures.CheckedResult] = {}
     stream = event_stream.Writer(asked.reports.events_path, welcome.implementation, level)
     trouble: KeyboardInterrupt | WorkerError | StartError | None = None
-    probed, hashes = None, list[SharedDefect]()
+    probed, hashes = None, list[known_failures.SharedDefect]()
     try:
         scenarios = with_demanded_repairs(asked, bench, scenarios, level)
         with progress_line() as show:
             for place, result in play_scenarios(asked, bench, make, scenarios, level):
-                found[place] = compare_with_known(result, known, today())
+                found[place] = known_failures.compare_with_known(result, known, today())
                 stream.add(place, found[place])
                 if show is not None:
                     show(f"{len(found)}/{len(scenarios)} {result.scenario.id}")
@@ -600,7 +586,7 @@ def with_configuration(given: dict[str, Any]) -> dict[str, Any]:
     left_out = {*NAMES_ADAPTER, "folder"} if names_adapter else set()
     return merged | {
         name: value
-        for name, value in read_configuration(path).items()
+        for name, value in configuration.read_configuration(path).items()
         if name not in left_out and not is_on_command_line(name)
     }
 

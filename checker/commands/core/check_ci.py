@@ -15,12 +15,8 @@ from malachi_model.checker.report.counterexamples import trace_report
 from malachi_model.checker.report.expectations import DefectsAndFindings
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.report import LawReport, Report
-from malachi_model.checker.support.ci_formats import (
-    case_of,
-    github_annotation,
-    junit_failure,
-    junit_xml,
-)
+from malachi_model.checker.support import ci_formats
+from malachi_model.checker.support.ci_formats import case_of, github_annotation, junit_failure
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import clauses
@@ -69,7 +65,7 @@ def junit_report(
     for kind, names in unsearched.items():
         reason = "not searched: the check did not finish"
         suites[f"{kind} not searched"] = [case_of(each, kind, Skipped(reason)) for each in names]
-    return junit_xml(suites)
+    return ci_formats.junit_xml(suites)
 
 
 def _invariant_case(scope: Scope, report: Report, law: LawReport) -> TestCase:

@@ -8,13 +8,7 @@ import click
 
 from malachi_model.checker.commands import options
 from malachi_model.checker.commands.core.check_run import scopes_named
-from malachi_model.checker.commands.options import (
-    FILE,
-    FOLDER,
-    format_option_for,
-    int_option,
-    seconds,
-)
+from malachi_model.checker.commands.options import FILE, FOLDER, int_option, seconds
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.scope_cases import NO_LAW
 from malachi_model.checker.model.scopes.naming import tolerated_findings
@@ -168,7 +162,7 @@ GraphFormat = Literal["dot", "graphml", "json"]
 
 @click.command("graph")
 @click.argument("name", metavar="SCOPE")
-@format_option_for(
+@options.format_option_for(
     "dot", "graphml", "json", said="DOT for Graphviz, GraphML for yEd and Gephi, or JSON."
 )
 @int_option("--depth", least=0, said="Only states at most this many steps from the initial state.")

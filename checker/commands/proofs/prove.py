@@ -15,6 +15,7 @@ from malachi_model.checker.model.calls.rules import REFERENCE
 from malachi_model.checker.model.defects.defects import FAULTS, defect_named
 from malachi_model.checker.model.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.scopes.naming import MODES
+from malachi_model.checker.prove import proof_run, refuting
 from malachi_model.checker.prove.closure import SHAPE
 from malachi_model.checker.prove.durability.invariant import PARTS
 from malachi_model.checker.prove.durability.proof import STEPS
@@ -25,20 +26,8 @@ from malachi_model.checker.prove.obligations import (
     invariant_names,
     obligations,
 )
-from malachi_model.checker.prove.proof_run import (
-    UNCACHED,
-    Plain,
-    Proofs,
-    ProofSetup,
-    prove_in_parallel,
-)
-from malachi_model.checker.prove.refuting import (
-    MOST_STATES,
-    Reach,
-    is_covered,
-    rules_of,
-    search_violating_runs,
-)
+from malachi_model.checker.prove.proof_run import UNCACHED, Plain, Proofs, ProofSetup
+from malachi_model.checker.prove.refuting import MOST_STATES, Reach, rules_of, search_violating_runs
 from malachi_model.checker.prove.start_states import TAKEN_OUT
 from malachi_model.checker.prove.unknown_batches import collapse_batches
 from malachi_model.checker.report.counterexamples import story
@@ -46,14 +35,9 @@ from malachi_model.checker.report.explanations import searched_invariants as kno
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.verdict_cache import remove_oldest
+from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
-from malachi_model.checker.support.output import (
-    claim_folder,
-    complain,
-    progress_line,
-    say,
-    write_json,
-)
+from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.wording import counted, unknown
 
@@ -442,7 +426,7 @@ def prove(
         outcome.reach = search_violating_runs(rules_of(changed), broken, segments, max_states)
     if form == "json":
         about = {"segments": segments, "defect": changed, "without": sorted(asked.without)}
-        write_json("prove", {**outcome.as_json(), **about})
+        output.write_json("prove", {**outcome.as_json(), **about})
     else:
         write_text(outcome, asked, is_long=bool(names), is_verbose=is_verbose)
     return outcome.exit
@@ -469,7 +453,7 @@ def report_durability(
             **durability.covered_functions(results),
         },
     }
-    write_json("prove", {**outcome.as_json(), **about})
+    output.write_json("prove", {**outcome.as_json(), **about})
     return outcome.exit
 
 
@@ -500,7 +484,7 @@ def excluded_invariants(names: Sequence[str]) -> frozenset[str]:
 
 def claim_smtlib_folder(path: Path | None) -> str | None:
     """Prepare and return the folder for SMT-LIB scripts, if given; refuse one with other files."""
-    return None if path is None else str(claim_folder(path, "smtlib"))
+    return None if path is None else str(output.claim_folder(path, "smtlib"))
 
 
 def invariants_named(names: Sequence[str]) -> frozenset[str] | None:
@@ -531,7 +515,7 @@ def list_invariants(names: Sequence[str], form: Format) -> None:
             raise CommandError(not_proved_message(name))
     chosen = [law for law in invariant_listing() if not names or law["law"] in names]
     if form == "json":
-        write_json("laws", {"laws": chosen})
+        output.write_json("laws", {"laws": chosen})
         return
     width = max(len(str(law["law"])) for law in chosen)
     for law in chosen:
@@ -574,7 +558,7 @@ def exact_defect_name(defect: str) -> str:
 def covered_defect_name(defect: str) -> str:
     """Return a defect's exact name; raise CommandError if the proof does not cover its rule."""
     name = exact_defect_name(defect)
-    if not is_covered(name):
+    if not refuting.is_covered(name):
         raise _unproved_defect_error(name)
     return name
 
@@ -597,7 +581,7 @@ def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: boo
         complain(f"{counted(len(left), 'step')} to prove, which takes up to a minute; {KEPT}")
         remove_oldest()
     reasons: list[object] = []
-    with progress_line() as show:
+    with output.progress_line() as show:
 
         def note_result(result: Plain) -> None:
             """Store the result of one proof obligation, and update the progress line."""
@@ -608,7 +592,7 @@ def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: boo
             if show is not None:
                 show(f"{len(results)} of {len(names)} steps, last: {name}")
 
-        prove_in_parallel(left, asked, defect, jobs, note_result)
+        proof_run.prove_in_parallel(left, asked, defect, jobs, note_result)
     if reasons:
         complain(f"proofs are not cached: {reasons[0]}")
     return [results[name] for name in names]

@@ -23,15 +23,9 @@ from malachi_model.checker.model.scopes.scopes import repaired_scope
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_lines
 from malachi_model.checker.support.output import flush_stdout, progress_line, say
-from malachi_model.checker.tools.explorer import subjects
+from malachi_model.checker.tools.explorer import links, subjects
 from malachi_model.checker.tools.explorer.lessons import lessons
-from malachi_model.checker.tools.explorer.links import (
-    ExplorerError,
-    Link,
-    packed,
-    parse_link,
-    version,
-)
+from malachi_model.checker.tools.explorer.links import version
 from malachi_model.checker.tools.explorer.screens import OF_A_LOG, ScreenRequest, screen_for
 from malachi_model.checker.tools.explorer.server import ExplorerServer
 from malachi_model.checker.tools.explorer.subjects import catalog
@@ -98,7 +92,7 @@ def explore(
         link = with_repairs(link, repairs) if repairs else link
         text = str(replace(link, beside=beside or link.beside))
         screen = screen_for(ScreenRequest(text))
-    except (ExplorerError, CaseError) as error:
+    except (links.ExplorerError, CaseError) as error:
         raise CommandError(str(error)) from None
     if not terminal:
         return serve_explorer(text, port, is_opened=not no_open)
@@ -107,7 +101,7 @@ def explore(
     return Exit.OK
 
 
-def link_to(what: str) -> Link:
+def link_to(what: str) -> links.Link:
     """Return the explorer link for a command-line argument: a file, a name or a link."""
     path = Path(what)
     is_file = os.path.isfile(what)  # noqa: PTH113 - a link is too long a name for Path
@@ -116,15 +110,15 @@ def link_to(what: str) -> Link:
     if not is_file and (
         "#" in what or (path.suffix not in {".toml", ".jsonl"} and "/" not in what)
     ):
-        return parse_link(what)
+        return links.parse_link(what)
     try:
         case = case_of_recording(path) if path.suffix == ".jsonl" else load_case(path)
     except (MalformedError, OSError) as error:
         raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
-    return Link(case=packed(written(case)))
+    return links.Link(case=links.packed(written(case)))
 
 
-def with_repairs(link: Link, repairs: tuple[str, ...]) -> Link:
+def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
     """Return a link to the same scope with repairs; raise CommandError if it cannot have any.
 
     For a recorded run, the repaired rules are shown next to the run's own rules.
@@ -137,7 +131,7 @@ def with_repairs(link: Link, repairs: tuple[str, ...]) -> Link:
         )
     if subject.recorded or link.steps:
         return replace(link, beside=subjects.rule_of_repairs(repairs))
-    return Link(repaired_scope(subjects.require_scope(subject.scope), repairs)[0])
+    return links.Link(repaired_scope(subjects.require_scope(subject.scope), repairs)[0])
 
 
 def is_event_log(path: Path) -> bool:
@@ -151,7 +145,7 @@ def is_event_log(path: Path) -> bool:
     return False
 
 
-def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
+def link_to_log(paths: list[Path], mapping: str | None = None) -> links.Link:
     """Judge an event log, and return an explorer link that holds an excerpt of the log."""
     # Loading the judge would slow the start of everything else.
     from malachi_model.checker.conform.parallel import rarely_collecting  # noqa: PLC0415
@@ -172,7 +166,7 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
         excerpt = excerpt_of(
             name, lambda report: with_progress(events_from_files(paths, report, rules), show)
         )
-    return Link(version=version(), log=excerpt.packed())
+    return links.Link(version=version(), log=excerpt.packed())
 
 
 def with_progress(events: Iterable[Item], show: Callable[[str], None] | None) -> Iterator[Item]:

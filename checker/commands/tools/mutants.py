@@ -10,19 +10,9 @@ from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import complain, progress_line, say, write_json
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.mutants import mutation_run
 from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of, sample_of, survivors
-from malachi_model.checker.tools.mutants.mutation_run import (
-    ROOT,
-    By,
-    Journal,
-    MutantScore,
-    MutationRun,
-    Plan,
-    as_json,
-    is_selected,
-    relevant_test_files,
-    sources_hash,
-)
+from malachi_model.checker.tools.mutants.mutation_run import ROOT, Plan, relevant_test_files
 
 
 @click.command()
@@ -56,7 +46,7 @@ def mutants(
     names: tuple[str, ...],
     sample: int | None,
     seed: int,
-    by: By,
+    by: mutation_run.By,
     path: Path | None,
     resume: bool,
     max_seconds: float | None,
@@ -83,11 +73,11 @@ def mutants(
     with progress_line() as show:
         run = prepare_run(plan, path, show, resume=resume)
         is_interrupted = not run_to_end(run)
-    result = MutantScore(
+    result = mutation_run.MutantScore(
         run.sites, run.found, survivors(), is_whole=by == "both", has_share=not names
     )
     if form == "json":
-        write_json("mutants", as_json(result, seed, result.problems()))
+        write_json("mutants", mutation_run.as_json(result, seed, result.problems()))
     else:
         print_score(result)
     if is_interrupted:
@@ -97,10 +87,13 @@ def mutants(
 
 def prepare_run(
     plan: Plan, path: Path | None, show: Callable[[str], None] | None, *, resume: bool
-) -> MutationRun:
+) -> mutation_run.MutationRun:
     """Validate the selection of mutants, and return the mutation run with its results journal."""
-    return MutationRun(
-        plan, all_mutants(plan), Journal(path, sources_hash(ROOT), resume=resume), show
+    return mutation_run.MutationRun(
+        plan,
+        all_mutants(plan),
+        mutation_run.Journal(path, mutation_run.sources_hash(ROOT), resume=resume),
+        show,
     )
 
 
@@ -109,7 +102,7 @@ def all_mutants(plan: Plan) -> tuple[Mutant, ...]:
     relevant_test_files(ROOT)
     mutants = mutants_of(ROOT / "reference")
     for name in plan.names:
-        if not any(is_selected(mutant, [name]) for mutant in mutants):
+        if not any(mutation_run.is_selected(mutant, [name]) for mutant in mutants):
             known = {":".join(mutant.name.split(":")[:2]) for mutant in mutants}
             raise unknown_name("mutant", name, sorted(known), "malachi-model mutants --list")
     return mutants
@@ -117,10 +110,10 @@ def all_mutants(plan: Plan) -> tuple[Mutant, ...]:
 
 def selected_mutants(plan: Plan) -> list[Mutant]:
     """Return the mutants whose names the user selected."""
-    return [mutant for mutant in all_mutants(plan) if is_selected(mutant, plan.names)]
+    return [mutant for mutant in all_mutants(plan) if mutation_run.is_selected(mutant, plan.names)]
 
 
-def run_to_end(run: MutationRun) -> bool:
+def run_to_end(run: mutation_run.MutationRun) -> bool:
     """Execute a mutation run, and return whether it finished without an interrupt."""
     try:
         run.try_mutants()
@@ -129,7 +122,7 @@ def run_to_end(run: MutationRun) -> bool:
     return True
 
 
-def exit_of(result: MutantScore) -> Exit:
+def exit_of(result: mutation_run.MutantScore) -> Exit:
     """Return the exit code for the result of a mutation run."""
     if result.problems():
         return Exit.BROKEN
@@ -140,12 +133,12 @@ def exit_of(result: MutantScore) -> Exit:
     return Exit.OK if is_conclusive(result) else Exit.UNDETERMINED
 
 
-def is_conclusive(result: MutantScore) -> bool:
+def is_conclusive(result: mutation_run.MutantScore) -> bool:
     """Return whether the run shows anything: a mutant was killed, or all are known survivors."""
     return bool(result.of("killed")) or not (result.of("raised") or result.unlisted())
 
 
-def print_score(result: MutantScore) -> None:
+def print_score(result: mutation_run.MutantScore) -> None:
     """Print the surviving mutants, then a row for each module, then the totals."""
     reasons = result.reasons()
     for mutant in result.of("survived"):
@@ -169,7 +162,7 @@ def print_score(result: MutantScore) -> None:
         say("undecided: no invariant and no assertion noticed any of these mutants")
 
 
-def table_row(title: str, result: MutantScore, module: str | None) -> str:
+def table_row(title: str, result: mutation_run.MutantScore, module: str | None) -> str:
     """Return the table row with the mutant counts of one module, or of all."""
     counts = [len(result.of(each, module)) for each in ("killed", "survived", "raised")]
     share = result.kill_rate(module)

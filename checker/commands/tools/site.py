@@ -8,14 +8,8 @@ from malachi_model.checker.conform.reports.event_stream import EventsError
 from malachi_model.checker.report.citations import ROOT, is_checkout, require_checkout
 from malachi_model.checker.report.diagrams import drawings, render_svg
 from malachi_model.checker.report.stories import all_explanations, stories
+from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import (
-    claim_folder,
-    complain,
-    make_folder,
-    progress_line,
-    say,
-)
 from malachi_model.checker.support.wording import counted
 
 
@@ -44,24 +38,24 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
     from malachi_model.checker.tools.site import build, require_site_extra  # noqa: PLC0415
 
     require_site_extra()
-    claim_folder(folder, "site")
+    output.claim_folder(folder, "site")
     try:
         pyodide, left_out = bundle.pyodide_files(), ""
     except bundle.NoPyodideError as error:
         pyodide, left_out = None, str(error)
     try:
-        with progress_line() as show:
+        with output.progress_line() as show:
             count = build(folder, show=show, results=results, pyodide=pyodide)
     except EventsError as error:
         raise CommandError(str(error)) from None
     if left_out:
-        complain(
+        output.complain(
             f"the explorer and its lessons are left out: {left_out}. `malachi-model explore` runs"
             " them without Pyodide"
         )
     if not is_checkout():
-        complain("the tests of each clause are left out: only a checkout has them")
-    say(f"{counted(count, 'page')} in {folder}")
+        output.complain("the tests of each clause are left out: only a checkout has them")
+    output.say(f"{counted(count, 'page')} in {folder}")
     return Exit.OK
 
 
@@ -78,18 +72,18 @@ def draw(folder: Path | None, *, is_graphs: bool) -> Exit:
     file with its source in DOT or Mermaid beside it.
     """
     require_checkout("draw")
-    into = make_folder(ROOT / "diagrams" if folder is None else folder)
+    into = output.make_folder(ROOT / "diagrams" if folder is None else folder)
     count = 0
     for each in drawings():
         (into / f"{each.name}.dot").write_text(each.dot, "utf-8")
         (into / f"{each.name}.svg").write_text(render_svg(each), "utf-8")
         count += 1
-    with progress_line() as show:
+    with output.progress_line() as show:
         for story in stories(() if is_graphs else all_explanations()):
             if show is not None:
                 show(story.record.name)
             (into / f"{story.record.name}.mmd").write_text(story.told.diagram, "utf-8")
             (into / f"{story.record.name}.svg").write_text(story.svg, "utf-8")
             count += 1
-    say(f"{counted(count, 'picture')} in {into}")
+    output.say(f"{counted(count, 'picture')} in {into}")
     return Exit.OK

@@ -12,15 +12,9 @@ from typing import Any
 
 import pytest
 
-from malachi_model.checker.conform import selection
+from malachi_model.checker.conform import known_failures, selection
 from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.configuration import AdapterSpec, read_configuration
-from malachi_model.checker.conform.known_failures import (
-    CheckedResult,
-    KnownFailures,
-    compare_with_known,
-    index_entries,
-)
 from malachi_model.checker.conform.messages import Welcome
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.plugin import CONFIG
@@ -42,11 +36,11 @@ def selected_scenarios(settings: ConformSettings) -> list[Scenario]:
     return found
 
 
-def read_known_failures(settings: ConformSettings) -> KnownFailures:
+def read_known_failures(settings: ConformSettings) -> known_failures.KnownFailures:
     """Read the known failures that the settings name, as a dict. Raises CommandError."""
     known = selection.load_known_failures(settings.known_path)
     selection.check_known_names(known, settings.available() if settings.files else ())
-    return index_entries(known)
+    return known_failures.index_entries(known)
 
 
 def config_paths(config: pytest.Config, *, is_adapter_named: bool) -> list[Path]:
@@ -129,7 +123,7 @@ class ScenarioPlayer:
 
     def __init__(self, settings: ConformSettings) -> None:
         self.settings = settings
-        self._known: KnownFailures = read_known_failures(settings)
+        self._known: known_failures.KnownFailures = read_known_failures(settings)
         self._bench = settings.adapter.bench(settings.limits)
         self._trouble: ScenarioFailure | Unstarted | None = None
 
@@ -146,14 +140,14 @@ class ScenarioPlayer:
             self._bench.close()
         raise self._trouble
 
-    def judge(self, scenario: Scenario) -> tuple[CheckedResult, str]:
+    def judge(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:
         """Play one scenario; return its result and a line with the adapter's name and level."""
         welcome = self.welcome()
         if needs_missing_hash(welcome, scenario):
             pytest.skip("topics are routed by another hash there")
         level = self.settings.level or welcome.level
         result = run_scenario(self._bench, scenario, level)
-        weighed = compare_with_known(result, self._known, datetime.now(UTC).date())
+        weighed = known_failures.compare_with_known(result, self._known, datetime.now(UTC).date())
         return weighed, f"{welcome.implementation}, judged at {level}"
 
     def close(self) -> None:

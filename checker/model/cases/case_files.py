@@ -10,15 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from malachi_model.checker.model.calls import terms
-from malachi_model.checker.model.calls.terms import (
-    count,
-    field,
-    fields,
-    items,
-    text,
-    whole,
-    wrong_value,
-)
+from malachi_model.checker.model.calls.terms import count, field, fields, items, text, whole
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases import recordings as trace
 from malachi_model.checker.model.cases.case_types import Case, MessageStep, ReplicaStep, ScopeCase
@@ -142,7 +134,7 @@ def case_of(term: dict[str, terms.Term]) -> Case:
     """Validate the parsed TOML of a case file, and return the case."""
     reject_unknown_keys(term, CASE, "the case")
     if field(term, "format", "") != case_types.FORMAT:
-        raise wrong_value("format", f'"{case_types.FORMAT}"', term["format"])
+        raise terms.wrong_value("format", f'"{case_types.FORMAT}"', term["format"])
     if ("world" in term) == ("plane" in term):
         raise terms.MalformedError(
             "a case has either a [plane], for calls, or a [world], for the steps of a scope:"
@@ -301,7 +293,7 @@ def parse_frontend_call(term: dict[str, terms.Term]) -> case_types.CallStep:
         said = (
             'a list; where that is meant, say what comes of it: reply = {raise = "ArgumentError"}'
         )
-        raise wrong_value("args.brokers", said, args["brokers"])
+        raise terms.wrong_value("args.brokers", said, args["brokers"])
     frontend = text(field(term, "frontend", ""), "frontend")
     if frontend in SHARED:
         raise terms.MalformedError(f"a frontend cannot be called {frontend}: the name is reserved")

@@ -14,15 +14,7 @@ from importlib.resources import files
 from typing import Any
 
 from malachi_model.checker.model.calls import terms
-from malachi_model.checker.model.calls.terms import (
-    check_known_fields,
-    count,
-    field,
-    fields,
-    items,
-    text,
-    wrong_value,
-)
+from malachi_model.checker.model.calls.terms import count, field, fields, items, text
 from malachi_model.checker.model.calls.wire_values import INVALID_ARGUMENT
 from malachi_model.checker.model.cases.machine import CALLS, CallContext, Run, runner_with
 from malachi_model.checker.model.defects.reading import empty_seal_hides_a_loss
@@ -155,7 +147,7 @@ def parse_deviations(document: bytes) -> Deviations:
         table = fields(parse_line(document, STRICT), "the table")
     except (UnicodeDecodeError, UnreadableError) as error:
         raise terms.MalformedError(str(error)) from None
-    check_known_fields(
+    terms.check_known_fields(
         table, frozenset({"implementation", "recordings", "deviations"}), "the table"
     )
     return Deviations(
@@ -184,14 +176,14 @@ def parse_entries(term: terms.Term) -> tuple[Deviation, ...]:
 def parse_deviation(term: terms.Term, name: str) -> Deviation:
     """Decode one entry of `deviations.json`, the table of a broker's known mismatches."""
     found = fields(term, name)
-    check_known_fields(found, frozenset(Deviation.__dataclass_fields__), name)
+    terms.check_known_fields(found, frozenset(Deviation.__dataclass_fields__), name)
     words = {
         key: required_text(found, key, name)
         for key, each in Deviation.__dataclass_fields__.items()
         if key in found or each.default is MISSING
     }
     if (words["call"], words["rule"]) not in RULES:
-        raise wrong_value(f"{name}.rule", f"a rule of {words['call']}", words["rule"])
+        raise terms.wrong_value(f"{name}.rule", f"a rule of {words['call']}", words["rule"])
     return Deviation(**{**words, "clause": parse_clause_id(found, name)})
 
 
@@ -212,4 +204,4 @@ def parse_clause_id(found: dict[str, terms.Term], name: str) -> str:
     try:
         return clause_of(named).id
     except KeyError:
-        raise wrong_value(f"{name}.clause", "a clause of the specification", named) from None
+        raise terms.wrong_value(f"{name}.clause", "a clause of the specification", named) from None

@@ -43,12 +43,9 @@ from malachi_model.checker.model.calls.terms import (
     describe,
 )
 from malachi_model.checker.model.calls.wire_values import without_vnodes
+from malachi_model.checker.model.cases import request_faults
 from malachi_model.checker.model.cases.recordings import FORMAT, Preamble, encode_plane, footer_of
-from malachi_model.checker.model.cases.request_faults import (
-    Faults,
-    encode_faults,
-    with_quorum_faults,
-)
+from malachi_model.checker.model.cases.request_faults import Faults, encode_faults
 from malachi_model.reference import coordinating, frontend, placing, refreshing
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend, Options
@@ -519,7 +516,7 @@ class CaseCaller:
             frontend,
             name,
             given,
-            with_quorum_faults(faults, exchanges),
+            request_faults.with_quorum_faults(faults, exchanges),
             shown,
             [
                 recorded_calls.write_effect(KINDS[type(each.effect)], each.effect, each.reply)

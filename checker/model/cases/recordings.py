@@ -9,22 +9,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from malachi_model.checker.model.calls import terms
 from malachi_model.checker.model.calls.environment import MODES
 from malachi_model.checker.model.calls.recording_codecs import HELD, LISTED
 from malachi_model.checker.model.calls.repairs import repairs_in
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    Term,
-    check_known_fields,
-    count,
-    describe,
-    field,
-    fields,
-    items,
-    text,
-    whole,
-    wrong_value,
-)
+from malachi_model.checker.model.calls.terms import Term, count, field, fields, items, text, whole
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
 from malachi_model.checker.model.cases.request_faults import KINDS
 from malachi_model.checker.support.inputs import UnreadableError, read_json_lines
@@ -91,7 +80,7 @@ class Recording:
             found = parse_header(fields(term, "the header"))
             self._has_footer = found.has_footer
             return found
-        raise MalformedError("the file is empty")
+        raise terms.MalformedError("the file is empty")
 
     def calls(self) -> Iterator[CallLine]:
         """Yield each recorded call. Raises MalformedError if an announced footer is missing."""
@@ -102,16 +91,18 @@ class Recording:
                 return
             yield parse_call(found, calls, number, flags)
         if self._has_footer:
-            raise MalformedError("the recording was cut off: it has no footer")
+            raise terms.MalformedError("the recording was cut off: it has no footer")
 
     def _check_footer(self, found: dict[str, Term], calls: int) -> None:
         """Check the footer's count of calls and that nothing follows it; then set `is_ended`."""
         told = fields(found["footer"], "footer")
         counted = count(field(told, "calls", "footer"), "footer.calls")
         if counted != calls:
-            raise MalformedError(f"the footer counts {counted} calls, but the file has {calls}")
+            raise terms.MalformedError(
+                f"the footer counts {counted} calls, but the file has {calls}"
+            )
         if next(self._terms, None) is not None:
-            raise MalformedError("something follows the footer")
+            raise terms.MalformedError("something follows the footer")
         self.is_ended = True
 
     def _parsed_lines(self) -> Iterator[tuple[int, Term, int]]:
@@ -125,7 +116,7 @@ class Recording:
                 yield number, term, text.count(b"true") + text.count(b"false")
         except UnreadableError as error:
             self.line = error.line
-            raise MalformedError(str(error)) from None
+            raise terms.MalformedError(str(error)) from None
 
 
 def footer_of(calls: int) -> dict[str, Term]:
@@ -137,13 +128,13 @@ def parse_header(term: dict[str, Term]) -> Preamble:
     """Parse and validate the header of a recording."""
     named = field(term, "format", "")
     if named != FORMAT:
-        raise wrong_value("format", f'"{FORMAT}"', named)
+        raise terms.wrong_value("format", f'"{FORMAT}"', named)
     options = fields(field(term, "options", ""), "options")
-    check_known_fields(options, OPTIONS, "options")
+    terms.check_known_fields(options, OPTIONS, "options")
     if "seed" in options:
         whole(options["seed"], "options.seed")
     if term.get("footer", True) is not True:
-        raise wrong_value("footer", "true", term["footer"])
+        raise terms.wrong_value("footer", "true", term["footer"])
     return Preamble(
         name=text(field(term, "name", ""), "name"),
         implementation=text(field(term, "implementation", ""), "implementation"),
@@ -157,7 +148,7 @@ def parse_plane(term: dict[str, Term], name: str) -> Plane:
     """Parse the control plane's initial setup, from a recording or a case."""
     mode = next((each for each in MODES if each == field(term, "mode", name)), None)
     if mode is None:
-        raise wrong_value(f"{name}.mode", "memory, authoritative or raft", term["mode"])
+        raise terms.wrong_value(f"{name}.mode", "memory, authoritative or raft", term["mode"])
     return Plane(
         mode=mode,
         vnodes=parse_vnodes(term["vnodes"]) if "vnodes" in term else None,
@@ -185,9 +176,9 @@ def parse_vnodes(term: Term) -> tuple[tuple[VnodeId, int], ...]:
         first, token = items(pair, where, 2)
         vnode = VnodeId(text(first, where))
         if vnode in found:
-            raise MalformedError(f"{where} names {describe(vnode)} a second time")
+            raise terms.MalformedError(f"{where} names {terms.describe(vnode)} a second time")
         if count(token, where) >> RING_BITS:
-            raise wrong_value(where, f"a token below 2^{RING_BITS}", token)
+            raise terms.wrong_value(where, f"a token below 2^{RING_BITS}", token)
         found[vnode] = count(token, where)
     return tuple(found.items())
 
@@ -211,10 +202,12 @@ def parse_call(term: dict[str, Term], due: int, line: int, flags: int) -> CallLi
     `flags` is an upper bound on the number of booleans in the line.
     """
     if not term.keys() >= CALL_FIELDS:
-        raise MalformedError(f"{min(CALL_FIELDS - term.keys())} is missing")
+        raise terms.MalformedError(f"{min(CALL_FIELDS - term.keys())} is missing")
     n = count(term["n"], "n")
     if n != due:
-        raise MalformedError(f"n is {describe(n)}, not {due}: a line is missing or repeated")
+        raise terms.MalformedError(
+            f"n is {terms.describe(n)}, not {due}: a line is missing or repeated"
+        )
     state = term["state"]
     args = fields(term["args"], "args")
     return CallLine(
@@ -251,7 +244,7 @@ def parse_effect(term: Term, at: int) -> dict[str, Term]:
     """Validate and return request number `at` (a command, append or read) of a recorded call."""
     found = require_exact_fields(term, EFFECT_FIELDS, f"effects[{at}]")
     if found["kind"] not in KINDS:
-        raise wrong_value(f"effects[{at}].kind", "command, replicate or read", found["kind"])
+        raise terms.wrong_value(f"effects[{at}].kind", "command, replicate or read", found["kind"])
     return found
 
 
@@ -262,8 +255,8 @@ def require_exact_fields(term: Term, names: frozenset[str], name: str) -> dict[s
     """
     found = fields(term, name)
     if found.keys() != names:
-        check_known_fields(found, names, name)
-        raise MalformedError(f"{name}.{min(names - found.keys())} is missing")
+        terms.check_known_fields(found, names, name)
+        raise terms.MalformedError(f"{name}.{min(names - found.keys())} is missing")
     return found
 
 

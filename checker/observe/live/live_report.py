@@ -15,12 +15,8 @@ from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.histories.anomalies import HistoryVerdict, Kind
 from malachi_model.checker.observe.live.diagnosis import UNDELIVERED, Diagnosis, Incident
 from malachi_model.checker.observe.live.live_run import RunFacts
-from malachi_model.checker.support.ci_formats import (
-    case_of,
-    github_annotation,
-    junit_failure,
-    junit_xml,
-)
+from malachi_model.checker.support import ci_formats
+from malachi_model.checker.support.ci_formats import case_of, github_annotation, junit_failure
 from malachi_model.checker.support.exits import Exit
 
 RESULTS = {
@@ -195,7 +191,7 @@ def junit(result: LiveResult) -> str:
         elif kind == "position" and not result.verdict.calls.get("committed"):
             case.result = [Skipped("no request of this protocol asks for a position")]
     properties = ("setting", sanitise(result.setting)), ("topic", result.ran.topic)
-    return junit_xml({"malachi-model conform live": cases}, *properties)
+    return ci_formats.junit_xml({"malachi-model conform live": cases}, *properties)
 
 
 def markdown(result: LiveResult) -> str:

@@ -16,14 +16,7 @@ from malachi_model.checker.model.calls.environment import Mode
 from malachi_model.checker.model.calls.recording_codecs import RANGE, form_of
 from malachi_model.checker.model.calls.repairs import repairs_in, rules_with
 from malachi_model.checker.model.calls.rules import view_with_own_command
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    count,
-    items,
-    text,
-    whole,
-    wrong_value,
-)
+from malachi_model.checker.model.calls.terms import MalformedError, count, items, text, whole
 from malachi_model.checker.model.calls.wire_codecs import Reader
 from malachi_model.checker.observe.logs.times import UNITS, parse_time
 from malachi_model.checker.support.wording import unknown
@@ -122,7 +115,7 @@ class LogHeader:
 def parse_header(line: Line) -> LogHeader:
     """Parse the header line of an event log. Raises MalformedError."""
     if line["format"] != FORMAT:
-        raise wrong_value("format", FORMAT, line["format"])
+        raise terms.wrong_value("format", FORMAT, line["format"])
     line = without_nulls(line)
     kinds = [text(each, "kinds") for each in items(line.get("kinds", []), "kinds")]
     for kind in kinds:
@@ -131,7 +124,7 @@ def parse_header(line: Line) -> LogHeader:
     choices = {"mode": MODES, "placement": ("phash2", "own"), "time_unit": tuple(UNITS)}
     for name, known in choices.items():
         if line.get(name, known[0]) not in known:
-            raise wrong_value(name, " or ".join(known), line[name])
+            raise terms.wrong_value(name, " or ".join(known), line[name])
     header = LogHeader(frozenset(kinds), line.get("mode", "raft"), repairs=repairs_in(line))
     header.is_placement_own = line.get("placement") == "own"
     header.time_unit = line.get("time_unit")
@@ -284,7 +277,7 @@ def record_of(term: terms.Term, name: str) -> vocabulary.Record:
     bare = replace(record, key=Withheld(key, 0, count(given["hash"], f"{name}.hash")), value=b"")
     size = count(terms.field(given, "size", name), f"{name}.size")
     if not encoded_size(bare) <= size < 1 << 62:
-        raise wrong_value(f"{name}.size", f"an encoded size, from {encoded_size(bare)}", size)
+        raise terms.wrong_value(f"{name}.size", f"an encoded size, from {encoded_size(bare)}", size)
     return replace(bare, value=Withheld(value, size - encoded_size(bare)))
 
 

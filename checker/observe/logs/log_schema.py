@@ -1,14 +1,7 @@
 """The JSON Schema of one line of an event log; arguments are derived from the table of calls."""
 
 from malachi_model.checker.model.calls import json_schemas
-from malachi_model.checker.model.calls.json_schemas import (
-    COUNT,
-    WHOLE,
-    WORD,
-    array,
-    open_record,
-    with_description,
-)
+from malachi_model.checker.model.calls.json_schemas import COUNT, WHOLE, WORD, array, open_record
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.calls.recording_codecs import NOUNS
 from malachi_model.checker.model.calls.wire_codecs import Schema
@@ -16,25 +9,25 @@ from malachi_model.checker.observe.logs.log_format import FORMAT, FRONTEND_KINDS
 from malachi_model.checker.observe.logs.stamps import stamp_schema
 from malachi_model.checker.observe.logs.times import UNITS
 
-TIME = with_description(
+TIME = json_schemas.with_description(
     "A number in the header's unit, or a date of RFC 3339.", {"type": ["number", "string"]}
 )
-REPLY = with_description(
+REPLY = json_schemas.with_description(
     'As in a recording: "ok", {"ok": ...}, {"error": ...}, or a plain value.', {}
 )
 HEADER = open_record(
     {"format": {"const": FORMAT}},
-    kinds=with_description(
+    kinds=json_schemas.with_description(
         "The kinds of which the nodes log every event.", array({"enum": list(KINDS)})
     ),
     mode={"enum": list(MODES)},
-    repairs=with_description("The repairs that the nodes have.", array(WORD)),
-    skew_ms=with_description("By how much a clock is off at most.", COUNT),
+    repairs=json_schemas.with_description("The repairs that the nodes have.", array(WORD)),
+    skew_ms=json_schemas.with_description("By how much a clock is off at most.", COUNT),
     since=TIME,
-    time_unit=with_description(
+    time_unit=json_schemas.with_description(
         "The unit of times that are numbers. The default is ms.", {"enum": list(UNITS)}
     ),
-    vnodes=with_description(
+    vnodes=json_schemas.with_description(
         "Each vnode with its token.", array(json_schemas.fixed_array(WORD, WHOLE))
     ),
     segment_max_bytes=COUNT,
@@ -42,7 +35,7 @@ HEADER = open_record(
 )
 EFFECT = open_record(
     {"kind": {"enum": ["command", "replicate", "read", "policy"]}, "request": {}, "reply": REPLY},
-    index=with_description(
+    index=json_schemas.with_description(
         "Of a command: its entry in the replicated log.", json_schemas.or_null(COUNT)
     ),
     view=json_schemas.ref("stamp"),
@@ -89,8 +82,10 @@ def events_schema() -> Schema:
     event = open_record(
         {"event": {"enum": list(fields)}, "node": WORD, "time": TIME},
         until=TIME,
-        n=with_description("Counts the logged events of the node's incarnation from 1.", COUNT),
-        incarnation=with_description(
+        n=json_schemas.with_description(
+            "Counts the logged events of the node's incarnation from 1.", COUNT
+        ),
+        incarnation=json_schemas.with_description(
             "Another value after each restart.", {"type": ["integer", "string"]}
         ),
     )
@@ -101,12 +96,14 @@ def events_schema() -> Schema:
         {},
         reply=REPLY,
         effects=array(EFFECT),
-        index=with_description(
+        index=json_schemas.with_description(
             "Up to which entry a view was read.",
             json_schemas.any_of(COUNT, json_schemas.string_map(COUNT)),
         ),
-        options=with_description("Of a produce: the frontend's options.", arguments_schema("open")),
-        unlogged=with_description(
+        options=json_schemas.with_description(
+            "Of a produce: the frontend's options.", arguments_schema("open")
+        ),
+        unlogged=json_schemas.with_description(
             "By kind, the calls so far that have no event.", json_schemas.string_map(COUNT)
         ),
         before=json_schemas.ref("stamp"),

@@ -10,14 +10,8 @@ from typing import Any
 
 import orjson
 
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    check_known_fields,
-    fields,
-    items,
-    text,
-    wrong_value,
-)
+from malachi_model.checker.model.calls import terms
+from malachi_model.checker.model.calls.terms import MalformedError, fields, items, text
 from malachi_model.checker.observe.logs import log_format, otlp
 from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, parse_header, parse_json
 from malachi_model.checker.observe.logs.otlp import UNDECODED
@@ -267,10 +261,10 @@ def parse_mapping(content: Line) -> LogMapping:
     """Validate the content of a mapping file, and return the mapping. Raises MalformedError."""
     content = orjson.loads(orjson.dumps(content))  # dates become text
     if content.get("format") != FORMAT:
-        raise wrong_value("format", FORMAT, content.get("format"))
-    check_known_fields(content, PARTS, "the mapping")
+        raise terms.wrong_value("format", FORMAT, content.get("format"))
+    terms.check_known_fields(content, PARTS, "the mapping")
     if content.get("envelope", "otlp") != "otlp":
-        raise wrong_value("envelope", "otlp", content["envelope"])
+        raise terms.wrong_value("envelope", "otlp", content["envelope"])
     header = None
     if "header" in content:
         header = parse_header({"format": log_format.FORMAT, **fields(content["header"], "header")})

@@ -14,14 +14,7 @@ from types import NoneType
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls import json_schemas, terms
-from malachi_model.checker.model.calls.json_schemas import (
-    COUNT,
-    FLAG,
-    WHOLE,
-    WORD,
-    array,
-    open_record,
-)
+from malachi_model.checker.model.calls.json_schemas import COUNT, FLAG, WHOLE, WORD, array
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.calls.recording_codecs import RANGE, form_of
 from malachi_model.checker.model.calls.terms import field, fields, items, text, wrong_value
@@ -484,7 +477,9 @@ def stamp_schema() -> Schema:
         "block": json_schemas.or_null(row_schema(ROWS["block"], *block)),
         "segments": array({**listed, "items": COUNT, "maxItems": 5}),
     }
-    topic = open_record(
+    topic = json_schemas.open_record(
         {"name": WORD, "topic": TOPIC.used()}, migrating=FLAG, committed=COMMITTED.used()
     )
-    return open_record({}, ranges=array(open_record(of_range)), topics=array(topic), journal=number)
+    return json_schemas.open_record(
+        {}, ranges=array(json_schemas.open_record(of_range)), topics=array(topic), journal=number
+    )

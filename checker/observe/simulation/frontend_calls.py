@@ -3,11 +3,8 @@
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from malachi_model.checker.conform.mismatches import (
-    clause_of_call,
-    clause_of_state,
-    format_truncated,
-)
+from malachi_model.checker.conform import mismatches
+from malachi_model.checker.conform.mismatches import format_truncated
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.conform.reported_state import state_of
 from malachi_model.checker.conform.serving import frontend_in_state
@@ -187,7 +184,7 @@ class SimulatedFrontend:
     def _record_crash(self, run: run_types.SeedRun, op: str, crashed: Crashed) -> AbortedError:
         """Record a frontend's crash as harm, and return the exception that abandons the action."""
         said = f"{op} crashes {self.name}: {crashed.text}"
-        run.harm.append(run_types.ClientHarm("crash", clause_of_call(op), said))
+        run.harm.append(run_types.ClientHarm("crash", mismatches.clause_of_call(op), said))
         return AbortedError()
 
     def _frontend_after(
@@ -232,7 +229,7 @@ class SimulatedFrontend:
             for path, allowed, shown in differences(
                 comparison.visible_state(front), state, "state"
             ):
-                clause = clause_of_state(op, path, mode)
+                clause = mismatches.clause_of_state(op, path, mode)
                 return Mismatch(path, format_truncated(allowed), format_truncated(shown), clause)
             return None
 

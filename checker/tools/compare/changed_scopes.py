@@ -5,15 +5,10 @@ from dataclasses import replace
 
 from malachi_model.checker.conform.mismatches import format_truncated
 from malachi_model.checker.conform.phrases import with_short_ids
-from malachi_model.checker.model.cases import case_types
+from malachi_model.checker.model.cases import case_types, scope_cases
 from malachi_model.checker.model.cases.case_files import written
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, ScopeStep
-from malachi_model.checker.model.cases.scope_cases import (
-    CaseModel,
-    ScopeRun,
-    broken_reports,
-    new_values,
-)
+from malachi_model.checker.model.cases.scope_cases import CaseModel, ScopeRun
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Report
@@ -100,8 +95,8 @@ def definition_gaps(pair: Pair, name: str, old: Model, new: Model) -> Iterator[G
             yield Gap("scope", name, f"{only} has the parts {', '.join(parts)}")
         if not pair.sources.paths:
             continue
-        laws = {law.name for law in broken_reports(own)} - {
-            law.name for law in broken_reports(other)
+        laws = {law.name for law in scope_cases.broken_reports(own)} - {
+            law.name for law in scope_cases.broken_reports(other)
         }
         yield from (Gap("law", law, f"judged in some scopes by {only}") for law in sorted(laws))
         if fair := sorted(own.fair - other.fair):
@@ -218,7 +213,7 @@ def as_case_steps(
         before = {key: shown[at - 1].get(key) for key in shown[at]}
         if at == len(moves):
             before |= dict.fromkeys(apart, object())
-        yield ScopeStep(step, end.label, new_values(before, shown[at]))
+        yield ScopeStep(step, end.label, scope_cases.new_values(before, shown[at]))
 
 
 def run_case(version: SpecVersion, stage: CaseModel, case: ScopeCase) -> results.VersionEnding:

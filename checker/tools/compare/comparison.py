@@ -16,11 +16,8 @@ from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import track_progress
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
-from malachi_model.checker.tools.compare import results
-from malachi_model.checker.tools.compare.changed_findings import (
-    compare_finding,
-    findings_to_compare,
-)
+from malachi_model.checker.tools.compare import changed_findings, results
+from malachi_model.checker.tools.compare.changed_findings import compare_finding
 from malachi_model.checker.tools.compare.changed_scenarios import Suite, Suites, broker_factory
 from malachi_model.checker.tools.compare.changed_scopes import compare_scope
 from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, VersionDifference
@@ -75,7 +72,7 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
     if "findings" not in selection.skipped:
         tasks += (
             CompareTask("finding", name, partial(compare_finding, pair, name, selection.max_states))
-            for name in findings_to_compare(pair, scopes)
+            for name in changed_findings.findings_to_compare(pair, scopes)
         )
     suites = None if "scenarios" in selection.skipped else load_suites(pair, selection, result)
     if suites is not None:

@@ -15,15 +15,9 @@ from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.explorer import stages
 from malachi_model.checker.tools.explorer.case_stepping import CallStepper
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, checksum, version
-from malachi_model.checker.tools.explorer.stages import (
-    FAULTS,
-    TWIN,
-    ModelStepper,
-    Path,
-    matching_choices,
-)
 from malachi_model.checker.tools.explorer.subjects import check_length, setup_for, subject_of
 
 SECONDS, MOST_SECONDS = 5, 80
@@ -42,7 +36,7 @@ class ViolationSearch:
     """The time limit in seconds to offer next, if the search did not finish."""
 
 
-def violations_of_run(path: Path) -> dict[str, Violated]:
+def violations_of_run(path: stages.Path) -> dict[str, Violated]:
     """Return the invariants that a run breaks, each with the first step that breaks it."""
     found: dict[str, Violated] = {}
     for number, visit in enumerate(path):
@@ -100,7 +94,7 @@ class Walk:
             notices.insert(0, f"{other} {fits}")
 
     @property
-    def past(self) -> Path:
+    def past(self) -> stages.Path:
         """The states from the initial one up to the current position."""
         return self.path[: self.at + 1]
 
@@ -137,7 +131,7 @@ class Walk:
                 return
             if (
                 visit is None
-                and len(same := matching_choices(self.stage.choices(self.path), token)) == 1
+                and len(same := stages.matching_choices(self.stage.choices(self.path), token)) == 1
             ):
                 visit = self.stage.take(self.path, same[0].token)
                 self.notices += [f"{step} has another outcome here: {same[0].label}."] * (
@@ -155,7 +149,7 @@ class Walk:
             self.extend(tokens)
         self.at = min(self.at + len(tokens), len(self.path) - 1)
 
-    def replay_under(self, rule: str) -> tuple[Path, list[str]]:
+    def replay_under(self, rule: str) -> tuple[stages.Path, list[str]]:
         """Replay the run so far under other rules; return its states and notes on differences.
 
         A step that cannot be taken under those rules is skipped, and the state before it is
@@ -165,8 +159,8 @@ class Walk:
         taken, aligned, notes = [stage.first], [stage.first], []
         for number, own in enumerate(self.past[1:], 1):
             is_fault = (
-                matching_choices(self.stage.choices(self.path[:number]), own.token)[0].group
-                == FAULTS
+                stages.matching_choices(self.stage.choices(self.path[:number]), own.token)[0].group
+                == stages.FAULTS
             )
             ranked = [
                 (
@@ -174,8 +168,8 @@ class Walk:
                     SequenceMatcher(None, each.label, own.label).ratio(),
                     each,
                 )
-                for each in matching_choices(stage.choices(taken), own.token)
-                if (each.group == FAULTS) == is_fault
+                for each in stages.matching_choices(stage.choices(taken), own.token)
+                if (each.group == stages.FAULTS) == is_fault
             ]
             try:
                 visit = stage.take(taken, max(ranked)[2].token) if ranked else None
@@ -197,7 +191,7 @@ class Walk:
 
     def search(self, seconds: float) -> ViolationSearch:
         """Search for the shortest path from here that breaks an invariant not yet broken."""
-        if not isinstance(self.stage, ModelStepper):
+        if not isinstance(self.stage, stages.ModelStepper):
             return self._look_ahead()
         broken = violations_of_run(self.past)
         model = judged_by(self.stage.model, self.stage.laws.keys() - broken.keys())
@@ -254,7 +248,7 @@ class Walk:
             pairs = zip(self.stage.steps(self.past), self.past[1:], strict=True)
             steps = tuple(replace(one, expected={}) if at.notes else one for one, at in pairs)
             return written(replace(self.stage.case, heading=heading, steps=steps, breaks=breaks))
-        assert isinstance(self.stage, ModelStepper), "there are two kinds"
+        assert isinstance(self.stage, stages.ModelStepper), "there are two kinds"
         if breaks is not None and breaks.law not in self.stage.laws:
             # What never comes about is said of a whole run.
             breaks = own.breaks if own is not None and breaks.step == self.at else None
@@ -262,7 +256,7 @@ class Walk:
         trace = Trace(self.stage.first.parts, moves, scope_cases.NO_LAW)
         world = setup_for(self.subject.scope, self.rule)
         case = scope_cases.case_of(trace, world, self.stage.show, heading.name, heading.about)
-        twins = [at for at, each in enumerate(self.past) if each.token.endswith(TWIN)]
+        twins = [at for at, each in enumerate(self.past) if each.token.endswith(stages.TWIN)]
         if twins and not is_played_alike(case, trace):
             raise ExplorerError(
                 f"step {twins[0]} has the same words as another outcome, which a case would take"

@@ -14,18 +14,12 @@ from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, decode_text
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.explorer import open_run, subjects
+from malachi_model.checker.tools.explorer import links, open_run, subjects
 from malachi_model.checker.tools.explorer.case_stepping import CASE, NEXT
 from malachi_model.checker.tools.explorer.costs import user_impact
 from malachi_model.checker.tools.explorer.excerpts import unpack_excerpt
 from malachi_model.checker.tools.explorer.lessons import LessonAnswer, lessons
-from malachi_model.checker.tools.explorer.links import (
-    ExplorerError,
-    Link,
-    packed,
-    parse_link,
-    version,
-)
+from malachi_model.checker.tools.explorer.links import version
 from malachi_model.checker.tools.explorer.open_run import ViolationSearch, Walk, violations_of_run
 from malachi_model.checker.tools.explorer.picture import Box, mark_changes, pictures
 from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path
@@ -132,13 +126,13 @@ class Screen:
 
 def screen_for(request: ScreenRequest) -> Screen:
     """Perform a request and return the resulting screen. Raises ExplorerError."""
-    link = parse_link(request.link)
+    link = links.parse_link(request.link)
     try:
         return screen_of_log(link, request) if link.log else _apply_request(Walk(link), request)
-    except (ExplorerError, MalformedError, ModelError) as error:
+    except (links.ExplorerError, MalformedError, ModelError) as error:
         other, line = open_run.version_warning(link), getattr(error, "line", None)
         said = f"line {line}: {error}" if line else str(error)
-        raise ExplorerError(f"{other} It no longer fits: {said}" if other else said) from None
+        raise links.ExplorerError(f"{other} It no longer fits: {said}" if other else said) from None
 
 
 def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
@@ -193,10 +187,10 @@ def screen_of(walk: Walk) -> Screen:
     )
 
 
-def screen_of_log(link: Link, request: ScreenRequest) -> Screen:
+def screen_of_log(link: links.Link, request: ScreenRequest) -> Screen:
     """Return the screen for one event of a log; by default, the event that `judge` names."""
     if request.search or request.save or request.beside or link.beside:
-        raise ExplorerError(
+        raise links.ExplorerError(
             "a log shows one run, and only in part: it cannot be searched, played under other"
             " rules or saved as a case. Its link keeps it"
         )
@@ -357,14 +351,14 @@ def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - any part of a sc
     return {name: getattr(value, name) for name in value.__slots__}
 
 
-def link_with_file(name: str, text: str) -> Link:
+def link_with_file(name: str, text: str) -> links.Link:
     """Return a link that embeds the given case, or an excerpt of the given event log."""
     if not OF_A_LOG.search(text.encode()):
-        return Link(case=packed(text))
+        return links.Link(case=links.packed(text))
     # The site compiles what it imports, and most readers open no log.
     from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of_text  # noqa: PLC0415
 
-    return Link(version=version(), log=excerpt_of_text(name, text).packed())
+    return links.Link(version=version(), log=excerpt_of_text(name, text).packed())
 
 
 def answer(text: str) -> str:
@@ -379,7 +373,7 @@ def answer(text: str) -> str:
             asked["link"] = str(link_with_file(asked.pop("name", "log"), content))
         if asked["link"]:
             return json.dumps({"screen": screen_for(ScreenRequest(**asked))}, default=_fields)
-    except (ExplorerError, UnreadableError, CommandError) as error:
+    except (links.ExplorerError, UnreadableError, CommandError) as error:
         return json.dumps({"error": str(error)})
     questions = {name: each.question for name, each in lessons().items()}
     return json.dumps({"catalog": list(catalog()), "questions": questions})
