@@ -205,7 +205,8 @@ def mutable_objects(rule: object) -> tuple[HeldObject, ...]:
     found: dict[int, HeldObject] = {}
     for each in _reachable_functions(rule):
         for name, value in _referenced_objects(each):
-            if not _is_function_or_module(value) and why_mutable(value) is not None:
+            is_code = _is_function_or_module(value) or _is_cache(value)
+            if not is_code and why_mutable(value) is not None:
                 found.setdefault(id(value), HeldObject(name, value))
     return tuple(found.values())
 
@@ -286,6 +287,11 @@ def _code_objects(code: CodeType) -> Iterator[CodeType]:
 
 def _is_function_or_module(value: object) -> bool:
     return isinstance(value, FunctionType | MethodType | partial | BuiltinFunctionType | ModuleType)
+
+
+def _is_cache(value: object) -> bool:
+    """Tell whether a value caches a function as `functools.cache` does; repeated calls test it."""
+    return hasattr(value, "__wrapped__") and hasattr(value, "cache_clear")
 
 
 def _package_of(value: object) -> str:
