@@ -17,6 +17,7 @@ from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.start_states import any_run
 from malachi_model.reference import controlplane, coordinating, producing, rolling, store, vnodes
 from malachi_model.reference import frontend as frontends
+from malachi_model.reference.calling import Healing, whole_copies
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer, RetentionPolicy
 from malachi_model.reference.frontend import Frontend
@@ -620,6 +621,13 @@ SCENES: tuple[Scene, ...] = (
         reached=lambda draw: frozenset(
             draw.pick("reached", (BROKERS[1:1], BROKERS[1:2], BROKERS[1:3]))
         ),
+    ),
+    scene(
+        whole_copies,
+        healing=lambda draw: Healing(
+            segment_of(0), BROKERS[:2], *BROKERS[1:3], offset(draw, "start"), offset(draw, "edge")
+        ),
+        copies=lambda draw: Map({BROKERS[0]: log(draw)}),
     ),
 )
 

@@ -283,10 +283,9 @@ def _has_passed(consumed: Consumed, reached: Reached, stream: Stream, record: Wr
 
 def _is_behind(reached: Reached, stream: Stream, record: Written) -> bool:
     """Whether a stream has delivered a later record, or has left the record's range for good."""
-    if reached.get((stream.range_id, record.range_id), -1) >= record.offset:
-        return True
+    has_later = reached.get((stream.range_id, record.range_id), -1) >= record.offset
     is_past = stream.ended == "caught up" or (stream.range_id, stream.range_id) in reached
-    return record.range_id < stream.range_id and is_past
+    return has_later or (record.range_id < stream.range_id and is_past)
 
 
 def _is_told(stream: Stream, record: Written) -> bool:

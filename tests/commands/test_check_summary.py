@@ -85,7 +85,7 @@ def test_a_pass_counts_the_holes_that_it_reached_and_names_a_finding_that_explai
     code, said = check(["client-split", repaired, *toys(40)], records=records)
 
     assert (code, fits(said, 12)) == (Exit.OK, True)
-    assert numbers(line_with("documented protocol", said)) == [2, len(CAUSES)]
+    assert numbers(line_with("Without repairs", said)) == [2, len(CAUSES)]
     assert numbers(line_with("acknowledged records", said)) == [1]  # closed-head loses nothing
     assert numbers(line_with("repaired protocol holds", said)) == [1, repaired.size.states]
     states = scope_named("client-split").size.states + repaired.size.states + 40 * 9

@@ -27,7 +27,7 @@ def verdict_of(trace: Trace, world: Setup) -> str:
     """What comes of the case that a trace is written as.
 
     Its diagram and its picture are valid. Its calls, which every finding has, lead where the trace
-    leads, unless a defect leads it elsewhere or a vnode is added, for which there is no call.
+    leads, unless other rules lead it elsewhere or a vnode is added, for which there is no call.
     """
     scope = scope_named(world.scope)
     assert scope is not None
@@ -37,7 +37,8 @@ def verdict_of(trace: Trace, world: Setup) -> str:
     ET.fromstring(sequence_svg(scene, "case", ["the end"]))  # noqa: S314 - our own
     exported = export_case(case)
     is_moved = any(" moves to a new " in each.label for each in trace.moves)
-    assert exported.departs_at is None or world.defect is not None or is_moved
+    has_other_rules = world.defect is not None or "callers=today" in world.scope
+    assert exported.departs_at is None or has_other_rules or is_moved
     assert exported.calls is not None or world.finding is None
     if is_scripted(world.scope):
         assert run_case(parse(exported.case)).verdict == "as expected"

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 from malachi_model.checker.model.cluster.judging import JudgedRule
@@ -9,6 +10,7 @@ from malachi_model.checker.model.cluster.model import scripted
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import Task
 from malachi_model.checker.model.cluster.stepping import configuration_of
+from malachi_model.checker.model.defects.seeding import build_without
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.promises.facts import Fact
@@ -22,6 +24,8 @@ from malachi_model.spec.answers import Answer
 
 WATCHFUL = Tolerance(tuple((each.name, ()) for each in CAUSES))
 """A `Tolerance` that records which known holes a run triggers, but still reports violations."""
+UNSEEN = ("no_acknowledged_record_is_lost",)
+"""A test cannot count copies, so its run goes on until a client misses the record."""
 
 
 class ScriptStep(NamedTuple):
@@ -48,7 +52,8 @@ def shortest_run(scope: str) -> HarmfulRun | None:
     world = settings_named(scope)
     assert world is not None, f"{scope} names a world"
     assert world.script is not None, f"{scope} is a script"
-    model = scripted(scope, world.script, world.faults, rules_of(scope), WATCHFUL)
+    build = partial(scripted, scope, world.script, world.faults, rules_of(scope), WATCHFUL)
+    model = build_without(build, UNSEEN)
     report = search(model)
     if report.stopped_by is not None:
         raise KeyboardInterrupt

@@ -18,6 +18,7 @@ from malachi_model.checker.model.defects.harms import HARMS, witness_of
 from malachi_model.checker.model.defects.seeding import Defect, all_checks, judged_by, names_of
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.mechanisms.goals import scope_kind
+from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.naming import is_scripted, settings_named
 from malachi_model.checker.model.scopes.scope_types import Level, Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
@@ -256,6 +257,9 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
                 known is None or recorded_states(scope) < recorded_states(known)
             ):
                 found[law.name] = scope
+    for scope in sorted(SCOPES, key=recorded_states, reverse=True):
+        counts = recorded_counts().get(scope.name, {}) if scope.level is Level.QUICK else {}
+        found |= {law: scope for law in OF_REPAIRS if law in counts and counts[law].met != "0"}
     found |= {law: it for law in HARMS if (it := scope_named(witness_of(law)[1]))}
     return (NegatedInvariant(law, scope) for law, scope in sorted(found.items()))
 

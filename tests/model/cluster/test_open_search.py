@@ -180,7 +180,7 @@ def test_the_run_of_a_finding_is_let_pass_as_its_own_hole_and_is_gone_with_the_r
 
     assert (passed.verdict, hole.name in passed.but_for) == ("holds", True)
     assert (repaired.verdict, hole.name in repaired.but_for) == ("holds", False)
-    if finding.name not in {"F65", "F72"}:  # these runs open a second hole with the same harm
+    if finding.name not in {"F65", "F72", "F81"}:  # they open a second hole with the same harm
         assert search(world_with(finding.scope, {}, findings=others)).verdict == "broken"
 
 

@@ -45,7 +45,7 @@ SHOWN_IN = {
     "read-horizon": "lagging:kinds=produce+stop+read",
     "steady-horizon": "rolled",
     "known-ends": "split",
-    "any-replica": "healing:kinds=produce+roll+stop+read",
+    "any-replica": "replicated:kinds=roll+stop",
     "keep-edge": "expired",
     "new-range-ids": "operated",
     "commit-upward": "operated:kinds=commit",
@@ -57,17 +57,21 @@ SHOWN_IN = {
     "keep-latch": "expired",
     "orphan-sweep": "expired:kinds=produce+roll+expire",
     "write-back": "lagging:kinds=produce+roll+stop",
-    "confirm-end": "lagging:kinds=stop+restart",
+    "confirm-end": "lagging:kinds=produce+stop",
     "topic-versions": "operated:kinds=commit+topic",
     "numbered-removals": "orders:kinds=move",
     "wipe-first": "orders:kinds=produce+topic",
 }
 """The start, and the kinds of acts, with which the open search misses each repair."""
+NO_SPARE = {"any-replica", "confirm-end"}
+"""The audit heals these holes away if a broker is spare."""
 
 
-def strictly(name, rules=None, laws=()):
+def strictly(name, rules=None, laws=(), **settings):
     world = settings_named(name)
-    model = scripted(name, world.script, world.faults, rules or rules_of(name), WATCHFUL)
+    model = scripted(
+        name, replace(world.script, **settings), world.faults, rules or rules_of(name), WATCHFUL
+    )
     return search(judged_by(model, laws) if laws else model)
 
 
@@ -76,7 +80,9 @@ def strictly(name, rules=None, laws=()):
 def test_without_one_repair_the_open_search_finds_its_hole_again(repair):
     start, _, kinds = SHOWN_IN[repair].partition(":")
 
-    report = strictly(f"open-{start}-repaired:{kinds and f'{kinds},'}without={repair}", laws=HARMS)
+    name = f"open-{start}-repaired:{kinds and f'{kinds},'}without={repair}"
+
+    report = strictly(name, laws=HARMS, **({"brokers": 3} if repair in NO_SPARE else {}))
 
     opened = report.trace.moves[-1].parts["history"].holes
     assert [each for each in CAUSES if each.name in opened and repair in each.repairs]
@@ -93,10 +99,10 @@ def test_a_refusal_that_brings_the_winner_is_not_enough(start):
 
     name = f"open-{start}-repaired:faults=0"
 
-    assert (
-        strictly(name, with_changes(add_repairs(RAFT), {"bring": on_refusal}), HARMS).trace
-        is not None
-    )
+    cheaper = with_changes(add_repairs(RAFT), {"bring": on_refusal})
+    unwatched = replace(cheaper, repairs=cheaper.repairs - {"fetch-topic"})  # only harm counts
+
+    assert strictly(name, unwatched, HARMS).trace is not None
 
 
 @pytest.mark.slow

@@ -179,7 +179,7 @@ def test_a_broken_invariant_is_attributed_to_its_hole(capsys, seed, invariant, f
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("other", ["lost", "acknowledged_records_lie_below_the_edge"])
+@pytest.mark.parametrize("other", ["lost", "a_group_resumes_where_it_committed"])
 def test_a_breach_of_closed_head_is_reported_and_hides_no_other(other, capsys):
     campaign, kinds = Campaign([LocalMember()] * 3, Shape()), {"futile retry", other}
     played = next(each for each in campaign.play_seeds("1", 99) if each.reported.keys() == kinds)
@@ -391,12 +391,13 @@ def test_runs_in_which_no_record_arrives_are_undecided(module, name, monkeypatch
 def test_a_consumer_that_is_told_that_a_stored_record_is_gone_is_noticed(capsys):
     """It takes no fault: a frontend rolls a segment that its view lacks, and opens the next."""
     name, runs = "no_loss_is_told_that_did_not_happen", (run_of(n, faults=()) for n in range(200))
-    played = next(each for each in runs if each.harm and each.harm[0].invariant == name)
+    passed = "no_cursor_passes_a_promised_record"  # the same page breaks it, and it comes first
+    played = next(it for it in runs if [each.invariant for each in it.harm[:2]] == [passed, name])
 
     code, report = reported(capsys, "--seed", played.schedule.seed, "--faults=none", "--strict")
 
-    hole = hole_in(report, "false skip")
-    assert (code, report["departures"], hole["harm"]["invariant"]) == (Exit.BROKEN, [], name)
+    hole = hole_in(report, "lost")
+    assert (code, report["departures"], hole["harm"]["invariant"]) == (Exit.BROKEN, [], passed)
     assert any(", skips " in line for line in hole["story"])
     assert not any("delete_segment" in line for line in hole["story"])
 
