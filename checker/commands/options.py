@@ -174,18 +174,13 @@ def repair_options(command: Callable[..., Any]) -> Callable[..., Any]:
         """Call the command with the names of the requested repairs."""
         return command(repairs=repairs_named(repairs, is_repaired=is_repaired), **given)
 
-    some = click.option(
-        "--repairs",
-        metavar="NAME,...",
-        help="Use only these repairs, and those that they depend on. `malachi-model spec"
-        " repairs` lists them.",
+    some_help = (
+        "Use only these repairs, and those that they depend on. `malachi-model spec"
+        " repairs` lists them."
     )
-    every = click.option(
-        "--repaired",
-        "is_repaired",
-        is_flag=True,
-        help="Use the repaired protocol, not the documented one.",
-    )
+    some = click.option("--repairs", metavar="NAME,...", help=some_help)
+    every_help = "Use the repaired protocol, not the documented one."
+    every = click.option("--repaired", "is_repaired", is_flag=True, help=every_help)
     return every(some(with_repairs))
 
 

@@ -193,11 +193,9 @@ def compare_with_known(result: ScenarioResult, known: KnownFailures, today: date
         return compare_causes(result, known, today)
     seen = "" if result.finding is None else result.finding.signature
     if result.outcome == "pass":
-        return (
-            CheckedResult(result)
-            if result.scenario.is_tamed
-            else CheckedResult(result, entry, PASSES)
-        )
+        if result.scenario.is_tamed:
+            return CheckedResult(result)
+        return CheckedResult(result, entry, PASSES)
     if today > entry.until:
         return CheckedResult(result, entry, expiry_message(entry), result.failures)
     if seen != entry.signature:
@@ -381,11 +379,8 @@ def entry_toml(entry: KnownFailure, others: Iterable[KnownFailure] = ()) -> str:
     lines = [f"{name} = {toml_string(getattr(entry, name))}" for name in fields]
     lines.append(f"until = {entry.until}")
     if entry.scenarios is not None:
-        lines += [
-            f"{SCENARIOS} = [",
-            *(f"  {toml_string(each)}," for each in sorted(entry.scenarios)),
-            "]",
-        ]
+        listed = (f"  {toml_string(each)}," for each in sorted(entry.scenarios))
+        lines += [f"{SCENARIOS} = [", *listed, "]"]
     also = [
         ", ".join(f"{name} = {toml_string(getattr(each, name))}" for name in OF_ALSO)
         + f", {SCENARIOS} = [{', '.join(map(toml_string, sorted(each.scenarios or ())))}]"

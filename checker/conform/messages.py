@@ -244,12 +244,10 @@ def read_welcome(message: Message) -> Welcome:
     rest = {"capabilities": {}, "token": "", **message}
     check_fields(rest, *WELCOME, "capabilities", "token")
     found = {name: codec.decode(message[name], name) for name, codec in WELCOME.items()}
+    capabilities = read_capabilities(fields(rest["capabilities"], "capabilities"))
+    implementation = found["implementation"][:IMPLEMENTATION]
     return Welcome(
-        found["implementation"][:IMPLEMENTATION],
-        found["ops"],
-        found["level"],
-        read_capabilities(fields(rest["capabilities"], "capabilities")),
-        text(rest["token"], "token"),
+        implementation, found["ops"], found["level"], capabilities, text(rest["token"], "token")
     )
 
 
@@ -385,11 +383,8 @@ def adapter_schemas() -> dict[str, Schema]:
     A reported state may lack the parts that the adapter declares it cannot report.
     """
     number, name, shown = NUMBER.schema, WORD.schema, {"type": "object"}
-    besides = {
-        "type": "object",
-        "properties": {name: codec.schema for name, codec in CAPABILITIES.items()},
-        "additionalProperties": False,
-    }
+    properties = {name: codec.schema for name, codec in CAPABILITIES.items()}
+    besides = {"type": "object", "properties": properties, "additionalProperties": False}
     asked = {kind: schema_reference(f"Effect.{kind}") for kind in EFFECTS}
     effects = [
         message_schema("effect", id=number, call=number, kind={"const": kind}, args=args)

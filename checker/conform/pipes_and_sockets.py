@@ -67,10 +67,8 @@ class Streams:
         asked = 0
         while True:
             if self._buffer:
-                raise ChannelError(
-                    "error/protocol",
-                    f"sent unexpected output: {excerpt(bytes(self._buffer[:200]))}",
-                )
+                unexpected = excerpt(bytes(self._buffer[:200]))
+                raise ChannelError("error/protocol", f"sent unexpected output: {unexpected}")
             deadline = time.monotonic() + self._turn_ms / MILLIS
             self._send(write_line(message), deadline)
             received = self._receive(deadline, None if due is None else due())

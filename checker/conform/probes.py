@@ -128,14 +128,10 @@ def _plane_probes() -> Iterator[RepairProbe]:
 def _view_probes() -> Iterator[RepairProbe]:
     """Yield the scenarios that detect repairs to how a frontend updates its view."""
     yield _make_probe(FETCH, OPEN, _register_step((B2,)), PLAN, hole="refused-command")
-    split, other = (
-        _foreign_command(commands.SplitRange(ROOT)),
-        _foreign_command(commands.SplitRange(LEFT)),
-    )
-    own, active = (
-        _call_step("split_range", range=RIGHT),
-        _call_step("active_range_ids", topic=TOPIC),
-    )
+    split = _foreign_command(commands.SplitRange(ROOT))
+    other = _foreign_command(commands.SplitRange(LEFT))
+    own = _call_step("split_range", range=RIGHT)
+    active = _call_step("active_range_ids", topic=TOPIC)
     yield _make_probe(FETCH, split, OPEN, other, own, active, hole="split-ids")
     seeded = _call_step("seed_range_state", range=ROOT, next_offset=1, min_seq=1)
     yield _make_probe(FETCH, OPEN, *SEALED, seeded, PLAN, LISTED, hole="partial-view")
@@ -152,10 +148,8 @@ def _call_probes() -> Iterator[RepairProbe]:
     yield _make_probe(
         "pass-closed", OPEN, PRODUCE, _foreign_command(_seal_command(FIRST, 1)), refused, PLAN
     )
-    unacknowledged = (
-        PLAN,
-        outer_event("store_append", segment=FIRST, base_offset=1, records=RECORDS),
-    )
+    append = outer_event("store_append", segment=FIRST, base_offset=1, records=RECORDS)
+    unacknowledged = (PLAN, append)
     yield _make_probe("read-horizon", OPEN, PRODUCE, *unacknowledged, CONSUME)
     yield _make_probe("steady-horizon", OPEN, PRODUCE, RECORD_SEAL, PRODUCE, RECORD_SEAL, CONSUME)
     retired = (*SEALED, _foreign_command(commands.SplitRange(ROOT)), OPEN)

@@ -140,11 +140,9 @@ class Walker:
         front = self._fronts[broker]
         known = {head.id for head in front.heads.values()}
         known |= {fencing.segment_id for fencing in front.fencing.values()}
-        return (
-            self.choose(known, self.segment_id(broker))
-            if self.mostly()
-            else self.segment_id(broker)
-        )
+        if self.mostly():
+            return self.choose(known, self.segment_id(broker))
+        return self.segment_id(broker)
 
     def segment_and_start(self) -> tuple[SegmentId, Offset]:
         """Draw a segment id from the control plane, and return it with its start offset."""

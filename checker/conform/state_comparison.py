@@ -99,11 +99,8 @@ class StateComparison:
         if "migrating" in self._opaque:
             view = replace(view, migrating=frozenset())
         if "opened_at" in self._opaque:
-            view = replace(
-                view,
-                segments=Map(
-                    (one, replace(segment, opened_at=None))
-                    for one, segment in view.segments.items()
-                ),
+            segments = (
+                (one, replace(segment, opened_at=None)) for one, segment in view.segments.items()
             )
+            view = replace(view, segments=Map(segments))
         return view

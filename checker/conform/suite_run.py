@@ -331,13 +331,8 @@ class Trial:
         **more: Any,  # noqa: ANN401 # fields of a result
     ) -> ScenarioResult:
         """Build the scenario's result from its first run."""
-        return ScenarioResult(
-            self.scenario,
-            outcome,
-            level,
-            first.calls,
-            **{"complaints": first.complaints, "lines": first.lines, **more},
-        )
+        given = {"complaints": first.complaints, "lines": first.lines, **more}
+        return ScenarioResult(self.scenario, outcome, level, first.calls, **given)
 
     def _stopped_result(
         self, played: PlayResult, finding: CallMismatch, note: str = ""

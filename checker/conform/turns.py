@@ -350,11 +350,10 @@ class CallChecker:
         self._allow_other_orders()
         at = len(self._seen)
         is_effect = outcome == "fail/effect"
-        allowed = tuple(
-            dict.fromkeys(
-                predicted_message(each, at) if is_effect else each.reply for each in self._alive
-            )
+        predicted = (
+            predicted_message(each, at) if is_effect else each.reply for each in self._alive
         )
+        allowed = tuple(dict.fromkeys(predicted))
         path = "effect" if is_effect else "reply"
         places = () if observed is None else mismatches.closest_differences(allowed, observed, path)
         op = self._asked.operation.name

@@ -128,20 +128,14 @@ def profiles_of(kind: WalkKind) -> frozenset[Profile]:
 def add_topic_history(walker: Walker) -> None:
     """Add steps that create a topic, with random splits, merges and sealed segments."""
     chance, topic = walker.chance, vocabulary.TopicName("t")
-    walker.add_step(
-        outer_event(
-            "authority_command", command=commands.CreateTopic(topic, chance.choice((1, 2, 3)))
-        )
-    )
+    create = commands.CreateTopic(topic, chance.choice((1, 2, 3)))
+    walker.add_step(outer_event("authority_command", command=create))
     for _ in range(chance.choice((0, 1, 2, 3))):
         add_sealed_segments(walker)
         active = walker.active_ranges()
         if len(active) > 1 and walker.evenly():
-            walker.add_step(
-                outer_event(
-                    "authority_command", command=commands.MergeRanges(*chance.sample(active, 2))
-                )
-            )
+            merge = commands.MergeRanges(*chance.sample(active, 2))
+            walker.add_step(outer_event("authority_command", command=merge))
         else:
             walker.add_step(
                 outer_event("authority_command", command=commands.SplitRange(chance.choice(active)))
@@ -157,26 +151,17 @@ def add_sealed_segments(walker: Walker) -> None:
     for number in range(chance.choice((0, 1, 2, 3))):
         segment_id = vocabulary.SegmentId(range_id, vocabulary.Sequence(number))
         replicas = walker.some_brokers()
-        walker.add_step(
-            outer_event(
-                "authority_command",
-                command=commands.RegisterSegment(range_id, segment_id, replicas, start),
-            )
+        register = commands.RegisterSegment(range_id, segment_id, replicas, start)
+        walker.add_step(outer_event("authority_command", command=register))
+        append = outer_event(
+            "store_append", segment=segment_id, base_offset=start, records=walker.records()
         )
-        walker.add_step(
-            outer_event(
-                "store_append", segment=segment_id, base_offset=start, records=walker.records()
-            )
-        )
+        walker.add_step(append)
         stored = walker.end_of(segment_id, start) - start
         length = Count(chance.choice((0, stored, stored, max(0, stored - 1))))
         size = ByteSize(40 * length)
-        walker.add_step(
-            outer_event(
-                "authority_command",
-                command=commands.SealSegment(segment_id, length, size, walker.now),
-            )
-        )
+        seal = commands.SealSegment(segment_id, length, size, walker.now)
+        walker.add_step(outer_event("authority_command", command=seal))
         start = Offset(start + length)
         if chance.randrange(4) == 0:
             walker.add_step(
@@ -276,11 +261,10 @@ def add_outer_event(walker: Walker) -> None:
             walker.add_step(outer_event("store_fence", segment=segment, start_offset=start))
         case 2:
             segment, start = walker.segment_and_start()
-            walker.add_step(
-                outer_event(
-                    "store_append", segment=segment, base_offset=start, records=walker.records()
-                )
+            append = outer_event(
+                "store_append", segment=segment, base_offset=start, records=walker.records()
             )
+            walker.add_step(append)
         case _:
             walker.add_step(outer_event("authority_command", command=walker.command()))
 

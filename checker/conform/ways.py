@@ -349,10 +349,8 @@ def alternative_calls(op: str, front: Frontend) -> tuple[RemediedCall, ...]:
 
     They apply a remedy, or make a choice that the specification leaves open.
     """
-    return (
-        *remedied_calls().get(op, ()),
-        *(with_free_choices(op, each) for each in alternative_sets(op, front)),
-    )
+    alternatives = (with_free_choices(op, each) for each in alternative_sets(op, front))
+    return *remedied_calls().get(op, ()), *alternatives
 
 
 @cache
@@ -451,11 +449,8 @@ class ReplayingStores(PredictionEffects):
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
         """Return what the store holds, or the injected fault that the broker's same read got."""
-        about = [
-            each
-            for each in self._heard
-            if (each.effect.segment, each.effect.offset) == (segment_id, offset)
-        ]
+        place = segment_id, offset
+        about = [each for each in self._heard if (each.effect.segment, each.effect.offset) == place]
         if about and not any(each.is_true for each in about):
             return about[-1].answer
         effect = ReadEffect(broker, segment_id, offset, max_records)

@@ -128,10 +128,8 @@ def read_obligation(rules: Rules, segments: int) -> Obligation:
         claims = [claim(reading.an_empty_budget_is_refused, budget, reply)]
         if isinstance(reply, Records | Eof):
             records = reply.records if isinstance(reply, Records) else ()
-            claims += [
-                _no_record_skipped_claim(draw, reader, offset, records),
-                *primary_read_claims(reader),
-            ]
+            none_skipped = _no_record_skipped_claim(draw, reader, offset, records)
+            claims += [none_skipped, *primary_read_claims(reader)]
         yield ProofStep("a read", before, before | lazy_answer_text(reply), tuple(claims))
 
     return stage

@@ -158,25 +158,19 @@ class Number:
         )
 
     def __lt__(self, other: object) -> bool:
-        return (
-            _compare_with_zero(_add(self, other, -1) + 1, "<=")
-            if is_integer(other)
-            else NotImplemented
-        )
+        if is_integer(other):
+            return _compare_with_zero(_add(self, other, -1) + 1, "<=")
+        return NotImplemented
 
     def __ge__(self, other: object) -> bool:
-        return (
-            not _compare_with_zero(_add(self, other, -1) + 1, "<=")
-            if is_integer(other)
-            else NotImplemented
-        )
+        if is_integer(other):
+            return not _compare_with_zero(_add(self, other, -1) + 1, "<=")
+        return NotImplemented
 
     def __gt__(self, other: object) -> bool:
-        return (
-            not _compare_with_zero(_add(self, other, -1), "<=")
-            if is_integer(other)
-            else NotImplemented
-        )
+        if is_integer(other):
+            return not _compare_with_zero(_add(self, other, -1), "<=")
+        return NotImplemented
 
     def __bool__(self) -> bool:
         return not _compare_with_zero(cast("int", self), "==")

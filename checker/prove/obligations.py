@@ -243,12 +243,9 @@ def _any_command(draw: Draw, name: str, entries: Entries) -> Command:
     seq = draw.pick(f"{name} closes", (None, *range(len(entries))))
     if seq is None:
         return RegisterSegment(RANGE, segment_of(0), first_replicas(0), Offset(0))
-    return SealSegment(
-        segment_of(seq),
-        Count(draw.integer(f"{name}.length", 0)),
-        ByteSize(draw.integer(f"{name}.bytes", 0)),
-        Millis(draw.integer(f"{name}.at")),
-    )
+    length = Count(draw.integer(f"{name}.length", 0))
+    size = ByteSize(draw.integer(f"{name}.bytes", 0))
+    return SealSegment(segment_of(seq), length, size, Millis(draw.integer(f"{name}.at")))
 
 
 def overlap_obligation(drawer_of: Drawers) -> Obligation:
@@ -267,10 +264,8 @@ def overlap_obligation(drawer_of: Drawers) -> Obligation:
         batches = [_any_acknowledged(drawer, "f1.1", entries, one_at, parts)]
         if other_at is not None:
             batches.append(_any_acknowledged(drawer, "f2.1", entries, other_at, parts))
-        claims = [
-            claim(producing.acknowledged_records_lie_below_the_edge, listed, batch)
-            for batch in batches
-        ]
+        law = producing.acknowledged_records_lie_below_the_edge
+        claims = [claim(law, listed, batch) for batch in batches]
         if other_at is not None:
             claims.append(claim(supporting.no_offset_is_acknowledged_twice, *batches))
         yield ProofStep("nothing happens", parts, parts, tuple(claims))
@@ -288,10 +283,8 @@ def _any_acknowledged(
     stored: Stored | None = None if copies is None else stored_in(copies)
     batch = drawer.acknowledged(name, segment_of(place), start)
     parts |= {f"s{place}": copies, name: batch}
-    length, lies = (
-        rolling.a_sealed_length_is_what_closing_answered,
-        supporting.an_answered_batch_lies_in_every_copy_that_counts,
-    )
+    length = rolling.a_sealed_length_is_what_closing_answered
+    lies = supporting.an_answered_batch_lies_in_every_copy_that_counts
     if drawer.keeps(length):
         draw.assume(lambda: length(listed, segment_of(place), stored))
     if drawer.keeps(lies):

@@ -222,19 +222,11 @@ def _variable_claims(value: object, listed: Listing) -> Iterator[Claim]:
         case Frontend():
             yield from frontend_claims(value, listed)
         case Sent(dispatch) | Answered(dispatch):
-            yield claim(
-                supporting.a_message_names_its_segment_where_it_begins,
-                dispatch.segment_id,
-                dispatch.base_offset,
-                listed,
-            )
+            law = supporting.a_message_names_its_segment_where_it_begins
+            yield claim(law, dispatch.segment_id, dispatch.base_offset, listed)
         case Fence(roll):
-            yield claim(
-                supporting.a_message_names_its_segment_where_it_begins,
-                roll.segment_id,
-                roll.start_offset,
-                listed,
-            )
+            law = supporting.a_message_names_its_segment_where_it_begins
+            yield claim(law, roll.segment_id, roll.start_offset, listed)
         case Reading(_, View() as view):
             yield from view_claims(view)
             yield view_subset_claim(view, listed)
@@ -285,26 +277,21 @@ def _message_claims(after: Parts) -> Iterator[Claim]:
     placed = {name: batch for name, value in after.items() if (batch := appended_offsets(value))}
     for name, value in after.items():
         if isinstance(value, Fence) and value.closed is not None:
+            copies = _stored_copies(after, value.roll.segment_id.seq)
             yield claim(
-                supporting.an_answered_fence_tells_the_latch_of_its_primary,
-                value.closing,
-                _stored_copies(after, value.roll.segment_id.seq),
+                supporting.an_answered_fence_tells_the_latch_of_its_primary, value.closing, copies
             )
         if (batch := placed.get(name)) and _has_copies(after, batch):
-            yield claim(
-                supporting.an_answered_batch_lies_in_every_copy_that_counts,
-                batch,
-                _stored_copies(after, batch.segment_id.seq),
-            )
+            copies = _stored_copies(after, batch.segment_id.seq)
+            yield claim(supporting.an_answered_batch_lies_in_every_copy_that_counts, batch, copies)
         if (
             isinstance(value, Answered)
             and isinstance(value.reply, Sealed)
             and f"s{value.dispatch.segment_id.seq}" in after
         ):
+            copies = _stored_copies(after, value.dispatch.segment_id.seq)
             yield claim(
-                supporting.a_refusal_names_the_end_of_its_primary,
-                value.reply.end_offset,
-                _stored_copies(after, value.dispatch.segment_id.seq),
+                supporting.a_refusal_names_the_end_of_its_primary, value.reply.end_offset, copies
             )
     for pair in combinations(placed.values(), 2):
         yield claim(supporting.no_offset_is_acknowledged_twice, *pair)

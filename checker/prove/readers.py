@@ -146,12 +146,8 @@ class SymbolicStore:
         if kind == "fails":
             self.is_failed = True
             return Failed("unavailable")
-        held = next(
-            each
-            for source in self.sources
-            for each in source.stored
-            if each.segment_id == segment_id
-        )
+        stored = (each for source in self.sources for each in source.stored)
+        held = next(each for each in stored if each.segment_id == segment_id)
         left: int = at_most
         if kind in {"short", "limits"}:
             left = self.draw.integer("read so many", 1)

@@ -86,10 +86,8 @@ def quorum_obligation(rules: Rules) -> Obligation:
             placed = Acknowledged(
                 SEGMENT, Offset(reply.last - count + 1), reply.last, _as_one_run(batch)
             )
-            law, two = (
-                supporting.an_answered_batch_lies_in_every_copy_that_counts,
-                _as_two_logs(counting),
-            )
+            law = supporting.an_answered_batch_lies_in_every_copy_that_counts
+            two = _as_two_logs(counting)
             parts = {"s0": two, "f1.1": placed}
             claims = (claim(law, placed, stored_in(two)),)
             yield ProofStep("a batch is acknowledged", {"s0": _as_two_logs(before)}, parts, claims)
@@ -102,10 +100,8 @@ def failover_obligation(rules: Rules) -> Obligation:
 
     def stage(draw: Draw) -> Iterable[ProofStep]:
         start, now = Offset(draw.integer("start", 0)), Millis(draw.integer("now"))
-        copies, last = (
-            _any_copies(draw, start),
-            Offset(start + draw.integer("acknowledged.place", 0)),
-        )
+        copies = _any_copies(draw, start)
+        last = Offset(start + draw.integer("acknowledged.place", 0))
         draw.assume(lambda: any(last < copies[each].end for each in FOLLOWERS))
         view = before = view_with_segments([Segment(RANGE, BROKERS, start, opened_at=Millis(0))])
         failed = draw.pick("the failed copy is at", BROKERS)

@@ -229,10 +229,8 @@ class StateDrawer:
         primary, majority = form
         law = supporting.a_copy_begins_where_its_segment_is_listed
         begin = self.offset(f"{name} begins", start, law)
-        return Copies(
-            self._any_log(f"{name}.primary", begin, is_closed=primary),
-            self._any_log(f"{name}.majority", begin, is_closed=majority),
-        )
+        of_primary = self._any_log(f"{name}.primary", begin, is_closed=primary)
+        return Copies(of_primary, self._any_log(f"{name}.majority", begin, is_closed=majority))
 
     def _any_log(self, name: str, start: Offset, *, is_closed: bool) -> Log:
         run = self.run(name, 0)

@@ -184,10 +184,8 @@ def _definitions_with_ids(source: str, file: str) -> Iterator[tuple[SourcePlace,
             doc = ast.get_docstring(node) or ""
             body = "\n".join(lines[node.lineno - 1 : node.end_lineno])
             kept = "" if isinstance(node, ast.ClassDef) else " ".join(KEEPS.findall(body))
-            yield (
-                SourcePlace(file, node.lineno, node.name, first_paragraph(doc)),
-                _clause_ids(f"{doc} {kept}"),
-            )
+            place = SourcePlace(file, node.lineno, node.name, first_paragraph(doc))
+            yield place, _clause_ids(f"{doc} {kept}")
 
 
 def _clause_ids(text: str) -> tuple[str, ...]:

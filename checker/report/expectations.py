@@ -77,10 +77,8 @@ def record_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
                 kind, each.name, each.title, words, law, each.steps, each.scope, each.build
             )
         case Finding():
-            words, more = (
-                f"What happens: {each.meaning}",
-                (*finding_facts(each), *step_justifications(each)),
-            )
+            words = f"What happens: {each.meaning}"
+            more = (*finding_facts(each), *step_justifications(each))
             lines = tuple(f"  {what}: {said}" for what, said in more)
             record = (each.law, each.steps, each.scope, each.build, lines)
             return ExpectedSearch("finding", each.name, each.title, words, *record)
@@ -237,13 +235,8 @@ def write_text(caught: Sequence[RecordResult], *, is_told: bool) -> None:
         if is_told:
             say(record.words)
         if is_told and each.trace is not None:
-            say(
-                counterexamples.trace_report(
-                    scope_of(record),
-                    each.trace,
-                    f"malachi-model {record.kind}s {record.name}{record.options}",
-                )
-            )
+            again = f"malachi-model {record.kind}s {record.name}{record.options}"
+            say(counterexamples.trace_report(scope_of(record), each.trace, again))
         for line in record.more if is_told else ():
             say(line)
         if each.problem is not None:
@@ -279,10 +272,8 @@ class DefectsAndFindings:
 
     def as_json(self) -> dict[str, object]:
         """Return the fields that defects and findings add to the JSON report of a check."""
-        return {
-            kind: searched.rows(has_traces=False)
-            for kind, searched in (("defects", self.defects), ("findings", self.findings))
-        }
+        kinds = (("defects", self.defects), ("findings", self.findings))
+        return {kind: searched.rows(has_traces=False) for kind, searched in kinds}
 
 
 def expected_records() -> list[ExpectedSearch]:

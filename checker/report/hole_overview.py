@@ -68,10 +68,8 @@ def overview(*, is_whole: bool) -> Iterator[str]:
         if cause is first_closed:
             yield from ("", f"These are not reachable in Malachi {VERSION}, and need no fix there:")
         elif number == FOREMOST + 1 and not is_whole:
-            yield from (
-                "",
-                "The other real holes (`malachi-model findings --all` has them in full):",
-            )
+            heading = "The other real holes (`malachi-model findings --all` has them in full):"
+            yield from ("", heading)
         yield from ("", f"{number}. {cause.title} ({cause.name})")
         yield from (
             full_description(cause) if number <= FOREMOST or is_whole else short_description(cause)
@@ -110,10 +108,5 @@ def short_description(cause: Hole) -> Iterator[str]:
 def hanging_paragraph(heading: str, text: str) -> str:
     """Return a wrapped paragraph with its heading in a column on the left."""
     first = f"   {heading}"
-    return fill(
-        text,
-        WIDTH,
-        initial_indent=first,
-        subsequent_indent=" " * len(first),
-        break_on_hyphens=False,
-    )
+    indent = " " * len(first)
+    return fill(text, WIDTH, initial_indent=first, subsequent_indent=indent, break_on_hyphens=False)

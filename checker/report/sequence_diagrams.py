@@ -101,15 +101,8 @@ class Participants:
         move = self.trace.moves[number - 1]
         step, text = self.steps[move.step], f"{number}. {move.label}"
         moved = [name for name in step.writes if before[name] != after[name]]
-        task = next(
-            (
-                each
-                for name in moved[:1]
-                for each in flatten(before[name])
-                if isinstance(each, Task)
-            ),
-            None,
-        )
+        values = (each for name in moved[:1] for each in flatten(before[name]))
+        task = next((each for each in values if isinstance(each, Task)), None)
         if task is not None:
             yield self.script_event(task, text, moved)
             return

@@ -299,12 +299,10 @@ def step_changes(trace: Trace) -> Iterator[tuple[str, tuple[FieldChange, ...]]]:
     states = [trace.initial, *(move.parts for move in trace.moves)]
     for move, (before, after) in zip(trace.moves, pairwise(states), strict=True):
         changed = (each for name in before for each in differences(before[name], after[name], name))
-        yield (
-            move.label,
-            tuple(
-                FieldChange(each.path, shown(each.before), shown(each.after)) for each in changed
-            ),
+        changes = (
+            FieldChange(each.path, shown(each.before), shown(each.after)) for each in changed
         )
+        yield move.label, tuple(changes)
 
 
 if TYPE_CHECKING:

@@ -360,10 +360,8 @@ def _rerun_on_copies(
     def answer() -> tuple[Outcome, ...]:
         return tuple(step.rule(*map(copy_of, step.reads, arguments)))
 
-    return cast(
-        "tuple[Outcome, ...]",
-        call_model_function(f"step {step.name} answers once and then", answer),
-    )
+    outcomes = call_model_function(f"step {step.name} answers once and then", answer)
+    return cast("tuple[Outcome, ...]", outcomes)
 
 
 def nondeterminism_text(name: str, outcomes: Sequence[Outcome], again: Sequence[Outcome]) -> str:

@@ -195,11 +195,8 @@ class Fingerprints:
             value, module = namespace[name], namespace["__name__"]
             self._place = place = f"{module.removeprefix(PROJECT)}.{name}"
             is_definition = _defining_globals(value) is namespace and value.__qualname__ == name
-            if (
-                is_definition
-                and f"{module}.".startswith(self._watched)
-                and _is_plain_function(value)
-            ):
+            is_watched = is_definition and f"{module}.".startswith(self._watched)
+            if is_watched and _is_plain_function(value):
                 self.bodies[value] = digest(place + self._describe(value.__code__))[:16]
             describe = self._describe_members if is_definition else self._describe
             lines.append(f"{place} {describe(value)}")
@@ -271,13 +268,8 @@ class Fingerprints:
                 return self._function_members(value)
             case type() if value.__module__.startswith(PROJECT):
                 self._snapshot(namespace := vars(value))
-                return (
-                    value.__qualname__,
-                    kind,
-                    *value.__bases__,
-                    "",
-                    *_flat_items(_class_attributes(namespace)),
-                )
+                attributes = _flat_items(_class_attributes(namespace))
+                return value.__qualname__, kind, *value.__bases__, "", *attributes
             case type():
                 return (self._pure_library_name(value.__module__, value.__qualname__),)
             case MemberDescriptorType() | GetSetDescriptorType():

@@ -75,12 +75,11 @@ class WalkMonitor:
             goal.name: StateTest(tables, f"the goal {goal.name}", goal.reached, goal.reads)
             for goal in model.goals
         }
+        accepting = model.accepting
         self._rest = (
             None
-            if model.accepting is None
-            else StateTest(
-                tables, "the accepting states", model.accepting.accepts, model.accepting.reads
-            )
+            if accepting is None
+            else StateTest(tables, "the accepting states", accepting.accepts, accepting.reads)
         )
 
     def state_violation(self, row: Row, step: int | None) -> Law | None:

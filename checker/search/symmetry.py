@@ -128,11 +128,8 @@ def generate_group(model: Model, declared: Sequence[GroupGenerator]) -> Symmetry
                 raise ModelError(
                     f"{model.name}: its symmetries generate over {MOST_EXCHANGES} permutations"
                 )
-    return SymmetryGroup(
-        tuple(Permutation(parts, steps) for parts, steps, _ in waiting),
-        tuple(made_of),
-        tuple(map(tuple, products)),
-    )
+    permutations = tuple(Permutation(parts, steps) for parts, steps, _ in waiting)
+    return SymmetryGroup(permutations, tuple(made_of), tuple(map(tuple, products)))
 
 
 Reading = tuple[int, Row]
@@ -336,13 +333,10 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
     def carrying(parts: list[tuple[int, ...]]) -> tuple[tuple[tuple[int, list[int]], ...], ...]:
         return tuple(exchange.plan_for(parts[step], parts[other]) for step, other in pairs)
 
-    return GroupGenerator(
-        symmetry,
-        exchange,
-        carrying(tables.step_reads),
-        carrying(tables.step_writes),
-        tuple(names.index(symmetry.names.get(name, name)) for name in names),
-    )
+    renamed = tuple(names.index(symmetry.names.get(name, name)) for name in names)
+    reads = carrying(tables.step_reads)
+    writes = carrying(tables.step_writes)
+    return GroupGenerator(symmetry, exchange, reads, writes, renamed)
 
 
 def _step_variables(tables: Tables, step: int) -> tuple[tuple[int, ...], ...]:

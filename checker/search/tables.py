@@ -270,10 +270,8 @@ class Tables:
 
     def parts_of(self, row: Row) -> Parts:
         """Decode a state from a tuple of value ids to the variables' values, by name."""
-        return {
-            name: values[known]
-            for name, values, known in zip(self.names, self.values, row, strict=True)
-        }
+        variables = zip(self.names, self.values, row, strict=True)
+        return {name: values[known] for name, values, known in variables}
 
     def images(self, row: Row) -> list[Row]:
         """Return the states symmetric to `row`. Without symmetry, that is only `row` itself."""

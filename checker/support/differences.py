@@ -48,11 +48,8 @@ def differences(before: object, after: object, path: str = "") -> tuple[PathChan
 
 def diff_lines(before: Mapping[str, object], after: Mapping[str, object]) -> tuple[str, ...]:
     """Return one line `path: old -> new` for each difference between two states."""
-    return tuple(
-        f"{each.path}: {shown(each.before)} -> {shown(each.after)}"
-        for name in before
-        for each in differences(before[name], after[name], name)
-    )
+    found = (each for name in before for each in differences(before[name], after[name], name))
+    return tuple(f"{each.path}: {shown(each.before)} -> {shown(each.after)}" for each in found)
 
 
 def format_scalar(value: object) -> str:

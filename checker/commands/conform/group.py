@@ -176,11 +176,10 @@ def print_catching_scenarios() -> int:
     every = [(broker, where_caught(broker, shipped_scenarios())) for broker in FAULTY_BROKERS]
     say(f"{'':<5} {'defect':<34} level calls shrunk scenario")
     for broker, found in every:
-        where = (
-            "survives"
-            if found is None
-            else f"{found.level:<5} {found.calls:>5} {found.shrunk:>6} {found.scenario}"
-        )
+        if found is None:
+            where = "survives"
+        else:
+            where = f"{found.level:<5} {found.calls:>5} {found.shrunk:>6} {found.scenario}"
         say(f"{broker.name:<5} {broker.title:<34} {where}")
     caught = [found for _, found in every if found is not None]
     few = sum(found.shrunk <= FEW for found in caught)

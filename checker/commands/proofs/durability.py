@@ -73,10 +73,8 @@ def print_theorem(verdict: str, repairs: Sequence[str], segments: int, defect: s
     protocol += "" if defect is None else f" with the defect {defect}"
     word = "proved" if verdict == "proved" else "NOT PROVED"
     _print_wrapped(f"{word}: in {protocol}, in the mode raft, {THEOREM}.")
-    for heading, lines in (
-        ("it covers", COVERED),
-        ("it assumes", (bound_sentence(segments), *ASSUMPTIONS)),
-    ):
+    assumed = (bound_sentence(segments), *ASSUMPTIONS)
+    for heading, lines in (("it covers", COVERED), ("it assumes", assumed)):
         say(f"{heading}:")
         for line in lines:
             say(f"  {line}")

@@ -266,11 +266,8 @@ def print_refutation(step: str, law: Mapping[str, Any], reach: Reach) -> None:
 
 def print_counterexample(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
     """Print a run from the initial state, with the invariants that it breaks."""
-    broken = [
-        law
-        for law, other in sorted(reach.traces.items())
-        if tuple(move.label for move in other.moves) == labels
-    ]
+    traces = sorted(reach.traces.items())
+    broken = [law for law, other in traces if tuple(move.label for move in other.moves) == labels]
     numbers = reach.numbers.get(trace.law.name)
     show = format_one_range if numbers is None else _merge_batches
     moves = tuple(replace(move, parts=show(move.parts)) for move in trace.moves)
@@ -394,10 +391,8 @@ def prove(
                 "in the mode raft the invariants are proved together: drop INVARIANT and --list,"
                 " and see them with -v"
             )
-        kept, changed = (
-            repairs_without(repairs, without),
-            None if defect is None else exact_defect_name(defect),
-        )
+        kept = repairs_without(repairs, without)
+        changed = None if defect is None else exact_defect_name(defect)
         asked = ProofSetup(segments, timeout, scripts=claim_smtlib_folder(scripts), repairs=kept)
         is_fresh = fresh or scripts is not None
         results = prove_all(asked, changed, jobs or min(2, cores()), is_fresh=is_fresh)
@@ -408,12 +403,8 @@ def prove(
     laws = invariants_named(names)
     for name in sorted({*names} & {*without}):
         raise CommandError(f"{name} is asked for, and left out by --without: drop one of the two")
-    asked = ProofSetup(
-        segments,
-        timeout,
-        without=excluded_invariants(without),
-        scripts=claim_smtlib_folder(scripts),
-    )
+    excluded = excluded_invariants(without)
+    asked = ProofSetup(segments, timeout, without=excluded, scripts=claim_smtlib_folder(scripts))
     changed = None if defect is None else covered_defect_name(defect)
     results = prove_all(
         asked, changed, jobs or min(2, cores()), is_fresh=fresh or scripts is not None

@@ -57,11 +57,8 @@ def explain(name: str, form: Form) -> int:
         searched = search_recorded([] if found.shown_by is None else [record_of(found.shown_by)])
         code = searched.exit
         for each in searched.caught:
-            told = (
-                told
-                if each.trace is None
-                else stories.displayed_run(found, each.record, each.trace)
-            )
+            if each.trace is not None:
+                told = stories.displayed_run(found, each.record, each.trace)
     match form:
         case "json":
             content = {} if found is None else stories.as_json(found, told)

@@ -89,12 +89,8 @@ def prepare_run(
     plan: Plan, path: Path | None, show: Callable[[str], None] | None, *, resume: bool
 ) -> mutation_run.MutationRun:
     """Validate the selection of mutants, and return the mutation run with its results journal."""
-    return mutation_run.MutationRun(
-        plan,
-        all_mutants(plan),
-        mutation_run.Journal(path, mutation_run.sources_hash(ROOT), resume=resume),
-        show,
-    )
+    journal = mutation_run.Journal(path, mutation_run.sources_hash(ROOT), resume=resume)
+    return mutation_run.MutationRun(plan, all_mutants(plan), journal, show)
 
 
 def all_mutants(plan: Plan) -> tuple[Mutant, ...]:

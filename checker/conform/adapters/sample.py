@@ -652,20 +652,17 @@ def continue_after_seal(broker: Broker, range_id: Any, segment_id: Any, end: int
 
     The broker no longer appends to that segment, and no longer has to roll it.
     """
-    return broker._replace(
-        heads=without(broker.heads, range_id, "id", segment_id),
-        rolling=without(broker.rolling, range_id, "segment_id", segment_id),
-        offsets={**broker.offsets, range_id: end},
-    )
+    heads = without(broker.heads, range_id, "id", segment_id)
+    rolling = without(broker.rolling, range_id, "segment_id", segment_id)
+    return broker._replace(heads=heads, rolling=rolling, offsets={**broker.offsets, range_id: end})
 
 
 def drop_roll(broker: Broker, roll: Message) -> Broker:
     """Return the broker after it drops a pending roll and stops waiting for its fence."""
     range_id, segment_id = roll["range_id"], roll["segment_id"]
-    return broker._replace(
-        rolling=without(broker.rolling, range_id, "segment_id", segment_id),
-        fencing=without(broker.fencing, range_id, "segment_id", segment_id),
-    )
+    rolling = without(broker.rolling, range_id, "segment_id", segment_id)
+    fencing = without(broker.fencing, range_id, "segment_id", segment_id)
+    return broker._replace(rolling=rolling, fencing=fencing)
 
 
 def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:

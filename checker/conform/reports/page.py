@@ -42,11 +42,8 @@ def html(summary: Summary) -> str:
         lstrip_blocks=True,
         finalize=lambda value: sanitise(value) if type(value) is str else value,
     )
-    source = (
-        files("malachi_model.checker.conform.reports")
-        .joinpath("page.html.jinja")
-        .read_text("utf-8")
-    )
+    package = files("malachi_model.checker.conform.reports")
+    source = package.joinpath("page.html.jinja").read_text("utf-8")
     return environment.from_string(source).render(
         summary=summary,
         counted=counts_line(summary),

@@ -51,11 +51,8 @@ def text(summary: Summary) -> str:
     wrong = summary.causes[:MOST]
     lacking = [NOT_TESTED] if untested_lines(summary) else []
     rules = sorted({*map(rule_id_of, wrong), *lacking})
-    driver = {
-        "name": "malachi-model",
-        "version": version("malachi-model"),
-        "rules": [sarif_rule(name) for name in rules],
-    }
+    described = [sarif_rule(name) for name in rules]
+    driver = {"name": "malachi-model", "version": version("malachi-model"), "rules": described}
     run = {
         "tool": {"driver": driver},
         "invocations": [sarif_invocation(summary)],
@@ -164,11 +161,9 @@ def cause_location(group: FailureGroup, files: Iterable[Path]) -> dict[str, obje
 def physical_location(path: Path) -> dict[str, object] | None:
     """Return the SARIF location of a file's first line; None unless it is in the repository."""
     uri = uri_of(path)
-    return (
-        None
-        if uri is None
-        else {"artifactLocation": {"uri": uri}, "region": first_line_region(path)}
-    )
+    if uri is None:
+        return None
+    return {"artifactLocation": {"uri": uri}, "region": first_line_region(path)}
 
 
 def uri_of(path: Path) -> str | None:

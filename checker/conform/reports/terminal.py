@@ -136,17 +136,13 @@ def failure_lines(weighed: CheckedResult) -> Iterator[str]:
         yield f"  {result.note}"
     if result.finding is not None:
         yield from (f"  {line}" for line in result.finding.lines())
-        yield from (
-            f"  {line}"
-            for line in tested_clause_lines(result.scenario.clauses, result.finding.clause)
-        )
+        clause_lines = tested_clause_lines(result.scenario.clauses, result.finding.clause)
+        yield from (f"  {line}" for line in clause_lines)
         yield from (f"  {line}" for line in failing_run_lines(result.finding, result.steps))
     for each in result.behind:
         yield "  and without the steps that failed:"
-        yield from (
-            f"  {line}"
-            for line in (*each.finding.lines(), *failing_run_lines(each.finding, each.steps))
-        )
+        run_lines = failing_run_lines(each.finding, each.steps)
+        yield from (f"  {line}" for line in (*each.finding.lines(), *run_lines))
     if result.complaints:
         yield "  it last wrote on standard error:"
         yield from (f"    {line}" for line in last_lines(result.complaints))

@@ -306,10 +306,8 @@ class CallCaseRun:
             self.compare(number, step, made)
         except MalformedError as error:
             raise StepError(number, str(error)) from None
-        changed = (
-            *differences("", shown, self.shown(has_store=False)),
-            *store_differences(logs, self.caller.machine.world.logs),
-        )
+        of_calls = differences("", shown, self.shown(has_store=False))
+        changed = (*of_calls, *store_differences(logs, self.caller.machine.world.logs))
         said = tuple(
             f"{one.path}: {in_brief(one.expected)} -> {in_brief(one.observed)}" for one in changed
         )
@@ -441,15 +439,11 @@ class CallCaseRun:
         made = replace(made, state=state, plane=plane, store=store)
         for found in expected_differences(step.expected, made):
             clause = clause_of(as_recorded(made), found, self.case.plane.mode)
+            who = f"{made.frontend} calls {made.call}"
+            expected = abridged(found.expected)
+            observed = abridged(found.observed)
             self.departures.append(
-                case_types.CaseMismatch(
-                    number,
-                    f"{made.frontend} calls {made.call}",
-                    found.path,
-                    abridged(found.expected),
-                    abridged(found.observed),
-                    clause,
-                )
+                case_types.CaseMismatch(number, who, found.path, expected, observed, clause)
             )
 
     def refuse_unknown_error(self, expected: Term, made: MadeCall) -> None:
@@ -459,10 +453,8 @@ class CallCaseRun:
         """
         match expected:
             case {"error": str(name)} | {"error": [str(name), *_]} if expected != made.shown:
-                known = {
-                    *ERRORS,
-                    *(each for step in self.case.steps for each in injected_errors(step)),
-                }
+                injected = (each for step in self.case.steps for each in injected_errors(step))
+                known = {*ERRORS, *injected}
                 if name not in known:
                     raise MalformedError(unknown("error called", name, sorted(known)))
             case _:

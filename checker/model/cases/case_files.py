@@ -167,11 +167,9 @@ def parse_heading(term: dict[str, terms.Term]) -> case_types.Heading:
     for each in cited:
         if each not in known:
             raise terms.MalformedError(unknown("clause", each, sorted(known)))
-    return case_types.Heading(
-        name=text(field(term, "name", ""), "name"),
-        about=text(term.get("about", ""), "about"),
-        clauses=cited,
-    )
+    name = text(field(term, "name", ""), "name")
+    about = text(term.get("about", ""), "about")
+    return case_types.Heading(name=name, about=about, clauses=cited)
 
 
 def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
@@ -204,11 +202,10 @@ def parse_scope_step(number: int, term: dict[str, terms.Term]) -> case_types.Sco
     try:
         reject_unknown_keys(term, WORLD_STEP, "the step")
         expected = fields(term.get("state", {}), "state")
-        return case_types.ScopeStep(
-            step=text(field(term, "step", ""), "step"),
-            outcome=text(term["outcome"], "outcome") if "outcome" in term else None,
-            state={path: restore_none(value) for path, value in expected.items()},
-        )
+        name = text(field(term, "step", ""), "step")
+        outcome = text(term["outcome"], "outcome") if "outcome" in term else None
+        state = {path: restore_none(value) for path, value in expected.items()}
+        return case_types.ScopeStep(step=name, outcome=outcome, state=state)
     except terms.MalformedError as error:
         raise StepError(number, str(error)) from None
 
@@ -255,10 +252,8 @@ def parse_message_step(term: dict[str, terms.Term], verb: case_types.Verb) -> Me
 def parse_replica_step(term: dict[str, terms.Term]) -> ReplicaStep:
     """Parse a step that fences one replica or changes its records."""
     reject_unknown_keys(term, REPLICA_STEP, "the step")
-    fenced, holds = (
-        terms.as_boolean(term.get("fenced", False), "fenced"),
-        restore_none(term.get("holds")),
-    )
+    fenced = terms.as_boolean(term.get("fenced", False), "fenced")
+    holds = restore_none(term.get("holds"))
     if fenced == ("holds" in term):
         raise terms.MalformedError(
             "a replica step needs exactly one of `fenced = true` and `holds`"

@@ -115,10 +115,9 @@ class CaseJudge:
             took = (each for each, reply in commands_in(event) if isinstance(reply, Ok | Created))
             self._took.setdefault(made.frontend, []).extend(took)
         places = [at for at, each in enumerate(made.made) if each.kind != "policy"]
+        placed = zip(places, made.exchanges, strict=True)
         made_up = [
-            at
-            for at, each in zip(places, made.exchanges, strict=True)
-            if not (each.is_true or isinstance(each.reply, Failed))
+            at for at, each in placed if not (each.is_true or isinstance(each.reply, Failed))
         ]
         after, judge = snapshot(self.machine, self._caller), self.of(self._caller)
         found = []

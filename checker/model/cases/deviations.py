@@ -150,12 +150,11 @@ def parse_deviations(document: bytes) -> Deviations:
     terms.check_known_fields(
         table, frozenset({"implementation", "recordings", "deviations"}), "the table"
     )
+    implementation = text(field(table, "implementation", ""), "implementation")
+    recorded = fields(field(table, "recordings", ""), "recordings")
     return Deviations(
-        implementation=text(field(table, "implementation", ""), "implementation"),
-        recordings={
-            name: count(calls, f"recordings.{name}")
-            for name, calls in fields(field(table, "recordings", ""), "recordings").items()
-        },
+        implementation=implementation,
+        recordings={name: count(calls, f"recordings.{name}") for name, calls in recorded.items()},
         kinds=parse_entries(field(table, "deviations", "")),
     )
 

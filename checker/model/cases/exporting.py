@@ -138,13 +138,9 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
     """Export a trace, such as a counterexample, in every format that can express it."""
     breaks = f"breaks {trace.law.name} [{trace.law.clause}]"
     said = f"{about}; {breaks}" if trace.law.verdict == "broken" else about
-    content = trace_in_itf(
-        [trace.initial, *(move.parts for move in trace.moves)],
-        [move.label for move in trace.moves],
-        f"{SOURCE} {model.name}",
-        f"{name}: {said}",
-        trace.loop,
-    )
+    states = [trace.initial, *(move.parts for move in trace.moves)]
+    labels = [move.label for move in trace.moves]
+    content = trace_in_itf(states, labels, f"{SOURCE} {model.name}", f"{name}: {said}", trace.loop)
     try:
         recorded = transcript_of(model, trace, name)
         calls = as_recording(recorded.caller.header, recorded.caller.called)

@@ -383,12 +383,9 @@ def frontend_call_spec(call: Call) -> CallSpec:
 
 def outside_call_spec(function: Callable[..., object]) -> CallSpec:
     """Return the `CallSpec` for an outside action, such as a restart or a store's fence."""
-    return CallSpec(
-        function,
-        lambda turn, args: function(turn, **args),
-        recorded_calls.arguments_of(function),
-        reply_writer(get_type_hints(function)["return"]),
-    )
+    arguments = recorded_calls.arguments_of(function)
+    writer = reply_writer(get_type_hints(function)["return"])
+    return CallSpec(function, lambda turn, args: function(turn, **args), arguments, writer)
 
 
 def coordinator_call_spec(function: Callable[..., object], **said_as: str) -> CallSpec:

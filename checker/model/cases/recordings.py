@@ -149,11 +149,8 @@ def parse_plane(term: dict[str, Term], name: str) -> Plane:
     mode = next((each for each in MODES if each == field(term, "mode", name)), None)
     if mode is None:
         raise terms.wrong_value(f"{name}.mode", "memory, authoritative or raft", term["mode"])
-    return Plane(
-        mode=mode,
-        vnodes=parse_vnodes(term["vnodes"]) if "vnodes" in term else None,
-        policies=parse_policies(term.get("policies", {})),
-    )
+    vnodes = parse_vnodes(term["vnodes"]) if "vnodes" in term else None
+    return Plane(mode=mode, vnodes=vnodes, policies=parse_policies(term.get("policies", {})))
 
 
 def encode_plane(plane: Plane) -> dict[str, Term]:

@@ -60,11 +60,9 @@ def real_broker_names(
         return {}
     found = {}
     for broker in brokers:
+        rank = options.rank_fun
         bands = [
-            (
-                each,
-                sum(options.rank_fun(each, it) < options.rank_fun(each, broker) for it in brokers),
-            )
+            (each, sum(rank(each, it) < rank(each, broker) for it in brokers))
             for each in sorted(segments)
         ]
         found[str(broker)] = _find_name_in_bands(broker, tuple(bands), len(brokers))

@@ -117,14 +117,12 @@ def with_quorum_faults(faults: Faults, exchanges: Iterable[RoundTrip]) -> Faults
     failure as an injected fault.
     """
     batches = [each for each in exchanges if isinstance(each.effect, ReplicateEffect)]
-    return (
-        *(each for each in faults if each.followers is None),
-        *(
-            Injected("replicate", at, each.answer, is_applied=True)
-            for at, each in enumerate(batches)
-            if each.is_true and isinstance(each.answer, Failed)
-        ),
+    unreplicated = (
+        Injected("replicate", at, each.answer, is_applied=True)
+        for at, each in enumerate(batches)
+        if each.is_true and isinstance(each.answer, Failed)
     )
+    return *(each for each in faults if each.followers is None), *unreplicated
 
 
 def decode_answers(answers: Mapping[str, terms.Term]) -> Faults:
@@ -171,13 +169,10 @@ def _decode_answer(kind: Kind, term: terms.Term) -> Injected | None:
             raise terms.MalformedError(f"{name}.reaches must be the only key of a replicate answer")
         reached = form_of(tuple[Broker, ...]).decode(given["reaches"], f"{name}.reaches")
         return Injected(kind, None, Failed(""), followers=frozenset(reached))
-    return Injected(
-        kind,
-        None,
-        ANSWERS[kind](_in_recording_form(shape, given[shape], name), name),
-        terms.as_boolean(given.get("done", shape == "offset"), f"{name}.done"),
-        text(given["tag"], f"{name}.tag") if "tag" in given else None,
-    )
+    answer = ANSWERS[kind](_in_recording_form(shape, given[shape], name), name)
+    is_applied = terms.as_boolean(given.get("done", shape == "offset"), f"{name}.done")
+    tag = text(given["tag"], f"{name}.tag") if "tag" in given else None
+    return Injected(kind, None, answer, is_applied, tag)
 
 
 def _in_recording_form(shape: str, value: terms.Term, name: str) -> terms.Term:

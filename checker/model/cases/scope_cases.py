@@ -361,11 +361,8 @@ def case_of(
 
 def new_values(before: Parts, after: Parts) -> dict[str, Term]:
     """Return the new value at each path that a step changed."""
-    return {
-        place.path: int_or_text(place.after)
-        for name in before
-        for place in differences(before[name], after[name], name)
-    }
+    places = (place for name in before for place in differences(before[name], after[name], name))
+    return {place.path: int_or_text(place.after) for place in places}
 
 
 def int_or_text(value: object) -> Term:

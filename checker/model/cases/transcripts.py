@@ -161,11 +161,8 @@ class Transcript:
                 delivery = next(deliveries, None) if each.kind == "replicate" else None
                 said.setdefault(each.kind, []).append(self._answer_to_inject(world, each, delivery))
         answers = {kind: some for kind, some in said.items() if some != ["ok"] * len(some)}
-        keep = (
-            f"sent {len(self.steps) + 1}"
-            if self.has_replicas and _message_keys(event.reply)
-            else None
-        )
+        is_kept = self.has_replicas and _message_keys(event.reply)
+        keep = f"sent {len(self.steps) + 1}" if is_kept else None
         step = CallStep(event.frontend, event.call, _encode_args(event.call, args), answers, keep)
         for item, message in enumerate(_message_keys(self._add_step(step))):
             self._messages[message] = keep or "", item

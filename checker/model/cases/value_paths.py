@@ -141,11 +141,8 @@ def value_at(value: object, path: str) -> object:
     """Return the value at a path such as `.heads[t.0].end`, or `ABSENT`."""
     while path:
         content = as_compound(value)
-        names = (
-            []
-            if content is None
-            else [name for name in content.members if is_path_prefix(name, path)]
-        )
+        members = () if content is None else content.members
+        names = [name for name in members if is_path_prefix(name, path)]
         if content is None or not names:
             return ABSENT
         name = max(names, key=len)

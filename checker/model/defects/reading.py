@@ -322,11 +322,8 @@ def behind_empty_segments(front: Frontend, skip: Skip) -> Skip:
     """
     listed = segments_of(metadata_of(front.view, skip.range_id.topic), skip.source_range_id)
     above = [each for _, each in listed if each.start_offset > skip.from_offset]
-    if (
-        skip.source_range_id == skip.range_id
-        or not above
-        or any(each.length != 0 for each in above)
-    ):
+    is_own = skip.source_range_id == skip.range_id
+    if is_own or not above or any(each.length != 0 for each in above):
         return skip
     start = above[-1].start_offset
     left = Count(skip.from_offset + (skip.offsets or 0) - start)

@@ -259,10 +259,8 @@ class Queries:
         for place, source in enumerate(sources_of(front, range_id)):
             if not first.source <= place <= end.source:
                 continue
-            offsets = range(
-                first.offset if place == first.source else -ENDLESS,
-                end.offset if place == end.source else ENDLESS,
-            )
+            start = first.offset if place == first.source else -ENDLESS
+            offsets = range(start, end.offset if place == end.source else ENDLESS)
             stored = [
                 record
                 for log, size in self._visible_logs(listing_in(self.plane, source))

@@ -300,10 +300,8 @@ class RunLog:
                     )
         elif event.call == "adopt_offsets":
             segment_id, last = event.args["segment"], event.args["last"]
-            landed, planned = (
-                self.landed.pop((segment_id, last), None),
-                self.planned.get(segment_id),
-            )
+            landed = self.landed.pop((segment_id, last), None)
+            planned = self.planned.get(segment_id)
             if landed is not None:
                 yield AckedBatch(_as_acked(segment_id, last, landed), is_stored=True)
             elif planned:

@@ -92,11 +92,8 @@ class RunState(Queries):
         self.gone = history.gone
         if old is not new:
             moves = DeleteTopic | ExtractTopic | InsertTopic
-            self.replaced = (
-                (*topics_in(old), *topics_in(new))
-                if any(isinstance(it, moves) for it, _ in commands_in(self.event))
-                else ()
-            )
+            is_moved = any(isinstance(it, moves) for it, _ in commands_in(self.event))
+            self.replaced = (*topics_in(old), *topics_in(new)) if is_moved else ()
             self.relisted = [*self._changed_ranges()]
             for range_id in self.relisted:
                 history.follow_listing(range_id, old, new)
@@ -105,10 +102,8 @@ class RunState(Queries):
         history.follow_records(self.event, made_up)
         if self.before is self.now:
             return
-        touched = (
-            *_changed_keys(self.before.logs, self.now.logs),
-            *_changed_keys(self.before.copies, self.now.copies),
-        )
+        of_logs = _changed_keys(self.before.logs, self.now.logs)
+        touched = (*of_logs, *_changed_keys(self.before.copies, self.now.copies))
         self.touched = sorted({*touched})
         for segment_id in {*touched, *self._changed_segments(old), *self._changed_segments(new)}:
             self._count_new_records(segment_id)
@@ -218,11 +213,8 @@ class RunState(Queries):
         history = self.history
         listed = (it for each in self.relisted for it in history.of(each).batches.get(each, ()))
         changed = {*self._segments}
-        found = [
-            it.said
-            for it in listed
-            if it.said.segment_id in changed or not self.is_listed(it.said.segment_id)
-        ]
+        said = (it.said for it in listed)
+        found = [it for it in said if it.segment_id in changed or not self.is_listed(it.segment_id)]
         return found + [
             it.said for it in history.latest if self._has_topic(it.said.segment_id.range_id.topic)
         ]
@@ -234,11 +226,8 @@ class RunState(Queries):
             if (
                 old is not None and (new is None or shared(old, new) < len(old.records))
             ) or not self._was_listed(each):
-                found += [
-                    it
-                    for it in history.of(each.range_id).batches.get(each.range_id, ())
-                    if it.said.segment_id == each
-                ]
+                batches = history.of(each.range_id).batches.get(each.range_id, ())
+                found += [it for it in batches if it.said.segment_id == each]
         return [it.said for it in found if it.is_stored and self.is_listed(it.said.segment_id)]
 
     def _was_listed(self, segment_id: SegmentId) -> bool:

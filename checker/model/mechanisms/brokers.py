@@ -260,15 +260,8 @@ def read_steps(world: World, rules: Rules) -> Iterator[Step]:
         copies = (copy_name(broker, seq) for broker in world.brokers)
         reads = (world.frontends[0], "consumer", *copies, *world.brokers)
         read, left = _Consume(world, rules, segment_of(seq)), {"consumer": _has_pages_left}
-        yield step(
-            f"the consumer reads s{seq}",
-            "consume",
-            reads,
-            reads[1:2],
-            read,
-            left,
-            makes=["read_consume"],
-        )
+        title = f"the consumer reads s{seq}"
+        yield step(title, "consume", reads, reads[1:2], read, left, makes=["read_consume"])
 
 
 def _has_pages_left(consumer: Reader) -> bool:

@@ -102,15 +102,9 @@ def call_steps(world: World, rules: Rules) -> Iterator[Step]:
         yield from _CallSteps(world, rules, slot.partition(".")[0], slot, order).steps()
     for number, command in enumerate(world.operator, start=1):
         parts, operate = (f"o.{number}", "control"), _OperatorCommand(rules, command)
-        yield step(
-            f"o.{number} is done",
-            "operate",
-            parts,
-            parts,
-            operate,
-            {parts[0]: is_not_made},
-            makes=OTHERS,
-        )
+        title = f"o.{number} is done"
+        due = {parts[0]: is_not_made}
+        yield step(title, "operate", parts, parts, operate, due, makes=OTHERS)
     if world.may(FaultKind.LATENESS):
         parts, late = ("late", "control"), {"late": is_not_none}
         yield step("a command lands late", "land", parts, parts, _Land(rules), late, makes=OTHERS)
@@ -161,15 +155,9 @@ class _CallSteps:
             )
         if may(FaultKind.LATENESS):
             late, free = (*told, "late"), {**due, "late": is_nothing}
-            yield fault(
-                f"{slot} is late",
-                f"{rule_name} late",
-                late,
-                late,
-                self.late,
-                free,
-                makes=lost(call),
-            )
+            title = f"{slot} is late"
+            kind = f"{rule_name} late"
+            yield fault(title, kind, late, late, self.late, free, makes=lost(call))
 
     def call(self, front: Frontend, _: None, view: View, *reads: Reads) -> Outcomes:
         """Make the call; its commands reach the control plane and are answered."""
@@ -292,13 +280,9 @@ def overlapping_refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
             yield fault(f"{name} reads a part", "read part", seen, (reads,), refresh.part, free)
         if world.may(FaultKind.RESTART):
             both = (name, reads)
+            known = (name, *seen)
             yield fault(
-                f"{name} restarts",
-                "restart",
-                (name, *seen),
-                both,
-                refresh.restart,
-                makes=["restart"],
+                f"{name} restarts", "restart", known, both, refresh.restart, makes=["restart"]
             )
 
 

@@ -155,15 +155,9 @@ class _DutySteps:
         yield step(name, rule_name, parts, parts, send.send_answered, busy, makes=makes)
         if self.world.may(FaultKind.UNHEARD):
             unheard = f"{rule_name} unheard"
-            yield fault(
-                f"{self.place}: {unheard}",
-                unheard,
-                parts,
-                parts,
-                send.send_unanswered,
-                busy,
-                makes=lost(*makes),
-            )
+            title = f"{self.place}: {unheard}"
+            rule = send.send_unanswered
+            yield fault(title, unheard, parts, parts, rule, busy, makes=lost(*makes))
 
 
 @dataclass(frozen=True, slots=True)
@@ -344,15 +338,9 @@ class _Replacement(_DutySteps):
     def steps(self) -> Iterator[Step]:
         """Yield the single step that changes the segment's replicas."""
         reads = (*self.own, "control")
-        yield fault(
-            f"{self.place} is moved",
-            "replace",
-            reads,
-            reads[1:],
-            self.replace,
-            IDLE,
-            makes=REFRESH + HEAL,
-        )
+        title = f"{self.place} is moved"
+        makes = REFRESH + HEAL
+        yield fault(title, "replace", reads, reads[1:], self.replace, IDLE, makes=makes)
 
     def replace(self, _: None, front: Frontend, view: View) -> Outcomes:
         """Send the segment's new replica set through the coordinator's frontend."""
@@ -385,15 +373,8 @@ class _OrphanedFence(_DutySteps):
         """Yield the steps that find a fenced primary and seal its segment, in order."""
         own, copies = self.own, tuple(self.copies.values())
         reads, writes = (*own, "control", *self.world.brokers, *copies), (*own, *copies)
-        yield step(
-            f"{self.place} is probed",
-            "probe",
-            reads,
-            writes,
-            self.probe,
-            IDLE,
-            makes=(*REFRESH, "store_probe"),
-        )
+        makes = (*REFRESH, "store_probe")
+        yield step(f"{self.place} is probed", "probe", reads, writes, self.probe, IDLE, makes=makes)
         yield from self.sending_steps("adopt", Probed, self.seal_commands)
         busy = self.busy(Probed)
         yield step(f"{self.place} is no orphan", "leave", own, own[:1], self.end_job, busy)
@@ -538,10 +519,8 @@ class _SelfHealing(_Removal):
 
     def copy(self, held: Healing, *parts: Hashable) -> Outcomes:
         """[HEA-17] Copy the segment up to its sealed end from a live replica to a spare broker."""
-        holders, (copies, _) = (
-            self._copy_sources(held, parts),
-            halves_by_broker(self.world.brokers, parts),
-        )
+        holders = self._copy_sources(held, parts)
+        copies, _ = halves_by_broker(self.world.brokers, parts)
         if held.holders or not holders:
             return ()
         copied = self.rules.cut(copies[holders[0]] or Log(held.start), held.edge)
@@ -606,15 +585,9 @@ class _Retention(_Removal):
         yield step(
             f"{place} expires", "expire", (*listed[:3], *slots), own, self.find, IDLE, makes=REFRESH
         )
-        yield step(
-            f"{place} is delisted",
-            "delist",
-            (*listed, *slots),
-            listed,
-            self.delist,
-            busy,
-            makes=["delete_segment"],
-        )
+        title = f"{place} is delisted"
+        read = (*listed, *slots)
+        yield step(title, "delist", read, listed, self.delist, busy, makes=["delete_segment"])
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, broker, "control")
             up = {**self.is_next_condition(broker), broker: is_up}

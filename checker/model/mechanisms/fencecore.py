@@ -225,21 +225,11 @@ def _invariants(size: FenceCoreSize) -> Iterator[Law]:
             partial(_seal_matches_store, s),
             lambda cp, _, s=s: _is_sealed(s, cp),
         )
+    sentence = "Each segment begins where the one before ends."
+    yield Law("tile", "Tile", sentence, ("cp",), _is_contiguous, bool)
+    one_active = "At most one segment is active."
     yield Law(
-        "tile",
-        "Tile",
-        "Each segment begins where the one before ends.",
-        ("cp",),
-        _is_contiguous,
-        bool,
-    )
-    yield Law(
-        "one_active",
-        "OneActive",
-        "At most one segment is active.",
-        ("cp",),
-        _at_most_one_active,
-        lambda cp: len(cp) > 1,
+        "one_active", "OneActive", one_active, ("cp",), _at_most_one_active, lambda cp: len(cp) > 1
     )
 
 

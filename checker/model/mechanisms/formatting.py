@@ -130,10 +130,8 @@ def _describe_ranges(name: str, value: Hashable) -> Words:
             yield f"{name} heads", _join_or(heads, "none")
             yield f"{name} lists", _format_ranges(value.view)
             if value.journal is not None:
-                yield (
-                    f"{name} journal",
-                    _join_or((each.tag for each in value.journal), "empty", "; "),
-                )
+                tags = (each.tag for each in value.journal)
+                yield f"{name} journal", _join_or(tags, "empty", "; ")
         case View():
             yield f"{name} plane lists", _format_ranges(value)
         case Map():
@@ -205,10 +203,8 @@ def _describe_clients(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
             yield f"{name} counters", _format_counters(value)
-            yield (
-                f"{name} heads",
-                _join_or(sorted(place(e.id) for e in value.heads.values()), "none"),
-            )
+            places = sorted(place(e.id) for e in value.heads.values())
+            yield f"{name} heads", _join_or(places, "none")
             yield f"{name} brokers", " ".join(value.options.brokers)
             yield from _describe_view(name, value.view)
             owed = (place(roll.segment_id) for _, roll in sorted(value.rolling.items()))
@@ -254,11 +250,8 @@ def format_one_range(parts: Parts) -> Parts:
 
     Components that only record a frontend's restart or a segment's expiry come last.
     """
-    left = {
-        name: value
-        for name, value in parts.items()
-        if isinstance(value, Orphan | Expired | frozenset)
-    }
+    kinds = Orphan | Expired | frozenset
+    left = {name: value for name, value in parts.items() if isinstance(value, kinds)}
     usual = {name: value for name, value in parts.items() if name not in left}
     return {
         **_state_formatter(_describe_one_range)(usual),
@@ -279,10 +272,8 @@ def _describe_frontend(name: str, front: Frontend) -> Words:
     yield f"{name} counter", seen.counter
     yield f"{name} head", "none" if seen.head is None else short_name(seen.head.id)
     yield f"{name} next segment", f"s{seen.sequence or 0}"
-    yield (
-        f"{name} owes",
-        "none" if roll is None else _fence_text(roll.segment_id, roll.fence_sent_at),
-    )
+    owed = "none" if roll is None else _fence_text(roll.segment_id, roll.fence_sent_at)
+    yield f"{name} owes", owed
     waits = "none" if awaited is None else _fence_text(awaited.segment_id, awaited.sent_at)
     yield f"{name} awaits", waits
     yield f"{name} lists", _format_listing(front.view)

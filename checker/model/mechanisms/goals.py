@@ -316,12 +316,10 @@ def nobody_knows_an_open_segment(view: View, fronts: Fronts) -> bool:
 )
 def two_frontends_read_at_once(reads: tuple[Reading | Reads, ...]) -> bool:
     """[RFR-4] Return whether two frontends have a read of the control plane under way."""
-    return (
-        sum(
-            bool(each.begun) if isinstance(each, Reads) else each.view is not None for each in reads
-        )
-        > 1
+    under_way = (
+        bool(each.begun) if isinstance(each, Reads) else each.view is not None for each in reads
     )
+    return sum(under_way) > 1
 
 
 @goal("batches", shared=lambda world: min(map(len, world.batches)) > 1)
@@ -610,11 +608,8 @@ def every_order_is_done(slots: tuple[Told | None, ...]) -> bool:
 @goal("readers", "reads", called=lambda world: world.readers)
 def a_view_shows_less_than_was_read(fronts: Fronts, reads: tuple[Reads, ...]) -> bool:
     """[RFR-1] Return whether a pending control plane read differs from its frontend's view."""
-    return any(
-        begun.view != front.view
-        for front, each in zip(fronts, reads, strict=True)
-        for begun in each.begun
-    )
+    pairs = zip(fronts, reads, strict=True)
+    return any(begun.view != front.view for front, each in pairs for begun in each.begun)
 
 
 @goal("control", "reads", called=lambda world: world.readers)

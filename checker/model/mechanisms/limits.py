@@ -84,10 +84,8 @@ TROUBLES: Mapping[str, str] = {
 
 
 def _reader_limits(world: World) -> Iterator[Limit]:
-    for part, held, fields in (
-        ("left", world.future, FUTURE),
-        ("troubles", world.troubles, TROUBLES),
-    ):
+    budgets = (("left", world.future, FUTURE), ("troubles", world.troubles, TROUBLES))
+    for part, held, fields in budgets:
         for bound, name in fields.items():
             if getattr(held, name):
                 yield Limit(bound, (part,), used_up_predicate(name))
@@ -95,11 +93,8 @@ def _reader_limits(world: World) -> Iterator[Limit]:
 
 def _call_limits(world: World) -> Iterator[Limit]:
     for name in world.frontends:
-        yield Limit(
-            "orders",
-            tuple(slot for slot in world.calls if slot.startswith(f"{name}.")),
-            all_are_started,
-        )
+        slots = tuple(slot for slot in world.calls if slot.startswith(f"{name}."))
+        yield Limit("orders", slots, all_are_started)
     done = tuple(f"o.{number}" for number, _ in enumerate(world.operator, 1))
     yield Limit("others", done, lambda *others: all(others))
     for name, reads in zip(world.frontends, world.refreshes, strict=True):

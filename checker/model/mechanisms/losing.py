@@ -40,15 +40,9 @@ def restart_steps(world: World, rules: Rules) -> Iterator[Step]:
         left = f"{name}.restarts"
         own = (name, f"{name}.read", left, *slots, *fences)
         restart = _Restart(rules, name, len(slots))
-        yield step(
-            f"{name} restarts",
-            "restart",
-            (*own, "control"),
-            own,
-            restart,
-            {left: has_budget},
-            makes=["restart"],
-        )
+        title = f"{name} restarts"
+        reads = (*own, "control")
+        yield step(title, "restart", reads, own, restart, {left: has_budget}, makes=["restart"])
         for slot in slots:
             for place in log_slots(world):
                 lands, parts = f"{slot} lands at {place.part}", (slot, place.part)
@@ -63,15 +57,9 @@ def expiry_steps(world: World, rules: Rules) -> Iterator[Step]:
     for seq, place in enumerate(world.places):
         parts = (world.retainer, "control", place, "gone", "expiries", *world.batch_variables)
         expire = _RetentionRule(rules, world.retainer, segment_of(seq))
-        yield step(
-            f"{place} expires",
-            "expire",
-            parts,
-            parts,
-            expire,
-            {"expiries": has_budget},
-            makes=["delete_segment", "store_drop"],
-        )
+        makes = ["delete_segment", "store_drop"]
+        allowed = {"expiries": has_budget}
+        yield step(f"{place} expires", "expire", parts, parts, expire, allowed, makes=makes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,10 +77,8 @@ class _Restart:
         calls = Recorder(self.rules, self.name)
         fresh = calls.restart(front, view)
         begun = Reading(reading.left, is_recovering=bool(last_segments(fresh)))
-        forgotten = (
-            *map(_batch_after_restart, own[: self.batches]),
-            *(None for _ in own[self.batches :]),
-        )
+        batches = map(_batch_after_restart, own[: self.batches])
+        forgotten = (*batches, *(None for _ in own[self.batches :]))
         return [done(f"{self.name} restarts", (fresh, begun, left - 1, *forgotten), calls)]
 
 

@@ -94,41 +94,24 @@ class BatchSteps:
             yield step(
                 f"{slot} opens a segment", "open", self.told, told, self.open, is_free, makes=PLAN
             )
-        yield step(
-            f"{slot} is answered",
-            "hear",
-            both,
-            both,
-            self.receive_answer,
-            {slot: is_a(Answered)},
-            makes=HEARING,
-        )
+        title = f"{slot} is answered"
+        answered = {slot: is_a(Answered)}
+        yield step(title, "hear", both, both, self.receive_answer, answered, makes=HEARING)
         if not self.world.is_reshaped:
             held = {slot: is_a(Held)}
             yield step(f"{slot} is held too long", "hold", both, (slot,), self.time_out, held)
             if self.world.may(FaultKind.SILENCE):
                 written = (name, "control")
                 rule = self.open_unheard
-                yield fault(
-                    f"{slot} opens unheard",
-                    "open unheard",
-                    self.told,
-                    written,
-                    rule,
-                    is_free,
-                    makes=lost(*PLAN),
-                )
+                opens = f"{slot} opens unheard"
+                makes = lost(*PLAN)
+                yield fault(opens, "open unheard", self.told, written, rule, is_free, makes=makes)
         if not self.world.has_brokers:
             yield from append_steps(self.world, self.rules, slot)
         if self.world.may(FaultKind.LOSS):
+            under_way = {slot: is_under_way}
             yield fault(
-                f"{slot} is lost",
-                "lose",
-                both,
-                both,
-                self.lose,
-                {slot: is_under_way},
-                makes=["give_up"],
+                f"{slot} is lost", "lose", both, both, self.lose, under_way, makes=["give_up"]
             )
 
     def plan(self, front: Frontend, slot: Batch, *earlier: Batch) -> Outcomes:

@@ -30,38 +30,20 @@ def refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
         slot, refresh = f"{name}.read", _RefreshRules(world, rules, name)
         both, read = (name, slot), {slot: has_pending_read}
         stored, due = (*both, *world.places), {slot: is_recovering}
-        yield step(
-            f"{name} begins to read",
-            "read",
-            (slot, "control"),
-            (slot,),
-            refresh.read,
-            {slot: may_begin_read},
-        )
+        title = f"{name} begins to read"
+        ready = {slot: may_begin_read}
+        yield step(title, "read", (slot, "control"), (slot,), refresh.read, ready)
         if world.is_reshaped:
-            yield step(
-                f"{name} refreshes",
-                "install",
-                stored,
-                both,
-                refresh.install_and_recover,
-                read,
-                makes=REFRESH + RECOVER,
-            )
+            rule = refresh.install_and_recover
+            makes = REFRESH + RECOVER
+            yield step(f"{name} refreshes", "install", stored, both, rule, read, makes=makes)
             continue
         yield step(f"{name} refreshes", "install", both, both, refresh.install, read, makes=REFRESH)
         yield step(f"{name} recovers", "recover", stored, both, refresh.recover, due, makes=RECOVER)
         if world.may(FaultKind.MUTENESS):
             mute = refresh.fail_recovery
-            yield fault(
-                f"{name} hears nothing",
-                "recover mute",
-                both,
-                both,
-                mute,
-                due,
-                makes=["seed_unrecovered_range"],
-            )
+            seeds = ["seed_unrecovered_range"]
+            yield fault(f"{name} hears nothing", "recover mute", both, both, mute, due, makes=seeds)
 
 
 def may_begin_read(reading: Reading) -> bool:

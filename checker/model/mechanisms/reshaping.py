@@ -44,14 +44,9 @@ def reshape_steps(world: World, rules: Rules) -> Iterator[Step]:
         yield from _ReshapeSteps(world, rules, name, tuple(map(range_of, parents))).steps()
     if world.is_healed:
         reads = ("control", *world.places)
-        yield step(
-            "a coordinator heals",
-            "heal",
-            reads,
-            ("control",),
-            _SealOrphans(world, rules),
-            makes=["authority_command"],
-        )
+        heal = _SealOrphans(world, rules)
+        makes = ["authority_command"]
+        yield step("a coordinator heals", "heal", reads, ("control",), heal, makes=makes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,15 +62,9 @@ class _ReshapeSteps:
         """Yield the steps of the split or merge, in the order in which it takes them."""
         name, work = self.name, f"{self.name}.work"
         told, free, closed = (name, work, "control"), {work: has_no_fence}, {work: has_fence_answer}
-        yield step(
-            f"{name} looks for a head",
-            "look",
-            (name, work),
-            (work,),
-            self.send_fence,
-            free,
-            makes=["active_roll"],
-        )
+        title = f"{name} looks for a head"
+        reads = (name, work)
+        yield step(title, "look", reads, (work,), self.send_fence, free, makes=["active_roll"])
         stored = (work, *self.world.places)
         yield step(
             f"{name}'s fence arrives",
@@ -98,24 +87,12 @@ class _ReshapeSteps:
             )
         if self.world.may(FaultKind.SILENCE):
             record, reshape = partial(self.fail, self.seal), partial(self.fail, self.reshape)
-            yield fault(
-                f"{name} records unheard",
-                "record unheard",
-                told,
-                told,
-                record,
-                closed,
-                makes=lost("record_seal"),
-            )
-            yield fault(
-                f"{name} reshapes unheard",
-                "reshape unheard",
-                told,
-                told,
-                reshape,
-                free,
-                makes=lost(*RESHAPING),
-            )
+            records = f"{name} records unheard"
+            lost_seal = lost("record_seal")
+            yield fault(records, "record unheard", told, told, record, closed, makes=lost_seal)
+            reshapes = f"{name} reshapes unheard"
+            makes = lost(*RESHAPING)
+            yield fault(reshapes, "reshape unheard", told, told, reshape, free, makes=makes)
 
     def send_fence(self, front: Frontend, work: Reshaping) -> Outcomes:
         """[ROL-23] Send a fence to the active segment of the next range to split or merge.

@@ -54,14 +54,8 @@ def roll_steps(world: World, rules: Rules) -> Iterator[Step]:
         )
     for place, segment_id in places if world.may(FaultKind.FAILOVER) else ():
         parts, failover = ("control", place.part), _FailoverRule(rules, place, segment_id)
-        yield fault(
-            f"{place.part} fails over",
-            "fail over",
-            parts,
-            parts,
-            failover,
-            makes=["authority_command"],
-        )
+        title = f"{place.part} fails over"
+        yield fault(title, "fail over", parts, parts, failover, makes=["authority_command"])
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,15 +92,9 @@ class _FenceSteps:
             yield fault(f"{slot} is lost", "lose fence", (slot,), (slot,), self.lose, under_way)
         if world.may(FaultKind.SILENCE):
             unheard = self.record_unanswered
-            yield fault(
-                f"{slot} is unheard",
-                "record unheard",
-                told,
-                told,
-                unheard,
-                closed,
-                makes=lost(*RECORD),
-            )
+            title = f"{slot} is unheard"
+            makes = lost(*RECORD)
+            yield fault(title, "record unheard", told, told, unheard, closed, makes=makes)
         if world.may(FaultKind.FAILURE):
             yield fault(
                 f"{slot} fails", "fail fence", both, both, self.fail, asked, makes=["forget_fence"]
@@ -190,10 +178,8 @@ class _FenceSteps:
         if rolling is front.rolling and awaited is front.fencing:
             return ()
         label = f"the window of {self.name}'s fence of {self.place.part} passes"
-        calls, later = (
-            Recorder(self.rules, self.name),
-            replace(front, rolling=rolling, fencing=awaited),
-        )
+        calls = Recorder(self.rules, self.name)
+        later = replace(front, rolling=rolling, fencing=awaited)
         return [done(label, (calls.add("wait", {"range": range_id}, front, later),), calls)]
 
     def _record_answer(

@@ -283,11 +283,9 @@ def with_invariants(
         for name, invariant in all_invariants().items()
         if name in names or not (name in left_out or is_tempting(invariant))
     ]
-    return replace(
-        model,
-        laws=tuple(each for each in found if isinstance(each, Law)),
-        step_laws=(*model.step_laws, *(each for each in found if isinstance(each, StepLaw))),
-    )
+    laws = tuple(each for each in found if isinstance(each, Law))
+    step_laws = (each for each in found if isinstance(each, StepLaw))
+    return replace(model, laws=laws, step_laws=(*model.step_laws, *step_laws))
 
 
 def exempt_invariants(model: Model, world: World, rules: Rules) -> frozenset[str]:

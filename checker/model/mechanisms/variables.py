@@ -330,12 +330,8 @@ Past = Map[SegmentId, tuple[Record, ...]]
 
 def acked_in(past: Past, range_id: RangeId) -> tuple[Record, ...]:
     """Return all records that were ever acknowledged in a range, in the order of its segments."""
-    return tuple(
-        record
-        for segment_id, records in sorted(past.items())
-        if segment_id.range_id == range_id
-        for record in records
-    )
+    own = (held for segment_id, held in sorted(past.items()) if segment_id.range_id == range_id)
+    return tuple(record for records in own for record in records)
 
 
 @dataclass(frozen=True, slots=True)

@@ -220,10 +220,8 @@ class _TopicChanges:
         for each in self._expirable_segments(topic.view):
             calls = Recorder(self.rules)
             after = topic._replace(view=calls.command_as_other(topic.view, DeleteSegment(each))[0])
-            label, more = (
-                f"retention removes {place(each)}",
-                Recorder(self.rules, "", *calls.events),
-            )
+            label = f"retention removes {place(each)}"
+            more = Recorder(self.rules, "", *calls.events)
             more.add_outer("store_drop", segment=each)
             yield done(
                 f"{label} with its copies", after._replace(logs=topic.logs.delete(each)), more

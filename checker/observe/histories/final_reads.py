@@ -211,11 +211,9 @@ class EndChecker:
             return copy.stored < NEVER or copy.is_acknowledged
         if copy in skipped or copy in self._excused[Excuse.RESUMED]:
             return False
-        return (
-            copy.is_acknowledged
-            if copy.delivered == NEVER
-            else copy in self._excused[Excuse.OUTSIDE]
-        )
+        if copy.delivered == NEVER:
+            return copy.is_acknowledged
+        return copy in self._excused[Excuse.OUTSIDE]
 
 
 def can_excuse(end: StreamEnd, gap: Excuse, copy: RecordCopy) -> bool:

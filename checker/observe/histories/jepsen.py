@@ -386,11 +386,9 @@ def steps_of(asked: Operation, entry: Operation) -> list[Any]:
 def describe_step(step: Sequence[Any]) -> str:
     """Describe a send or a poll without its result, as in `send KEY VALUE` or `poll`."""
     name = term_text(step[0])
-    return (
-        f"send {term_text(step[1])} {term_text(offset_and_value(step[2])[1])}"
-        if name == "send"
-        else name
-    )
+    if name == "send":
+        return f"send {term_text(step[1])} {term_text(offset_and_value(step[2])[1])}"
+    return name
 
 
 def rebalanced_keys(entry: Operation) -> Iterator[str]:
@@ -407,10 +405,8 @@ def polled_records(entry: Operation) -> Iterator[tuple[str, list[tuple[int, str]
         if term_text(each[0]) == "poll" and len(each) > 1 and each[1]:
             for key, pairs in each[1].items():
                 if pairs:
-                    yield (
-                        term_text(key),
-                        [(require_integer(at), term_text(value)) for at, value in pairs],
-                    )
+                    polled = [(require_integer(at), term_text(value)) for at, value in pairs]
+                    yield term_text(key), polled
 
 
 def offset_and_value(term: Any) -> tuple[int | None, Any]:  # noqa: ANN401 # whatever the file holds

@@ -424,11 +424,8 @@ class ClientLogParser:
         if run is None or not run.pages:
             run = self._runs[partition] = ReadRun(self._client, began=self._time)
             self._logs.runs[partition].append(run)
-        run.pages.append(
-            offsets.PolledPage(
-                Spot(line, self._source.label), [(offset, as_string(found["value"]))]
-            )
-        )
+        spot = Spot(line, self._source.label)
+        run.pages.append(offsets.PolledPage(spot, [(offset, as_string(found["value"]))]))
         self._unsummed[partition] += 1
 
     def _check_summary(self, line: int, found: dict[str, Any]) -> None:

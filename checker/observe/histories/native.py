@@ -242,11 +242,9 @@ def parse_event(found: object, calls: Calls) -> Event | int:
         named = f": it has {', '.join(map(quote, list(found)[:9]))}" if found and not kinds else ""
         raise HistoryError(f"it {said}{named}")
     (kind,) = kinds
-    return (
-        parse_invoke(found, calls)
-        if kind == "invoke"
-        else parse_outcome(cast("Outcome", kind), found, calls)
-    )
+    if kind == "invoke":
+        return parse_invoke(found, calls)
+    return parse_outcome(cast("Outcome", kind), found, calls)
 
 
 def parse_footer(found: dict[str, Any]) -> int:

@@ -256,10 +256,9 @@ class PartitionJudge:
             record.stored = sent.ended if record.is_certain else NEVER
             record.due = 0 if sent.outcome == "ok" else NEVER
         for attempts in self._unplaced.values():
+            acknowledged = (each for each in attempts if each.outcome == "ok")
             self._records += (
-                PartitionRecord(None, each.value, each, due=0)
-                for each in attempts
-                if each.outcome == "ok"
+                PartitionRecord(None, each.value, each, due=0) for each in acknowledged
             )
 
     def _can_explain(self, cells: list[Cell]) -> bool:

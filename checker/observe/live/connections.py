@@ -325,10 +325,8 @@ class LiveNode:
         A node may refuse a client certificate without an alert. It then hangs up: with TLS 1.3
         after the handshake, and with TLS 1.2 during it, like a node that has no TLS.
         """
-        cert, is_in_handshake = (
-            self.access.cert,
-            isinstance(error, ssl.SSLError | ConnectionResetError),
-        )
+        cert = self.access.cert
+        is_in_handshake = isinstance(error, ssl.SSLError | ConnectionResetError)
         check = "check its dates, and that the node trusts its CA"
         if ABOUT_CERTIFICATE.search(said):
             if cert:

@@ -104,10 +104,8 @@ class Tracer:
         """Note where an event stores, or plans to store, a traced record."""
         for segment, last, records, is_certain in batches_in(event):
             for at, trail in self._traced_records(records):
-                one, record = (
-                    log_format.segment_of(segment, "segment"),
-                    record_of(records[at], "records"),
-                )
+                one = log_format.segment_of(segment, "segment")
+                record = record_of(records[at], "records")
                 found = last - len(records) + 1 + at, is_certain, position_of(record.key, 1 << 32)
                 facts = self._judge.segments.facts_of(one, event.until)
                 append_limited(trail.positions, RecordPosition(event.place, one, *found, facts))
@@ -126,10 +124,8 @@ class Tracer:
             append_limited(trail.delivered, event.place)
         if "before" not in event.fields or not skips:
             return
-        range_id, begun = (
-            log_format.range_id_of(args.get("range"), "range"),
-            POSITION.decode(args.get("cursor"), ""),
-        )
+        range_id = log_format.range_id_of(args.get("range"), "range")
+        begun = POSITION.decode(args.get("cursor"), "")
         stamp = stamp_before(event).ranges.get(range_id)
         block = stamp and stamp.block
         for trail in self._trails if block else ():

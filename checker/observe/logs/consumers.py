@@ -73,12 +73,11 @@ class Consumers:
             source.top = new
         elif began and began[1].time > top.place.time + self._report.margin:
             source.top = new
-            self._warn(
-                new.place,
-                range_id,
+            text = (
                 f"{key_text(range_id)} goes back to offset {new.offset}, though"
-                f" {top.offset} is acknowledged at {top.place}",
+                f" {top.offset} is acknowledged at {top.place}"
             )
+            self._warn(new.place, range_id, text)
 
     def note_delivered(self, range_id: RangeId, records: tuple[Record, ...], new: Top) -> None:
         """Note the records that a store returned, and warn if an offset's record changed."""
@@ -90,12 +89,11 @@ class Consumers:
             known = self._read.setdefault(at, (content, new.place))
             if known[0] != content:
                 self._read[at] = content, new.place
-                self._warn(
-                    new.place,
-                    range_id,
+                text = (
                     f"offset {at[1]} of {key_text(range_id)} holds another record"
-                    f" than at {known[1]}",
+                    f" than at {known[1]}"
                 )
+                self._warn(new.place, range_id, text)
         while len(self._read) > RECORDS:
             self._read.popitem(last=False)
 
@@ -109,12 +107,11 @@ class Consumers:
                 block = one.block.key_start, one.block.key_end, one.block.parents
                 if source.block is None or source.block[0] != block:
                     if source.block:
-                        self._warn(
-                            event.place,
-                            range_id,
+                        text = (
                             f"{key_text(range_id)} has other keys or ancestors"
-                            f" than at {source.block[1]}",
+                            f" than at {source.block[1]}"
                         )
+                        self._warn(event.place, range_id, text)
                     source.block = block, event.place
 
     def note_page(self, event: LogEvent, seen: LoggedCall, parents: tuple[RangeId, ...]) -> None:
@@ -127,10 +124,8 @@ class Consumers:
             case _:
                 return
         for each in passed:
-            source, left = (
-                self._progress_of(each),
-                (first_unread(offset, each, seen, skips), event.place),
-            )
+            source = self._progress_of(each)
+            left = (first_unread(offset, each, seen, skips), event.place)
             source.left, offset = min(source.left or left, left), 0
 
     def end(self, topic: str | None = None) -> None:

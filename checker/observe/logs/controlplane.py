@@ -110,11 +110,10 @@ class CommandLog:
             )
             if due != listed:
                 text, about = str(Mismatch(f"segment {key_text(each)}", due, listed)), {each}
-                self._report.reject(
-                    LogViolation(
-                        event.place, "commands", "RNG-43", text, (known.place,), frozenset(about)
-                    )
+                violation = LogViolation(
+                    event.place, "commands", "RNG-43", text, (known.place,), frozenset(about)
                 )
+                self._report.reject(violation)
                 return
 
     def judge_entry(self, event: LogEvent) -> tuple[Command, CommandReply] | None:
@@ -128,10 +127,8 @@ class CommandLog:
         if index <= self.index:
             self._compare_replicas(event, index, entry)
             return None
-        is_move = isinstance(entry[0], list) and entry[0][:1] in (
-            ["extract_topic"],
-            ["insert_topic"],
-        )
+        moves = ["extract_topic"], ["insert_topic"]
+        is_move = isinstance(entry[0], list) and entry[0][:1] in moves
         if is_move or line.get("previous", index - 1) != self.index:
             self._forget_state()
         if is_move:
@@ -179,15 +176,11 @@ class CommandLog:
             if changed_same_target(each.entry, command)
         ]
         path = f"the reply to {in_brief(event.fields['command'])}"
-        text, clause = (
-            str(Mismatch(path, write_reply(due), write_reply(reply))),
-            COMMANDS.get(command.tag),
-        )
-        self._report.reject(
-            LogViolation(
-                event.place, "commands", clause or "RNG-4", text, tuple(earlier[-2:]), about
-            )
-        )
+        text = str(Mismatch(path, write_reply(due), write_reply(reply)))
+        clause = COMMANDS.get(command.tag)
+        related = tuple(earlier[-2:])
+        violation = LogViolation(event.place, "commands", clause or "RNG-4", text, related, about)
+        self._report.reject(violation)
         self._forget_state()
 
     def _apply(self, command: Command) -> CommandReply:

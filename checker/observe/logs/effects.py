@@ -104,12 +104,10 @@ def with_logged_placement(options: Options, seen: LoggedCall) -> Options:
         return len(replicas) - replicas.index(broker) if broker in replicas else 0
 
     brokers = tuple(broker for replicas in placed.values() for broker in replicas)
+    copies = max([1, *map(len, placed.values())])
+    known = brokers or (Broker("any broker"),)
     return Options(
-        brokers or (Broker("any broker"),),
-        max([1, *map(len, placed.values())]),
-        options.segment_max_bytes,
-        position_fun=options.position_fun,
-        rank_fun=rank,
+        known, copies, options.segment_max_bytes, position_fun=options.position_fun, rank_fun=rank
     )
 
 

@@ -134,10 +134,8 @@ class FrontendLog:
             self._report_mismatch(
                 event, "continuity", broken[1]._replace(clause=clause), (broken[2],)
             )
-        held, is_open = (
-            len(self._journal or ()),
-            "journal" in unlogged_calls(event.header.kinds).sets,
-        )
+        held = len(self._journal or ())
+        is_open = "journal" in unlogged_calls(event.header.kinds).sets
         if not before.journal or "refresh" not in event.header.kinds:
             self._journal = () if before.journal == 0 else None
         elif held > before.journal or (held < before.journal and not is_open):

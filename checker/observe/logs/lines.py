@@ -253,11 +253,8 @@ class LogFile:
         lines = self._mapping.lines_of(found, raw) or [{}]
         if not self._unfit and self._mapping.has_unmatched_text(found, raw):
             self._unfit = number
-        if (
-            "wide" not in self._report.flaws
-            and any(lines)
-            and self._mapping.skips_event(found, raw)
-        ):
+        is_narrow = "wide" not in self._report.flaws
+        if is_narrow and any(lines) and self._mapping.skips_event(found, raw):
             said = (
                 "the mapping's `skip` also fits this event, so it may hide damaged ones: narrow it"
             )

@@ -175,12 +175,8 @@ class EventLogJudge:
         seen = event.prepared.seen if type(event.prepared) is StampedCall else parse_call(event)
         read = self._vnode_states_read(event, seen) if op in INSTALLS else None
         frontend.judge_event(event, seen, read)
-        if (
-            op in INSTALLS
-            and read is None
-            and "before" in event.fields
-            and installs_unchanged(event)
-        ):
+        is_unread = op in INSTALLS and read is None
+        if is_unread and "before" in event.fields and installs_unchanged(event):
             after = read_stamp(event.fields.get("after", {}), "after", stamped.stamp_before(event))
             self._views.check_installed(event, after, indexes_reached(event, seen))
         if op in PRODUCES:

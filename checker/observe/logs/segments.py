@@ -401,11 +401,8 @@ class Segments:
                 if not is_due and self._may_be_decided_later(claim, reason):
                     return
                 if not reason:
-                    self._report.reject(
-                        unconfirmed_violation(
-                            claim, facts, tuple(self._matching_answers(claim, facts))
-                        )
-                    )
+                    answers = tuple(self._matching_answers(claim, facts))
+                    self._report.reject(unconfirmed_violation(claim, facts, answers))
                 elif reason in {OTHER_START, STRANGER}:
                     text = unconfirmed_violation(claim, facts).text
                     said = f"{claim.place}: {text}; undecided, as {reason}"

@@ -399,11 +399,9 @@ def read_listing(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Lis
     """Parse what a logged view says about one range: its id, its `Range` and its segments."""
     one, block, segments = term
     listed = dict([read_row(["segments", one, each], name) for each in items(segments, name)])
-    return (
-        log_format.range_id_of(one, f"{name}.range"),
-        None if block is None else read_row(["block", one, block], name),
-        tuple(sorted(listed.items())),
-    )
+    range_id = log_format.range_id_of(one, f"{name}.range")
+    read = None if block is None else read_row(["block", one, block], name)
+    return range_id, read, tuple(sorted(listed.items()))
 
 
 @log_format.with_cache

@@ -112,11 +112,10 @@ class StoreJudge:
         self._report.tally["stores", ""] += 1
         if found:
             about = frozenset({after.segment_id})
-            self._report.reject(
-                LogViolation(
-                    event.place, "stores", found.clause, str(found), (before.place,), about
-                )
+            violation = LogViolation(
+                event.place, "stores", found.clause, str(found), (before.place,), about
             )
+            self._report.reject(violation)
 
 
 def store_mismatch(

@@ -121,11 +121,8 @@ def running_relay() -> Iterator[Relay]:
         script = stack.enter_context(as_file(HERE / "relay.erl"))
         printed = stack.enter_context(TemporaryFile())
         (its_input, outgoing), (incoming, its_output) = os.pipe(), os.pipe()
-        relay = Relay(
-            stack.enter_context(os.fdopen(outgoing, "wb", 0)),
-            stack.enter_context(os.fdopen(incoming, "rb", 0)),
-            printed,
-        )
+        writer = stack.enter_context(os.fdopen(outgoing, "wb", 0))
+        relay = Relay(writer, stack.enter_context(os.fdopen(incoming, "rb", 0)), printed)
         # A crash dump would hold the cookie.
         environment = os.environ | {"MALACHI_RELAY": str(script), "ERL_CRASH_DUMP_SECONDS": "0"}
         environment.pop(COOKIE, None)

@@ -20,11 +20,9 @@ def smt_term(number: int) -> str:
     if not is_symbolic(number):
         return _smt_literal(number)
     found = cast("Number", number)
-    return (
-        f"(+ {_smt_sum(found.parts)} {_smt_literal(found.rest)})"
-        if found.rest
-        else _smt_sum(found.parts)
-    )
+    if found.rest:
+        return f"(+ {_smt_sum(found.parts)} {_smt_literal(found.rest)})"
+    return _smt_sum(found.parts)
 
 
 def smtlib(formula: Formula) -> str:

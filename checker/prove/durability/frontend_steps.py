@@ -366,11 +366,8 @@ def read_is_installed(scene: Scene) -> None:
     caller, commands = AnyFrontend(scene), _one_command_of_each_kind(scene, "journaled")
     journal = scene.pick("its journal has", (), *((each,) for each in commands))
     since = journal if journal and scene.may("that is newer than the read") else ()
-    read = PendingRead(
-        replace(FIRST_VIEW, vnodes=Map({DEFAULT_VNODE: vnodes.NOTHING})),
-        frozenset({DEFAULT_VNODE}),
-        since,
-    )
+    view = replace(FIRST_VIEW, vnodes=Map({DEFAULT_VNODE: vnodes.NOTHING}))
+    read = PendingRead(view, frozenset({DEFAULT_VNODE}), since)
     if scene.may("the vnode answers"):
         read = PendingRead(scene.view("read"), since=since)
     caller.claim_invariant(scene.rules.install(replace(caller.front, journal=journal), read))

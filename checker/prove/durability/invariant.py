@@ -91,10 +91,8 @@ def acknowledged_records_are_listed_below_the_edge(it: Lifetime) -> Formula:
 
     If the segment is sealed, all its acknowledged records lie below its sealed end.
     """
-    return all_of(
-        implies(_is_retained(it), it.is_listed),
-        implies(it.is_sealed, ascending(it.acknowledged, it.edge)),
-    )
+    stays_listed = implies(_is_retained(it), it.is_listed)
+    return all_of(stays_listed, implies(it.is_sealed, ascending(it.acknowledged, it.edge)))
 
 
 def segments_share_no_offset(one: Lifetime, other: Lifetime) -> Formula:
@@ -133,11 +131,8 @@ def a_segment_keeps_its_replicas_until_it_is_sealed(it: Lifetime) -> Formula:
     So a failover asks the same brokers that acknowledged its records.
     """
     is_unmoved = equal(it.moves, 0)
-    return implies(
-        it.is_opened,
-        any_of(it.is_sealed, is_unmoved),
-        implies(is_unmoved, all_equal(it.replicas, it.first_replicas)),
-    )
+    keeps_replicas = implies(is_unmoved, all_equal(it.replicas, it.first_replicas))
+    return implies(it.is_opened, any_of(it.is_sealed, is_unmoved), keeps_replicas)
 
 
 def a_history_is_in_order(it: Lifetime) -> Formula:

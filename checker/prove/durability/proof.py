@@ -152,11 +152,8 @@ def _run_step(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
 
 def _path_facts(path: CodePath[Any], scene: Scene) -> dict[str, None]:
     assumed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
-    facts: tuple[Formula, ...] = (
-        *scene.assumed,
-        *assumed,
-        *map(formula_of, (*path.domain, *path.condition)),
-    )
+    of_path = map(formula_of, (*path.domain, *path.condition))
+    facts: tuple[Formula, ...] = (*scene.assumed, *assumed, *of_path)
     return dict.fromkeys(smtlib(each) for each in facts if each is not True)
 
 

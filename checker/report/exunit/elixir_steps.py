@@ -235,11 +235,8 @@ def _assertion_lines(run: HarmfulRun, lines: Sequence[str]) -> Iterator[str]:
         yield from ("", f"assert {_setting_comparison(last)}")
     elif consumed := [each for each in last.answers if isinstance(each, Consumed)]:
         is_false = "no_loss_is_told_that_did_not_happen" in run.broken and not consumed[0].expired
-        yield from (
-            *lines,
-            "",
-            f"assert {helper_call('skips' if is_false else 'undelivered')} == []",
-        )
+        check = helper_call("skips" if is_false else "undelivered")
+        yield from (*lines, "", f"assert {check} == []")
     else:
         raise NoHelperError(last.task)
 

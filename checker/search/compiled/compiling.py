@@ -222,10 +222,8 @@ class FunctionTranslator:
                     name = "ne" if isinstance(operator, ast.And) else "eq"
                     goes_on = self._emit(f"icmp {name} i64 {value}, 0")
                     self.lines.append(f"store i64 {value}, ptr {cell}")
-                    self.lines += [
-                        f"br i1 {goes_on}, label %{further}, label %{end}",
-                        f"{further}:",
-                    ]
+                    branch = f"br i1 {goes_on}, label %{further}, label %{end}"
+                    self.lines += [branch, f"{further}:"]
             case _:
                 raise _unsupported_error(node)
         self.lines.append(f"store i64 {self._emit_expr(last)}, ptr {cell}")

@@ -72,11 +72,10 @@ class RuleEvaluator:
             return NOTHING if self.tables.is_disabled(who, ids) else [0] * (len(words) + 1)
         changes = self._known.pop((who, ids), None)
         if changes is None:
-            changes = (
-                self._run_and_record(who, ids)
-                if self.is_noting
-                else self.tables.run_step(who, ids, is_open=True)
-            )
+            if self.is_noting:
+                changes = self._run_and_record(who, ids)
+            else:
+                changes = self.tables.run_step(who, ids, is_open=True)
         self._fresh.append((who, ids, changes))
         records: Records = []
         for change in changes:
@@ -347,12 +346,8 @@ class ResultCache:
         copied = Block(slots << self._bits)
         moved.copy(machine, context, (self._slots.address, stride, size), (copied.address, slots))
         outcomes = Block(max(1, self._outcome_count) * 2 * (layout.words + 1))
-        moved.copy(
-            machine,
-            context,
-            (self._outcomes.address, old.words + 1, self._outcome_count),
-            (outcomes.address, layout.words + 1),
-        )
+        source = (self._outcomes.address, old.words + 1, self._outcome_count)
+        moved.copy(machine, context, source, (outcomes.address, layout.words + 1))
         self.machine, self.layout, self._outcomes = machine, layout, outcomes
         self._slots = Block(slots << self._bits)
         self._write_masks()

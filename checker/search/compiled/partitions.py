@@ -39,11 +39,10 @@ def fields_between(old: BitLayout, new: BitLayout, beside: int = 0) -> list[Fiel
 
     Each state may be followed by `beside` more 64-bit words, which are copied unchanged.
     """
+    fields = zip(old.word, old.shift, old.width, strict=True)
     parts = [
         (word, shift, (1 << width) - 1, new.word[part], new.shift[part])
-        for part, (word, shift, width) in enumerate(
-            zip(old.word, old.shift, old.width, strict=True)
-        )
+        for part, (word, shift, width) in enumerate(fields)
     ]
     besides = [(old.words + each, 0, FULL_WORD, new.words + each, 0) for each in range(beside)]
     return [(0, BITS - 1, 1, 0, BITS - 1), *parts, *besides]

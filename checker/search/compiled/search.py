@@ -381,10 +381,8 @@ class Compiled:
 
     def _finish_round(self) -> None:
         """Generate the successors that were skipped at cache misses, and store the new ones."""
-        waiting, counts = (
-            [0] * PARTITIONS,
-            [each.context.view[k.MISS_COUNT] for each in self.buffers],
-        )
+        waiting = [0] * PARTITIONS
+        counts = [each.context.view[k.MISS_COUNT] for each in self.buffers]
         while waiting != counts:
             for partition, start, each in zip(self.partitions, waiting, self.buffers, strict=True):
                 view = each.context.view

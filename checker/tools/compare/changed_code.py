@@ -68,12 +68,9 @@ def source_of(path: Path, package: str = PACKAGE) -> str:
 
 def files_of(root: Path) -> dict[str, bytes]:
     """Return the content of each file of a version, by relative path."""
-    return {
-        path.relative_to(root).as_posix(): path.read_bytes()
-        for folder in FOLDERS
-        for path in (root / folder).rglob("*")
-        if path.is_file() and "__pycache__" not in path.parts
-    }
+    paths = (path for folder in FOLDERS for path in (root / folder).rglob("*"))
+    files = (path for path in paths if path.is_file() and "__pycache__" not in path.parts)
+    return {path.relative_to(root).as_posix(): path.read_bytes() for path in files}
 
 
 def is_docstring(node: ast.AST) -> bool:

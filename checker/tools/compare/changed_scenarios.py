@@ -66,10 +66,9 @@ class Suite:
         kinds = (*version["PROFILES"], "mixed")
         self._walks = {f"walk-{kind}-{at}": (kind, at) for kind in kinds for at in range(WALKS)}
         self._walk, self._of_text = version["walk"], version["of_text"]
+        every = (*self.texts, *self._walks)
         self.names = [
-            name
-            for name in (*self.texts, *self._walks)
-            if not only or any(fnmatchcase(name, each) for each in only)
+            name for name in every if not only or any(fnmatchcase(name, each) for each in only)
         ]
 
     def scenario(self, name: str) -> Any:  # noqa: ANN401 - of that version

@@ -160,11 +160,8 @@ class ScopeComparison:
                 own.append((parting.step, end))
         shown = [displayed_states(*each) for each in zip(self.stages, moves, strict=True)]
         old, new = shown[0][-1], shown[1][-1]
-        apart = [
-            key
-            for key in new
-            if key in old and format_truncated(old[key]) != format_truncated(new[key])
-        ]
+        both = (key for key in new if key in old)
+        apart = [key for key in both if format_truncated(old[key]) != format_truncated(new[key])]
         values = tuple(
             ValueDiff(key, format_truncated(old[key]), format_truncated(new[key])) for key in apart
         )

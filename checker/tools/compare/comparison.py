@@ -249,12 +249,9 @@ def merge_by_cause(differences: Iterable[VersionDifference]) -> list[VersionDiff
                 scopes = tuple(dict.fromkeys(kept.scopes + each.scopes))
                 told = {*kept.new.breaks, *dict(kept.also_breaks), *each.old.breaks}
                 more = [(law, x) for law in each.new.breaks if law not in told for x in each.scopes]
-                found[at] = replace(
-                    kept,
-                    scopes=scopes,
-                    scenarios=kept.scenarios + each.scenarios,
-                    also_breaks=(*kept.also_breaks, *more),
-                )
+                played = kept.scenarios + each.scenarios
+                broken = (*kept.also_breaks, *more)
+                found[at] = replace(kept, scopes=scopes, scenarios=played, also_breaks=broken)
                 break
         else:
             found.append(each)

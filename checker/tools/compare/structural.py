@@ -143,8 +143,7 @@ class ValueComparer:
             lacking = (name for name in own if name not in other)
             self.gaps += (Gap("declaration", f"{kind.__name__}.{name}", said) for name in lacking)
         common = (name for name in before if name in after)
+        ignored = {*self._ignored}
         return tuple(
-            name
-            for name in common
-            if not {new.__name__, f"{new.__name__}.{name}"} & {*self._ignored}
+            name for name in common if not {new.__name__, f"{new.__name__}.{name}"} & ignored
         )

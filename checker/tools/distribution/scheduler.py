@@ -187,10 +187,8 @@ class Scheduler:
             versions := self._call_client(self._client.get_versions)
         ):
             self._known.update(versions["workers"])
-            for name, found in {
-                "the scheduler": versions["scheduler"],
-                **versions["workers"],
-            }.items():
+            machines = {"the scheduler": versions["scheduler"], **versions["workers"]}.items()
+            for name, found in machines:
                 _refuse_other_python(name, found["host"]["python"])
         self.threads = self.threads or sum(threads.values())
         if threads:

@@ -26,11 +26,9 @@ def explanation_of(name: str) -> explanations.Explanation | None:
         return explanations.explain_finding(finding)
     if name in searched_invariants():
         return explain_invariant(searched_invariants()[name])
-    return (
-        explain_proved_invariant(proved_only_invariants()[name])
-        if name in proved_only_invariants()
-        else None
-    )
+    if name in proved_only_invariants():
+        return explain_proved_invariant(proved_only_invariants()[name])
+    return None
 
 
 def known_names() -> Iterator[str]:
@@ -70,10 +68,8 @@ def explain_invariant(law: KnownInvariant) -> explanations.Explanation:
     if law.name in HARMS and not defects:
         defects = list(witness_defects(law.name))
     breakers = defects + [each for each in FINDINGS if each.law == law.name]
-    facts = [
-        *precondition_facts(law),
-        ("searched in", format_scopes(law.scopes) or "findings alone"),
-    ]
+    searched = format_scopes(law.scopes) or "findings alone"
+    facts = [*precondition_facts(law), ("searched in", searched)]
     facts += [proof_fact(law.name)]
     facts += [("broken by", explanations.heading_of(each.name, each.title)) for each in breakers]
     return explanations.Explanation(

@@ -73,10 +73,8 @@ def event_in_words(node: str, line: Mapping[str, object]) -> str:  # noqa: PLR09
         case {"event": "drop"}:
             return f"{node} removes or cuts its copy of {segment}"
         case {"event": "read_consume", "reply": {"ok": [records, cursor, skips]}}:
-            reply = (
-                f": {format_briefly(records)}; next cursor {format_briefly(cursor)}"
-                + "; skips" * bool(skips)
-            )
+            reply = f": {format_briefly(records)}; next cursor {format_briefly(cursor)}"
+            reply += "; skips" * bool(skips)
         case _:
             pass
     return call_in_words(node, str(line.get("event")), line.get("args")) + reply

@@ -45,11 +45,8 @@ class Link:
     def __str__(self) -> str:
         said = {each.name: getattr(self, each.name) for each in fields(self)}
         said["steps"] = None if self.steps is None else ",".join(self.steps) or "none"
-        return "&".join(
-            f"{key}={quote(str(value), safe=':,=+')}"
-            for key, value in said.items()
-            if value not in {"", None}
-        )
+        given = {key: str(value) for key, value in said.items() if value not in {"", None}}
+        return "&".join(f"{key}={quote(value, safe=':,=+')}" for key, value in given.items())
 
 
 def parse_link(text: str) -> Link:

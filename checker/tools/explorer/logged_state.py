@@ -207,10 +207,8 @@ class LoggedState:
             ]
             front = frontend_of(Stamp(held, {}, None))
             ids = ", ".join(map(key_text, sorted(front.sequences.items())))
-            boxes = [
-                Box("view", "view", "", view, note=PARTIAL),
-                *ClusterDrawing(DrawnCluster(), NAMES).memory(front),
-            ]
+            memory = ClusterDrawing(DrawnCluster(), NAMES).memory(front)
+            boxes = [Box("view", "view", "", view, note=PARTIAL), *memory]
             boxes.append(Box("fact", "next segment", ids or "none"))
         own = Box("frontend", f"Frontend {node}", "by its last stamps", boxes)
         return Box("lane", boxes=[Box("wire"), own, Box("wire")])
@@ -248,11 +246,10 @@ def range_box(
         boxes += [] if is_shown else [Box("nothing", text="…")]
         for each in some if is_shown else ():
             one = listed[each]
-            text, state = (
-                (one, State.SEALED)
-                if isinstance(one, str)
-                else (NAMES.describe_segment(one), one.state)
-            )
+            if isinstance(one, str):
+                text, state = (one, State.SEALED)
+            else:
+                text, state = (NAMES.describe_segment(one), one.state)
             boxes.append(Box("listed", key_text(each), text, style=state.value))
     boxes = boxes or [Box("nothing", text=nothing)]
     return Box("range", key_text(range_id), "retired" * is_over, boxes)

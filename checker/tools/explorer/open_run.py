@@ -158,10 +158,8 @@ class Walk:
         stage = self.subject.stage(rule)
         taken, aligned, notes = [stage.first], [stage.first], []
         for number, own in enumerate(self.past[1:], 1):
-            is_fault = (
-                stages.matching_choices(self.stage.choices(self.path[:number]), own.token)[0].group
-                == stages.FAULTS
-            )
+            same_token = stages.matching_choices(self.stage.choices(self.path[:number]), own.token)
+            is_fault = same_token[0].group == stages.FAULTS
             ranked = [
                 (
                     each.token == own.token,

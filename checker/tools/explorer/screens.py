@@ -265,10 +265,8 @@ def panels_of(walk: Walk) -> list[Panel]:
     """
     stage, past = walk.stage, walk.past
     path, notes = walk.replay_under(walk.beside) if walk.beside else (past[:-1] or past, [])
-    clusters = (
-        stage.cluster(past[-1]),
-        walk.subject.stage(walk.beside or walk.rule).cluster(path[-1]),
-    )
+    beside = walk.subject.stage(walk.beside or walk.rule)
+    clusters = (stage.cluster(past[-1]), beside.cluster(path[-1]))
     own, other = pictures(*clusters, has_ranges=stage.has_ranges)
     mark_changes(own, other)
     is_idle = walk.at > 0 and walk.subject.scope != "" and past[-1].parts == past[-2].parts

@@ -323,12 +323,10 @@ def _fencecore_cluster(parts: Mapping[str, Any]) -> DrawnCluster:
     for name in (each.removeprefix("view ") for each in parts if each.startswith("view ")):
         head, owed = parts[f"cached {name}"], parts[f"owed {name}"]
         heads = [] if head is None else [Head(part.segment_of(head), Offset(0), size, ())]
-        cluster.frontends[name] = Frontend(
-            Options(part.PRIMARY),
-            _fencecore_view(parts[f"view {name}"]),
-            Map({part.RANGE: parts[f"next {name}"]}),
-            Map((part.RANGE, each) for each in heads),
-        )
+        view = _fencecore_view(parts[f"view {name}"])
+        offsets = Map({part.RANGE: parts[f"next {name}"]})
+        opened = Map((part.RANGE, each) for each in heads)
+        cluster.frontends[name] = Frontend(Options(part.PRIMARY), view, offsets, opened)
         cluster.facts[name] |= {} if owed is None else {"owes": f"a fence of s{owed}"}
     for seq, listed in enumerate(parts["cp"]):
         each, store = part.segment_of(seq), parts[f"store s{seq}"]

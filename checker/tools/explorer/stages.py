@@ -121,11 +121,8 @@ class ModelStepper:
                         said += self._distinguishing_suffix(found[token][2], after)
                     while token in found:
                         token += TWIN
-                    group = (
-                        FAULTS
-                        if is_fault(step, visit.parts, after)
-                        else actor_of_step(step, label, visit.parts)
-                    )
+                    is_faulty = is_fault(step, visit.parts, after)
+                    group = FAULTS if is_faulty else actor_of_step(step, label, visit.parts)
                     found[token] = Choice(token, said, group), step, after, label
             self._known[visit] = found
         return self._known[visit]

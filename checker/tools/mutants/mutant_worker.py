@@ -257,11 +257,8 @@ class MutantServer:
         try:
             install_mutant(page.name, compile(request["source"], str(page.path), "exec"))
         except Exception as error:  # noqa: BLE001 - whatever the changed module raises
-            return {
-                "verdict": "unimportable",
-                "by": f"{type(error).__name__}: {error}",
-                "how": None,
-            }
+            why = f"{type(error).__name__}: {error}"
+            return {"verdict": "unimportable", "by": why, "how": None}
         tests = [(self.items[name], limit) for name, limit in request["tests"]]
         told = run_tests([item for item, _ in tests], [limit for _, limit in tests], self.failures)
         searched = (scope_failure(_scope_named(name), limit) for name, limit in request["scopes"])

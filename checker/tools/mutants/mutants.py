@@ -135,10 +135,8 @@ def _sections(page: Module) -> Iterator[tuple[str, Function, list[ast.AST], tupl
 
 
 def _constants_and_defaults(page: Module) -> Iterator[ast.expr]:
-    statements_of = [
-        page.tree.body,
-        *(n.body for n in page.tree.body if isinstance(n, ast.ClassDef)),
-    ]
+    class_bodies = (n.body for n in page.tree.body if isinstance(n, ast.ClassDef))
+    statements_of = [page.tree.body, *class_bodies]
     for body in statements_of:
         for node in body:
             if isinstance(node, ast.Assign | ast.AnnAssign) and node.value is not None:
@@ -163,12 +161,8 @@ class Survivor:
 
 def survivors() -> tuple[Survivor, ...]:
     """Read `survivors.toml`, and return the mutants that no test or search is known to catch."""
-    return tuple(
-        Survivor(**entry)
-        for entry in shipped_toml("malachi_model.checker.tools.mutants", "survivors.toml").get(
-            "survivor", []
-        )
-    )
+    shipped = shipped_toml("malachi_model.checker.tools.mutants", "survivors.toml")
+    return tuple(Survivor(**entry) for entry in shipped.get("survivor", []))
 
 
 def outdated_survivors(listed: Iterable[Survivor], mutants: Iterable[Mutant]) -> list[str]:

@@ -110,12 +110,8 @@ class Pool:
     """A pool of worker processes that run the same tests. Each handles one request at a time."""
 
     def __init__(self, root: Path, files: Sequence[str], workers: int) -> None:
-        command = [
-            sys.executable,
-            "-m",
-            "malachi_model.checker.tools.mutants.mutant_worker",
-            *files,
-        ]
+        worker = "malachi_model.checker.tools.mutants.mutant_worker"
+        command = [sys.executable, "-m", worker, *files]
         # The order in which sets are walked is a test's own affair: it is to be the same tomorrow.
         surroundings = os.environ | {"PYTHONHASHSEED": "0"}
         self.servers = [
@@ -312,10 +308,8 @@ class MutationRun:
         with Pool(ROOT, relevant_test_files(ROOT), self.plan.workers) as pool:
             tests, scopes = self._measure_coverage(pool)
             names = {mutant.name: mutant for mutant in self.untried()}
-            requests = (
-                self._mutant_request(mutant, tests, scopes)
-                for mutant in self._untried_until_deadline()
-            )
+            untried = self._untried_until_deadline()
+            requests = (self._mutant_request(mutant, tests, scopes) for mutant in untried)
             for request, answer in pool.ask(requests):
                 entry = {"name": request["name"], **answer}
                 self.journal.append_line("tried", entry)

@@ -346,10 +346,9 @@ def wrong_parameter(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Replace a use of one parameter by another parameter of the same type."""
     if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load):
         given = page.function_around(node).args
+        arguments = (*given.args, *given.kwonlyargs)
         types = {
-            each.arg: ast.dump(each.annotation)
-            for each in (*given.args, *given.kwonlyargs)
-            if each.annotation is not None
+            each.arg: ast.dump(each.annotation) for each in arguments if each.annotation is not None
         }
         for name, written in types.items():
             if name != node.id and types.get(node.id) == written:
@@ -398,12 +397,8 @@ def wrong_reply(page: Module, node: ast.AST) -> Iterator[Edit]:
     prefix, _, name = page.text(node.func).rpartition(".")
     if name not in fieldless_replies() or prefix not in {"", "replies"}:
         return
-    imported = {
-        alias.name
-        for each in page.tree.body
-        if isinstance(each, ast.ImportFrom)
-        for alias in each.names
-    }
+    imports = (each for each in page.tree.body if isinstance(each, ast.ImportFrom))
+    imported = {alias.name for each in imports for alias in each.names}
     known = [each for each in fieldless_replies() if prefix or each in imported]
     after = known[(known.index(name) + 1) % len(known)]
     for other in sorted({after, "Ok"} - {name}):
@@ -501,11 +496,8 @@ def case_as_before(page: Module, node: ast.AST) -> Iterator[Edit]:
 
 def captured_names(pattern: ast.pattern) -> set[str]:
     """Return the names that a `match` pattern binds."""
-    return {
-        each.name
-        for each in ast.walk(pattern)
-        if isinstance(each, ast.MatchAs | ast.MatchStar) and each.name is not None
-    }
+    captures = (each for each in ast.walk(pattern) if isinstance(each, ast.MatchAs | ast.MatchStar))
+    return {each.name for each in captures if each.name is not None}
 
 
 def alternative_moved(page: Module, node: ast.AST) -> Iterator[Edit]:

@@ -112,10 +112,9 @@ def probe_of(mutant: Mutant) -> Probe | None:
     if mutant.name.split(":")[1] == OUTSIDE:
         return None
     page, edit = mutant.page, mutant.edit
+    statements = _function_statements(page.tree)
     around = [
-        node
-        for node in _function_statements(page.tree)
-        if page.start(node) <= edit.start and edit.end <= page.end(node)
+        node for node in statements if page.start(node) <= edit.start and edit.end <= page.end(node)
     ]
     return page.name, max(around, key=page.start).lineno
 

@@ -49,13 +49,12 @@ def _evidence(row: ClauseRow, told: Mapping[str, Story]) -> Iterator[tuple[str, 
     yield "Code", [source_link(code(each.function), each) for each in row.code]
     yield "Invariants", [source_link(_name_in_words(each), each) for each in row.laws]
     findings = [name for name, story in told.items() if story.found.law.clause == clause.id]
-    yield (
-        "Counterexamples",
-        [
-            link(f"{name} {told[name].record.title}", f"{name}.html") if name in told else name
-            for name in dict.fromkeys([*row.defects, *findings])
-        ],
-    )
+    names = dict.fromkeys([*row.defects, *findings])
+    links = [
+        link(f"{name} {told[name].record.title}", f"{name}.html") if name in told else name
+        for name in names
+    ]
+    yield "Counterexamples", links
     if row.mutant is not None and not row.defects:
         yield "Mutant that a test catches", [code(row.mutant.change)]
     own = f"tests/reference/test_{clause.chapter}"

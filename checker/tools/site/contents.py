@@ -94,10 +94,9 @@ def _append_generated(make: Callable[[], nodes.section], document: nodes.documen
 def _link_lessons(document: nodes.document) -> None:
     """Add a link to the lessons after the first paragraph of the front page."""
     first = next(document.findall(nodes.paragraph))
+    lessons_link = link("lessons and explorer", "lessons.html")
     words = paragraph(
-        "Try the protocol in your browser, with nothing to install: ",
-        link("lessons and explorer", "lessons.html"),
-        ".",
+        "Try the protocol in your browser, with nothing to install: ", lessons_link, "."
     )
     first.parent.insert(first.parent.index(first) + 1, nodes.tip("", words, ids=["lessons"]))
 

@@ -59,11 +59,8 @@ def counterexample_page(story: stories.Story) -> nodes.section:
     found = story.found
     name, law, told = story.record.name, found.law, story.told
     known: defaultdict[str, list[Inline]] = defaultdict(list)
-    for label, text in (
-        *stories.facts_before_run(found),
-        *stories.facts_after_run(found),
-        *found.grounds,
-    ):
+    facts = (*stories.facts_before_run(found), *stories.facts_after_run(found), *found.grounds)
+    for label, text in facts:
         known[label].append(text)
     start = (
         row([[each.place], [each.now]]) for each in (*story.tables.states[0], *story.tables.still)
@@ -129,13 +126,9 @@ def defects_page(rows: Sequence[ClauseRow]) -> nodes.section:
         for each in sorted(DEFECTS, key=lambda each: CHAPTERS.index(chapters[each.name]))
     ]
     head = ("defect", "the change", "steps")
-    return section(
-        "Seeded defects",
-        paragraph(
-            "Each defect breaks a rule on purpose. Its page has the shortest run that shows it."
-        ),
-        *_table_sections(head, listed, lambda each: chapters[each.id].capitalize()),
-    )
+    intro = "Each defect breaks a rule on purpose. Its page has the shortest run that shows it."
+    tables = _table_sections(head, listed, lambda each: chapters[each.id].capitalize())
+    return section("Seeded defects", paragraph(intro), *tables)
 
 
 def explorer_page() -> nodes.section:
@@ -204,13 +197,10 @@ def scopes_page() -> nodes.section:
         size = tuple(line.replace(" ", "\N{NO-BREAK SPACE}") for line in lines)
         cells = ((*purpose, f"Verdict: {verdict}."), () if states == "-" else size)
         rows.append(replace(each, cells=cells))
-    return section(
-        "All scopes",
-        paragraph("Every scope, with the number of states that a complete search has to find."),
-        *_table_sections(
-            ("scope", "what it is for", "size"), rows, lambda each: LEVELS[levels[each.id]]
-        ),
-    )
+    head = ("scope", "what it is for", "size")
+    intro = "Every scope, with the number of states that a complete search has to find."
+    tables = _table_sections(head, rows, lambda each: LEVELS[levels[each.id]])
+    return section("All scopes", paragraph(intro), *tables)
 
 
 def deviations_page() -> nodes.section:
@@ -228,26 +218,19 @@ def deviations_page() -> nodes.section:
 
 def names_page() -> nodes.section:
     """Return the page of all names in the specification, by kind."""
-    return section(
-        "All names",
-        paragraph("Every name in the specification, with the clauses that mention it."),
-        *_table_sections(
-            ("name", "clauses"),
-            table_rows.name_rows(),
-            lambda each: KINDS.get(find(each.id).kind, "Other words"),
-        ),
+    intro = "Every name in the specification, with the clauses that mention it."
+    rows = table_rows.name_rows()
+    tables = _table_sections(
+        ("name", "clauses"), rows, lambda each: KINDS.get(find(each.id).kind, "Other words")
     )
+    return section("All names", paragraph(intro), *tables)
 
 
 def results_page(runs: Mapping[str, RunEvents]) -> nodes.section:
     """Return the page of what conformance runs found, with a column for each implementation."""
-    return section(
-        "Results",
-        paragraph("What conformance runs found, clause by clause."),
-        *_table_sections(
-            ("clause", *runs), table_rows.result_rows(list(runs.values())), _chapter_title
-        ),
-    )
+    rows = table_rows.result_rows(list(runs.values()))
+    tables = _table_sections(("clause", *runs), rows, _chapter_title)
+    return section("Results", paragraph("What conformance runs found, clause by clause."), *tables)
 
 
 def _chapter_title(of_clause: TableRow) -> str:

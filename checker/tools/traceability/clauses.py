@@ -107,11 +107,8 @@ def clause_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
 
 def available_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
     """Return a row for each clause, in order. In an installed package, no row lists a test."""
-    code, tests, laws = (
-        code_by_clause(root),
-        citing_tests_by_clause(root),
-        invariants_by_clause(root),
-    )
+    code, tests = code_by_clause(root), citing_tests_by_clause(root)
+    laws = invariants_by_clause(root)
     defects, mutants = defects_by_clause(), {each.clause: each for each in listed_mutants()}
     return tuple(
         ClauseRow(
@@ -280,11 +277,8 @@ def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker 
 
     Yield (clause id, result), where the result is None if no such mutant is found.
     """
-    mutants, code, tests = (
-        mutants_of(ROOT / "reference"),
-        code_by_clause(),
-        citing_tests_by_clause(),
-    )
+    mutants = mutants_of(ROOT / "reference")
+    code, tests = code_by_clause(), citing_tests_by_clause()
     pages = sorted({place.file for each in wanted for place in tests.get(each, ())})
     if not pages:
         return
@@ -295,10 +289,8 @@ def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker 
             suited = [each for place in places for each in mutants if mutates_any(each, [place])]
             names = {pytest_id(place) for place in tests.get(clause, ())}
             chosen = [test for test in pool.tests if without_parameters(test) in names][:40]
-            yield (
-                clause,
-                _first_killed(pool, clause, sample_evenly(suited), chosen) if chosen else None,
-            )
+            killed = _first_killed(pool, clause, sample_evenly(suited), chosen) if chosen else None
+            yield clause, killed
 
 
 def sample_evenly(mutants: list[Mutant]) -> list[Mutant]:

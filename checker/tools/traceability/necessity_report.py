@@ -160,10 +160,8 @@ def rewrite_necessity() -> Exit:
         complain("interrupted: nothing is written")
         return Exit.UNFINISHED
     chosen = necessity.best_entries([each for (each,) in came.values() if each is not None])
-    kept = [
-        chosen.get(law.name) or necessity.read_entries().get(law.name)
-        for law in invariants_to_list()
-    ]
+    listed = invariants_to_list()
+    kept = [chosen.get(law.name) or necessity.read_entries().get(law.name) for law in listed]
     PAGE.write_text(necessity.format_entries([each for each in kept if each is not None]), "utf-8")
     missing = sum(each is None for each in kept)
     say(f"{counted(len(kept), 'invariant')}, {missing} without a defect or a reason")

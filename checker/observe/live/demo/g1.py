@@ -97,10 +97,8 @@ class G1Session(sessions.DemoSession):
 
     async def _commit(self, asked: Fields) -> Fields:
         """Commit the positions in the request's cursor for its group."""
-        topic, given = (
-            sessions.topic_of(asked),
-            _require_positions(asked) if asked["cursor"] else {},
-        )
+        topic = sessions.topic_of(asked)
+        given = _require_positions(asked) if asked["cursor"] else {}
         positions = {
             RangeId(topic, Sequence(number)): Cursor(source, Offset(offset))
             for number, (source, offset) in given.items()

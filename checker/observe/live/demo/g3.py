@@ -267,11 +267,8 @@ class G3Session(DemoSession):
         number, (source, offset) = decode_token(token, range_id.topic) or (-1, BEGINNING)
         issuer, sources = RangeId(range_id.topic, Sequence(number)), self._lineage(range_id)
         if issuer in sources:
-            wide, narrow, named = (
-                self._listed_range(issuer),
-                self._listed_range(range_id),
-                self._lineage(issuer),
-            )
+            wide, narrow = self._listed_range(issuer), self._listed_range(range_id)
+            named = self._lineage(issuer)
             is_within = wide.key_start <= narrow.key_start and narrow.key_end <= wide.key_end
             if is_within and source < len(named):
                 return Cursor(sources.index(named[source]), Offset(offset))
@@ -390,11 +387,8 @@ class G3Session(DemoSession):
 
     async def _commit(self, asked: Fields) -> Fields:
         """Commit a member's positions, if it holds their ranges. Raises RequestError."""
-        (group, active), member, topic = (
-            self.group_of(asked),
-            asked["member"] or "",
-            sessions.topic_of(asked),
-        )
+        group, active = self.group_of(asked)
+        member, topic = asked["member"] or "", sessions.topic_of(asked)
         tokens = {RangeId(topic, each["range"]): each["token"] for each in asked["positions"]}
         group.assign(active)
         if refusal := group.refusal(member, asked["generation"], [each.seq for each in tokens]):
