@@ -9,14 +9,7 @@ from collections.abc import Iterable
 from dataclasses import fields
 from typing import Any
 
-from malachi_model.checker.model.mechanisms.variables import (
-    RANGE,
-    TOPIC,
-    Answered,
-    Fence,
-    Reading,
-    Sent,
-)
+from malachi_model.checker.model.mechanisms import variables
 from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges, LazyTuple, symbolic_len
 from malachi_model.checker.prove.start_states import FIRST_VIEW, first_replicas, sealed_replica_sets
 from malachi_model.reference.frontend import Frontend
@@ -37,15 +30,15 @@ def has_assumed_form(old: object, new: object) -> bool:  # noqa: PLR0911 - one f
         case Frontend():
             assert isinstance(old, Frontend), "a frontend stays one"
             return _is_valid_frontend(old, new)
-        case (View() as view) | Reading(_, View() as view):
+        case (View() as view) | variables.Reading(_, View() as view):
             return _view_has_assumed_form(view)
-        case Answered(sent, Appended(last)):
+        case variables.Answered(sent, Appended(last)):
             return _batch_has_assumed_form(sent) and last >= sent.base_offset + sent.count - 1
-        case Answered(sent, Sealed(end)):
+        case variables.Answered(sent, Sealed(end)):
             return _batch_has_assumed_form(sent) and end >= sent.base_offset
-        case Sent(sent) | Answered(sent):
+        case variables.Sent(sent) | variables.Answered(sent):
             return _batch_has_assumed_form(sent)
-        case Fence(roll) | (Roll() as roll):
+        case variables.Fence(roll) | (Roll() as roll):
             return _roll_has_assumed_form(roll)
         case _:
             return True
@@ -66,19 +59,23 @@ def _is_valid_frontend(old: Frontend, new: Frontend) -> bool:
     parts = (getattr(new, name) for name in by_range)
     return (
         all(getattr(new, name) == getattr(old, name) for name in kept)
-        and all(isinstance(each, LazyMap | LazyRanges) or {*each} <= {RANGE} for each in parts)
+        and all(
+            isinstance(each, LazyMap | LazyRanges) or {*each} <= {variables.RANGE} for each in parts
+        )
         and (new.view is old.view or _view_has_assumed_form(new.view))
         and all(
             each >= 0 for each in (*_values_to_check(new.offsets), *_values_to_check(new.sequences))
         )
         and all(
-            head.id.range_id == RANGE
+            head.id.range_id == variables.RANGE
             and head.replica_set == first_replicas(head.id.seq)
             and head.bytes >= 0
             for head in _values_to_check(new.heads)
         )
         and all(map(_roll_has_assumed_form, _values_to_check(new.rolling)))
-        and all(each.segment_id.range_id == RANGE for each in _values_to_check(new.fencing))
+        and all(
+            each.segment_id.range_id == variables.RANGE for each in _values_to_check(new.fencing)
+        )
     )
 
 
@@ -86,12 +83,12 @@ def _view_has_assumed_form(view: View) -> bool:
     held: object = view.vnodes
     if isinstance(held, LazyMap):
         return view.ring == FIRST_VIEW.ring
-    metadata, empty = (metadata_of(each, TOPIC) for each in (view, FIRST_VIEW))
+    metadata, empty = (metadata_of(each, variables.TOPIC) for each in (view, FIRST_VIEW))
     return (
         (view.ring, {*view.vnodes}) == (FIRST_VIEW.ring, {*FIRST_VIEW.vnodes})
         and replace(metadata, segments=empty.segments) == empty
         and all(
-            segment_id.range_id == each.range_id == RANGE
+            segment_id.range_id == each.range_id == variables.RANGE
             and _are_assumed_replicas(each.replica_set, segment_id.seq, is_sealed=is_sealed)
             and (segment_id.seq > 0 or each.start_offset == 0)
             and (each.opened_at, each.sealed_at) == (0, 0 if is_sealed else None)
@@ -110,14 +107,14 @@ def _are_assumed_replicas(replicas: object, seq: int, *, is_sealed: bool) -> boo
 
 def _roll_has_assumed_form(roll: Roll) -> bool:
     return (
-        roll.range_id == roll.segment_id.range_id == RANGE
+        roll.range_id == roll.segment_id.range_id == variables.RANGE
         and roll.primary == first_replicas(roll.segment_id.seq)[0]
     )
 
 
 def _batch_has_assumed_form(sent: Dispatch) -> bool:
     return (
-        sent.range_id == sent.segment_id.range_id == RANGE
+        sent.range_id == sent.segment_id.range_id == variables.RANGE
         and sent.replica_set == first_replicas(sent.segment_id.seq)
         and sent.primary == sent.replica_set[0]
         and sent.count == symbolic_len(sent.records)

@@ -31,7 +31,7 @@ from malachi_model.checker.model.mechanisms.variables import (
     stored_in,
     topic_listing,
 )
-from malachi_model.checker.prove import exact_pages, replicas
+from malachi_model.checker.prove import exact_pages, replicas, start_states
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.proving import (
     FRONT_LAWS,
@@ -50,15 +50,6 @@ from malachi_model.checker.prove.proving import (
     shape_claim,
     steps_to_prove,
     view_subset_claim,
-)
-from malachi_model.checker.prove.start_states import (
-    FORMS,
-    Entries,
-    StateDrawer,
-    first_replicas,
-    listed_segments,
-    sealed_replica_sets,
-    view_with_segments,
 )
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
@@ -92,8 +83,8 @@ def obligations(
     """
     model = model_for(rules, segments)
 
-    def cast(draw: Draw) -> StateDrawer:
-        return StateDrawer(draw, segments, without)
+    def cast(draw: Draw) -> start_states.StateDrawer:
+        return start_states.StateDrawer(draw, segments, without)
 
     found = {step.name: obligation_of(model, step, cast) for step in steps_to_prove(model)}
     found |= {
@@ -146,7 +137,7 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
     def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         before = drawer.control()
-        entries = listed_segments(before)
+        entries = start_states.listed_segments(before)
         grown = _any_grown_view(draw, entries, drawer.segments)
         if grown is None:
             return
@@ -176,17 +167,17 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
 
 
 def _copies_claims(
-    draw: Draw, drawer: StateDrawer, entries: Entries, after: Listing
+    draw: Draw, drawer: start_states.StateDrawer, entries: start_states.Entries, after: Listing
 ) -> tuple[str, Hashable, list[Claim]]:
     """Draw any segment's copies; return their name, the copies, and the claim on their start."""
     seq = draw.pick("the copies are of", range(len(entries)))
-    copies = drawer.copies(f"s{seq}", entries[seq].start_offset, FORMS)
+    copies = drawer.copies(f"s{seq}", entries[seq].start_offset, start_states.FORMS)
     stored = None if copies is None else stored_in(copies)
     law = supporting.a_copy_begins_where_its_segment_is_listed
     return f"s{seq}", copies, [claim(law, segment_of(seq), stored, after)]
 
 
-def _any_grown_view(draw: Draw, entries: Entries, segments: int) -> View | None:
+def _any_grown_view(draw: Draw, entries: start_states.Entries, segments: int) -> View | None:
     """Return the control plane after one change: its active segment is sealed, or one is opened.
 
     Returns None if a new segment would exceed the limit `segments`.
@@ -194,19 +185,21 @@ def _any_grown_view(draw: Draw, entries: Entries, segments: int) -> View | None:
     if entries and entries[-1].state is State.ACTIVE:
         closed = replace(
             entries[-1],
-            replica_set=draw.pick("closed.replicas", sealed_replica_sets(len(entries) - 1)),
+            replica_set=draw.pick(
+                "closed.replicas", start_states.sealed_replica_sets(len(entries) - 1)
+            ),
             state=State.SEALED,
             length=Count(draw.integer("closed.length", 0)),
             byte_size=ByteSize(draw.integer("closed.bytes")),
             sealed_at=Millis(draw.integer("closed.at")),
         )
-        return view_with_segments((*entries[:-1], closed))
+        return start_states.view_with_segments((*entries[:-1], closed))
     if len(entries) == segments:
         return None
     last = entries[-1] if entries else None
     edge = Offset(0) if last is None else Offset(last.start_offset + (last.length or 0))
-    opened = Segment(RANGE, first_replicas(len(entries)), edge, opened_at=Millis(0))
-    return view_with_segments((*entries, opened))
+    opened = Segment(RANGE, start_states.first_replicas(len(entries)), edge, opened_at=Millis(0))
+    return start_states.view_with_segments((*entries, opened))
 
 
 def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
@@ -220,7 +213,7 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
     def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         view = drawer.control()
-        entries = listed_segments(view)
+        entries = start_states.listed_segments(view)
         count = draw.pick("the journal holds", (1, 2))
         commands = tuple(_any_command(draw, f"command {n}", entries) for n in range(count))
         read = drawer.earlier_view("f1.read", entries)
@@ -235,14 +228,14 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
     return stage
 
 
-def _any_command(draw: Draw, name: str, entries: Entries) -> Command:
+def _any_command(draw: Draw, name: str, entries: start_states.Entries) -> Command:
     """Return a symbolic command that the frontend may have sent.
 
     The command seals a listed segment, or registers the first segment.
     """
     seq = draw.pick(f"{name} closes", (None, *range(len(entries))))
     if seq is None:
-        return RegisterSegment(RANGE, segment_of(0), first_replicas(0), Offset(0))
+        return RegisterSegment(RANGE, segment_of(0), start_states.first_replicas(0), Offset(0))
     length = Count(draw.integer(f"{name}.length", 0))
     size = ByteSize(draw.integer(f"{name}.bytes", 0))
     return SealSegment(segment_of(seq), length, size, Millis(draw.integer(f"{name}.at")))
@@ -254,7 +247,7 @@ def overlap_obligation(drawer_of: Drawers) -> Obligation:
     def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         view = drawer.control()
-        entries, listed = listed_segments(view), topic_listing(view)
+        entries, listed = start_states.listed_segments(view), topic_listing(view)
         if not entries:
             return
         places = range(len(entries))
@@ -274,12 +267,16 @@ def overlap_obligation(drawer_of: Drawers) -> Obligation:
 
 
 def _any_acknowledged(
-    drawer: StateDrawer, name: str, entries: Entries, place: int, parts: dict[str, Hashable]
+    drawer: start_states.StateDrawer,
+    name: str,
+    entries: start_states.Entries,
+    place: int,
+    parts: dict[str, Hashable],
 ) -> Acknowledged:
     """Return a symbolic acknowledged batch, and add it and its segment's copies to `parts`."""
     draw, start = drawer.draw, entries[place].start_offset
-    listed = topic_listing(view_with_segments(entries))
-    copies = drawer.copies(f"{name} in s{place}", start, FORMS)
+    listed = topic_listing(start_states.view_with_segments(entries))
+    copies = drawer.copies(f"{name} in s{place}", start, start_states.FORMS)
     stored: Stored | None = None if copies is None else stored_in(copies)
     batch = drawer.acknowledged(name, segment_of(place), start)
     parts |= {f"s{place}": copies, name: batch}
@@ -300,7 +297,7 @@ def timeout_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
 
     def stage(draw: Draw) -> Iterable[ProofStep]:
         drawer = replace(drawer_of(draw), segments=1)
-        entries = listed_segments(drawer.control())
+        entries = start_states.listed_segments(drawer.control())
         front = drawer.front("f1", entries, floors=False)
         now, window = Millis(draw.integer("now")), Millis(draw.integer("window"))
         calls = Recorder(rules)

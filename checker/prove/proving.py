@@ -51,17 +51,11 @@ from malachi_model.checker.model.mechanisms.variables import (
     topic_listing,
 )
 from malachi_model.checker.model.scopes.building import build_model
+from malachi_model.checker.prove import start_states
 from malachi_model.checker.prove.closure import SHAPE, SHAPE_CLAUSE, has_assumed_form
 from malachi_model.checker.prove.paths import Draw, Explorer, ReplayedDraw, using_draw
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.stand_ins import symbolic_lengths
-from malachi_model.checker.prove.start_states import (
-    STATES_BEFORE,
-    StateDrawer,
-    StepDisabledError,
-    StepState,
-    step_with_records,
-)
 from malachi_model.checker.search.model import After, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
@@ -328,7 +322,7 @@ class ProofStep:
     claims: tuple[Claim, ...]
 
 
-Drawers = Callable[[Draw], StateDrawer]
+Drawers = Callable[[Draw], start_states.StateDrawer]
 """A function that creates the `StateDrawer`, which generates symbolic start states.
 
 It fixes how many segments those states have, and which invariants they satisfy.
@@ -413,7 +407,8 @@ def steps_to_prove(model: Model) -> tuple[Step, ...]:
     return tuple(
         step
         for step in model.steps
-        if not any(part.startswith("f2") for part in step.reads) and step.rule_name in STATES_BEFORE
+        if not any(part.startswith("f2") for part in step.reads)
+        and step.rule_name in start_states.STATES_BEFORE
     )
 
 
@@ -421,15 +416,15 @@ def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
     """Return the proof obligation for one step: that it preserves the invariants."""
 
     def stage(draw: Draw) -> Iterable[ProofStep]:
-        state = StepState(cast(draw), step)
+        state = start_states.StepState(cast(draw), step)
         try:
-            STATES_BEFORE[step.rule_name](state)
-        except StepDisabledError:
+            start_states.STATES_BEFORE[step.rule_name](state)
+        except start_states.StepDisabledError:
             return
         taken, size = step, ByteSize(0)
         if step.rule_name in {"plan", "open", "open unheard"}:
             batch = state.cast.run("batch")
-            taken, size = step_with_records(step, (batch,)), encoded_size(batch)
+            taken, size = start_states.step_with_records(step, (batch,)), encoded_size(batch)
         before = dict(state.parts)
         for outcome in taken.rule(*(before[part] for part in step.reads)):
             after = _state_after(before, step, outcome)

@@ -21,16 +21,10 @@ from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import Sent
 from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import settings_by_name, settings_named
+from malachi_model.checker.prove import proving
 from malachi_model.checker.prove.exact_pages import PAGES
 from malachi_model.checker.prove.integers import NotSymbolicError
 from malachi_model.checker.prove.obligations import invariant_clause, obligations
-from malachi_model.checker.prove.proving import (
-    holds_in_state,
-    number_claims,
-    proof_settings,
-    prove_obligation,
-    state_claims,
-)
 from malachi_model.checker.prove.symbolic_search import search_all_integers
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
@@ -90,7 +84,9 @@ def confirm_refutation(defect: str) -> Refutation | None:
     if known is None:
         return None
     stage = obligations(rules_of(defect), known.segments)[known.step]
-    judged = prove_obligation(known.step, stage, {known.law}.__contains__).laws.get(known.law)
+    judged = proving.prove_obligation(known.step, stage, {known.law}.__contains__).laws.get(
+        known.law
+    )
     return known if judged is not None and judged.refuted is not None else None
 
 
@@ -189,7 +185,7 @@ def scopes_to_search(segments: int) -> Iterator[tuple[str, World]]:
     """
     names = ("faults", "roll", "race", "age")
     yield from ((name, settings_by_name()[name]) for name in names)
-    yield "prove", proof_settings(segments)
+    yield "prove", proving.proof_settings(segments)
 
 
 def model_checking_only(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
@@ -226,7 +222,7 @@ def _without_journal(value: Hashable) -> Hashable:
 
 def _state_invariant(name: str, parts: tuple[str, ...]) -> Law:
     def holds(*values: Hashable) -> bool:
-        return holds_in_state(name, dict(zip(parts, values, strict=True)))
+        return proving.holds_in_state(name, dict(zip(parts, values, strict=True)))
 
     return Law(name, invariant_clause(name), in_words(name), parts, holds)
 
@@ -238,9 +234,9 @@ def _step_invariant(name: str) -> StepLaw:
 
 
 def _holds_in_step(law: str, step: Step, before: Parts, after: Parts) -> bool:
-    claims = [*number_claims(step, before, after, _batch_size(step, after))]
+    claims = [*proving.number_claims(step, before, after, _batch_size(step, after))]
     if "control" in step.writes:
-        claims += state_claims(step, before, after)
+        claims += proving.state_claims(step, before, after)
     return all(each.holds() for each in claims if each.law == law)
 
 

@@ -22,16 +22,6 @@ from malachi_model.checker.prove.unknown_batches import AnySizes, symbolic_batch
 from malachi_model.checker.search import breadth_first, evaluation, tables
 from malachi_model.checker.search.model import Law, Model, Outcome, StepLaw
 from malachi_model.checker.search.report import LawReport, Limits, Report, Trace, collector_paused
-from malachi_model.checker.search.tables import (
-    Choice,
-    Key,
-    Row,
-    Successors,
-    ids_of,
-    key_getter,
-    run_rule,
-    step_invariant_holds,
-)
 from malachi_model.checker.search.traces import confirm_violation, trace_of_moves
 from malachi_model.checker.support.errors import InternalError, ModelError
 
@@ -42,7 +32,7 @@ class RegionOutcome(NamedTuple):
     """One outcome of a step, and the region (the values of the unknowns) in which it occurs."""
 
     region: int
-    ids: Row
+    ids: tables.Row
     """The ids of the values that the outcome writes, one for each state variable written."""
 
 
@@ -80,11 +70,11 @@ class RegionTables(tables.Tables):
         with deciding(SPELLING):
             super().__init__(model)
 
-    def successors(self) -> Successors[Any]:
+    def successors(self) -> tables.Successors[Any]:
         """Return a new, empty cache of the steps' outcomes."""
-        return Successors(self.step_reads, self.step_writes, self.explore_step)
+        return tables.Successors(self.step_reads, self.step_writes, self.explore_step)
 
-    def explore_step(self, index: int, ids: Row) -> StepResults | None:
+    def explore_step(self, index: int, ids: tables.Row) -> StepResults | None:
         """Run a step's rule on new input values along every path, and return all results."""
         step = self.model.steps[index]
         arguments = self.values_of(self.step_reads[index], ids)
@@ -96,7 +86,7 @@ class RegionTables(tables.Tables):
         breaches: list[RegionViolation] = []
         raised: list[tuple[int, Exception]] = []
         for way in self.ways.paths_of(
-            lambda: self._intern_written_values(index, run_rule(step, arguments))
+            lambda: self._intern_written_values(index, tables.run_rule(step, arguments))
         ):
             if isinstance(way.outcome, Raised):
                 raised.append((way.region, way.outcome.error))
@@ -120,12 +110,19 @@ class RegionTables(tables.Tables):
                 found.append(way.region)
         return found
 
-    def _intern_written_values(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Row, ...]:
+    def _intern_written_values(
+        self, index: int, outcomes: Sequence[Outcome]
+    ) -> tuple[tables.Row, ...]:
         with deciding(SPELLING):
             return tuple(change.ids for change in self._intern_outcomes(index, outcomes))
 
     def _step_violations(
-        self, index: int, before: Mapping[str, Hashable], region: int, number: int, written: Row
+        self,
+        index: int,
+        before: Mapping[str, Hashable],
+        region: int,
+        number: int,
+        written: tables.Row,
     ) -> Iterator[RegionViolation]:
         step = self.model.steps[index]
         values = self.values_of(self.step_writes[index], written)
@@ -133,7 +130,7 @@ class RegionTables(tables.Tables):
         for place, law in self._step_laws[index]:
 
             def holds(law: StepLaw = law) -> bool:
-                return step_invariant_holds(law, step, before, after)
+                return tables.step_invariant_holds(law, step, before, after)
 
             for broken in self.regions_where(holds, region, answer=False):
                 yield RegionViolation(broken, index, number, place)
@@ -150,12 +147,12 @@ class Predicate:
     ) -> None:
         self.tables = asked
         self.positions = asked.positions_of(reads)
-        self.getter = key_getter(self.positions)
+        self.getter = tables.key_getter(self.positions)
         self.holds = holds
         self.wanted = wanted
-        self._said: dict[Key, list[int]] = {}
+        self._said: dict[tables.Key, list[int]] = {}
 
-    def first(self, rows: Sequence[Row], regions: Sequence[int]) -> tuple[int, int] | None:
+    def first(self, rows: Sequence[tables.Row], regions: Sequence[int]) -> tuple[int, int] | None:
         """Find the first of these states in which the predicate gives the result searched for.
 
         Return its index and the region (values of the unknowns) in which it does; None if there is
@@ -173,8 +170,8 @@ class Predicate:
                     return place, met
         return None
 
-    def _matching_regions(self, key: Key) -> list[int]:
-        values = self.tables.values_of(self.positions, ids_of(key, len(self.positions)))
+    def _matching_regions(self, key: tables.Key) -> list[int]:
+        values = self.tables.values_of(self.positions, tables.ids_of(key, len(self.positions)))
         return self.tables.regions_where(lambda: self.holds(*values), answer=self.wanted)
 
 
@@ -213,7 +210,7 @@ class RegionSearch(breadth_first.Search):
         super().__init__(model, limits, GoalTracker(learned))
         self.inside = array("q", [EVERYWHERE])
         """For each state, the id of its region: the constraints on its unknown integers."""
-        self.known: dict[Row, Regioned] = {learned.initial: ALL}
+        self.known: dict[tables.Row, Regioned] = {learned.initial: ALL}
         """For each tuple of symbolic values, the sets of constraints it was visited with."""
         self.covered = 0
         """The number of symbolic states dropped because visited states covered all their values."""
@@ -278,7 +275,7 @@ class RegionSearch(breadth_first.Search):
                 self.parents.append(ordinal)
                 self._origins.append((entries, step))
 
-    def _add_region(self, shape: Row, region: int, held: Regioned) -> bool:
+    def _add_region(self, shape: tables.Row, region: int, held: Regioned) -> bool:
         """Record that a known symbolic state (`shape`) is reached under new constraints.
 
         Returns False, and records nothing, if the constraints `held` from earlier visits already
@@ -352,7 +349,7 @@ def concrete_trace(
     return trace, dict(sorted(values.items()))
 
 
-def moves_of(search: RegionSearch, found: Witness) -> Iterator[Choice]:
+def moves_of(search: RegionSearch, found: Witness) -> Iterator[tables.Choice]:
     """Yield each step on the path to a violation, with the index of the outcome taken."""
     for before, after in pairwise(search.ordinals_to(found.ordinal)):
         yield _move_between(search, before, after)
@@ -360,7 +357,7 @@ def moves_of(search: RegionSearch, found: Witness) -> Iterator[Choice]:
         yield found.breach.step, found.breach.number
 
 
-def _move_between(search: RegionSearch, before: int, after: int) -> Choice:
+def _move_between(search: RegionSearch, before: int, after: int) -> tables.Choice:
     row, inside = search.rows[before], search.inside[before]
     entries: Entries = search.successors.entries(row, *search.successors.nothing)
     for entry in filter(None, entries):

@@ -15,22 +15,8 @@ from functools import partial
 from types import BuiltinFunctionType, CodeType, FunctionType, MethodType, ModuleType
 from typing import Literal, NamedTuple, cast
 
-from malachi_model.checker.search.contract import (
-    call_model_function,
-    clone,
-    flaws_of,
-    nested_types,
-    quoted_labels,
-    why_mutable,
-)
+from malachi_model.checker.search import contract, tables
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw
-from malachi_model.checker.search.tables import (
-    applies_to_step,
-    require_bool,
-    run_rule,
-    step_invariant_holds,
-    wrong_guard_text,
-)
 from malachi_model.checker.support.errors import ModelError
 
 Kind = Literal[
@@ -136,7 +122,7 @@ class CallAuditor:
         asked = who, key
         if asked not in self._asked:
             self._asked[asked] = None
-            twins = tuple(map(clone, arguments))
+            twins = tuple(map(contract.clone, arguments))
             said = self._try_call(who, ask, arguments)
             self._check_unmodified(who, names, arguments, twins)
             if said is not None:
@@ -179,7 +165,9 @@ class CallAuditor:
     def _check_same_result(
         self, who: str, first: Answer, second: Answer | None, kind: Kind
     ) -> None:
-        if second is None or (first == second and nested_types(first) == nested_types(second)):
+        if second is None or (
+            first == second and contract.nested_types(first) == contract.nested_types(second)
+        ):
             return
         when = "equal values" if kind == "answers differently" else "the same values, later"
         text = f"{who} answers {_format_result(first)}, and for {when} {_format_result(second)}"
@@ -187,7 +175,7 @@ class CallAuditor:
 
 
 def _format_result(answer: Answer) -> str:
-    return str(answer) if isinstance(answer, bool) else quoted_labels(answer)
+    return str(answer) if isinstance(answer, bool) else contract.quoted_labels(answer)
 
 
 class HeldObject(NamedTuple):
@@ -206,7 +194,7 @@ def mutable_objects(rule: object) -> tuple[HeldObject, ...]:
     for each in _reachable_functions(rule):
         for name, value in _referenced_objects(each):
             is_code = _is_function_or_module(value) or _is_cache(value)
-            if not is_code and why_mutable(value) is not None:
+            if not is_code and contract.why_mutable(value) is not None:
                 found.setdefault(id(value), HeldObject(name, value))
     return tuple(found.values())
 
@@ -315,12 +303,12 @@ def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple
     chooses the order in which all calls are repeated.
     """
     complaints = AuditErrors()
-    for who, text in flaws_of(model):
+    for who, text in contract.flaws_of(model):
         complaints.add("names", who, text)
     if complaints.all():
         return complaints.all()
     try:
-        call_model_function(
+        contract.call_model_function(
             f"looking into {model.name}", _audit_states, model, complaints, max_states, seed
         )
     except ModelError as error:
@@ -386,7 +374,7 @@ class _AuditWalk:
             for who, function, reads in _predicates(model)
         ]
         self._step_laws = [
-            (step, [law for law in model.step_laws if applies_to_step(law, step)])
+            (step, [law for law in model.step_laws if tables.applies_to_step(law, step)])
             for step in model.steps
         ]
         self._outcomes: dict[tuple[str, Numbers], list[Numbers]] = {}
@@ -448,7 +436,7 @@ class _AuditWalk:
             who, read, _checked_predicate(who, guard.holds), guard.reads, values
         )
         if said is False:
-            text = wrong_guard_text(step.name, cast("Sequence[Outcome]", answer))
+            text = tables.wrong_guard_text(step.name, cast("Sequence[Outcome]", answer))
             self._complaints.add("shuts out", who, text)
 
     def _values_of(self, names: Sequence[str], numbers: Numbers) -> State:
@@ -466,7 +454,9 @@ class _AuditWalk:
     def _try_value_id(self, who: str, part: str, value: Hashable) -> int | None:
         asked = f"{who}: the value of {part}"
         try:
-            return cast("int | None", call_model_function(asked, self._value_id, who, part, value))
+            return cast(
+                "int | None", contract.call_model_function(asked, self._value_id, who, part, value)
+            )
         except ModelError as error:
             self._complaints.add("fails", who, str(error))
             return None
@@ -476,7 +466,7 @@ class _AuditWalk:
 
         Records an error if the value is mutable, or equals an earlier value of another type.
         """
-        why = why_mutable(value)
+        why = contract.why_mutable(value)
         if why is not None:
             self._complaints.add("not constant", who, f"{who}: the value of {part}: {why}")
         if not _is_hashable(value):
@@ -485,7 +475,7 @@ class _AuditWalk:
         number = self._numbers.setdefault((part, value), len(values))
         if number == len(values):
             values.append(value)
-        elif nested_types(values[number]) != nested_types(value):
+        elif contract.nested_types(values[number]) != contract.nested_types(value):
             text = f"{who}: {part} takes {value!r}, equal to a value of another kind it has taken"
             self._complaints.add("two kinds of equal", who, text)
         return number
@@ -500,12 +490,12 @@ def _is_hashable(value: Hashable) -> bool:
 
 
 def _outcomes_of(step: Step, *values: Hashable) -> Sequence[Outcome]:
-    return run_rule(step, values)
+    return tables.run_rule(step, values)
 
 
 def _checked_predicate(who: str, function: Callable[..., bool]) -> Ask:
     def ask(*values: Hashable) -> bool:
-        return require_bool(who, call_model_function(who, function, *values))
+        return tables.require_bool(who, contract.call_model_function(who, function, *values))
 
     return ask
 
@@ -514,6 +504,8 @@ def _step_invariant_caller(law: StepLaw, step: Step) -> Ask:
     def ask(*values: Hashable) -> bool:
         before = dict(zip(step.reads, values, strict=False))
         after = before | dict(zip(step.writes, values[len(before) :], strict=True))
-        return step_invariant_holds(law, step, DeclaredVariables(before), DeclaredVariables(after))
+        return tables.step_invariant_holds(
+            law, step, DeclaredVariables(before), DeclaredVariables(after)
+        )
 
     return ask

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
+from malachi_model.checker.search import traces
 from malachi_model.checker.search.model import Accepting, Model, ProgressGoal
 from malachi_model.checker.search.report import STUCK, GoalResult, LawReport, Trace, progress_goals
 from malachi_model.checker.search.state_graph import (
@@ -24,12 +25,6 @@ from malachi_model.checker.search.state_graph import (
     graph_from_tables,
 )
 from malachi_model.checker.search.tables import Tables
-from malachi_model.checker.search.traces import (
-    confirm_dead_end,
-    confirm_lasso,
-    confirm_unreachable,
-    trace_of_moves,
-)
 
 if TYPE_CHECKING:
     from array import array
@@ -347,7 +342,7 @@ def _dead_end_trace(graph: StateGraph, accepting: Accepting, law: LawReport) -> 
         targets = graph.targets[graph.starts[state] : graph.starts[state + 1]]
         if not may_rest and all(target == state for target in targets):
             trace = _trace_of_edges(graph, graph.path_to(state), law, remark=STUCK)
-            confirm_dead_end(graph.tables.model, trace, accepting)
+            traces.confirm_dead_end(graph.tables.model, trace, accepting)
             return trace
     return None
 
@@ -359,7 +354,7 @@ def _unreachable_trace(
     for state, is_possible in enumerate(can):
         if not is_possible and (owed is None or owed[state]):
             trace = _trace_of_edges(graph, graph.path_to(state), law, remark=LOST)
-            confirm_unreachable(graph.tables.model, trace, goal)
+            traces.confirm_unreachable(graph.tables.model, trace, goal)
             return trace
     return None
 
@@ -374,7 +369,7 @@ def _lasso_trace(
     way = [*lasso.stem, *lasso.cycle]
     remark = f"... and so on, from {len(lasso.stem) + 1} again." if lasso.cycle else RESTS
     trace = _trace_of_edges(graph, way, law, loop=len(lasso.stem), remark=remark)
-    confirm_lasso(graph.tables.model, trace, goal)
+    traces.confirm_lasso(graph.tables.model, trace, goal)
     return trace
 
 
@@ -392,4 +387,4 @@ def _trace_of_edges(
     graph: StateGraph, way: list[int], law: LawReport, *, loop: int | None = None, remark: str
 ) -> Trace:
     moves = [(graph.steps[edge], graph.outcomes[edge]) for edge in way]
-    return trace_of_moves(graph.tables.model, moves, law, loop=loop, remark=remark)
+    return traces.trace_of_moves(graph.tables.model, moves, law, loop=loop, remark=remark)

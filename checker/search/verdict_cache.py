@@ -20,13 +20,8 @@ from pathlib import Path
 from types import FunctionType
 from typing import Any
 
+from malachi_model.checker.search import fingerprints
 from malachi_model.checker.search.cache import cache_folder, read_file, why_not_cached, write_file
-from malachi_model.checker.search.fingerprints import (
-    PROJECT,
-    Fingerprints,
-    UnknownValueError,
-    digest,
-)
 from malachi_model.checker.support.processes import STARTED
 
 CHECKER = Path(__file__).resolve().parents[1]
@@ -44,7 +39,7 @@ class VerdictCache:
     """
 
     def __init__(self, root: object, watched: tuple[str, ...] = ()) -> None:
-        self._found = Fingerprints(root, watched)
+        self._found = fingerprints.Fingerprints(root, watched)
         self._bodies = frozenset(self._found.bodies.values())
         self._ran: set[str] = set()
         self._sources = sorted(str(path) for path in CHECKER.rglob("[!.]*.py"))
@@ -56,7 +51,7 @@ class VerdictCache:
 
         Raises UnknownValueError if the value cannot be hashed.
         """
-        return digest(self._tools + self._found.of(value))
+        return fingerprints.digest(self._tools + self._found.of(value))
 
     def read(self, key: str) -> Any:  # noqa: ANN401 - whatever was written
         """Return the stored result, or None."""
@@ -107,7 +102,7 @@ class VerdictCache:
         to compute.
         """
         for memo in self._found.memos:
-            if not memo.__wrapped__.__module__.startswith(f"{PROJECT}checker."):
+            if not memo.__wrapped__.__module__.startswith(f"{fingerprints.PROJECT}checker."):
                 memo.cache_clear()
 
 
@@ -118,7 +113,7 @@ def _environment_key(sources: list[str]) -> str:
         for path in sources:
             found.update(sha256(Path(path).read_bytes()).digest())
     except OSError as error:
-        raise UnknownValueError(f"{error.filename} cannot be read") from error
+        raise fingerprints.UnknownValueError(f"{error.filename} cannot be read") from error
     packages: set[str] = set()
     for folder in sys.path:
         with suppress(OSError):
@@ -159,7 +154,7 @@ def track_call(function: FunctionType, body: str, ran: set[str]) -> Callable[[],
 
 def _stored_versions(key: str) -> list[tuple[frozenset[str], bytes]]:
     check, _, content = (read_file(f"{FOLDER}/{key}") or "").partition("\n")
-    if check != digest(key + content):
+    if check != fingerprints.digest(key + content):
         return []
     return list(pickle.loads(zlib.decompress(b64decode(content))))  # noqa: S301 - see `cache` for whose files are read
 
@@ -185,7 +180,7 @@ def write_verdict(key: str, ran: frozenset[str], result: object) -> None:
     """
     versions = [(ran, pickle.dumps(result)), *_stored_versions(key)][:MOST_VERSIONS]
     content = b64encode(zlib.compress(pickle.dumps(versions), 1)).decode()
-    write_file(f"{FOLDER}/{key}", f"{digest(key + content)}\n{content}")
+    write_file(f"{FOLDER}/{key}", f"{fingerprints.digest(key + content)}\n{content}")
 
 
 def remove_oldest() -> None:

@@ -9,17 +9,9 @@ from malachi_model.checker.model.mechanisms.calling import COMMANDED
 from malachi_model.reference import placing, producing, rolling
 from malachi_model.reference.frontend import CommandFun, Frontend, Options
 from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec import replies
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import (
-    ActiveSegmentExists,
-    CommandReply,
-    NoSuchTopic,
-    Planned,
-    Refusal,
-    SegmentExists,
-    SegmentOverlap,
-)
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
@@ -33,7 +25,7 @@ from malachi_model.spec.vocabulary import (
     TopicName,
 )
 
-Plan = tuple[Frontend, Planned | Refusal]
+Plan = tuple[Frontend, replies.Planned | replies.Refusal]
 Planning = Callable[..., Plan]
 Records = tuple[Record, ...]
 FAILED = "a_plan_that_fails_changes_nothing"
@@ -118,7 +110,7 @@ def plan_leaks(
     """[PRD-17] A frontend keeps the offsets that it reserved for a batch whose planning failed."""
     planned, reply = original(front, topic, records, *given)
     groups = producing.route(front, topic, records)
-    if isinstance(reply, Planned) or isinstance(groups, Refusal):
+    if isinstance(reply, replies.Planned) or isinstance(groups, replies.Refusal):
         return planned, reply
     for range_id, batch in groups:
         reserved = Offset(counter_of(planned, range_id) + len(batch))
@@ -145,13 +137,15 @@ def lost_race_view_kept(
     """[PRD-12] A frontend that loses the race to register a segment keeps the refusal's view."""
     brought = [front.view]
 
-    def listen(view: View, command: Command) -> tuple[View, CommandReply]:
+    def listen(view: View, command: Command) -> tuple[View, replies.CommandReply]:
         newer, reply = tell(view, command)
         brought.append(newer)
         return newer, reply
 
     planned, reply = original(front, topic, records, listen, *given)
-    is_lost = isinstance(reply, SegmentExists | SegmentOverlap | ActiveSegmentExists)
+    is_lost = isinstance(
+        reply, replies.SegmentExists | replies.SegmentOverlap | replies.ActiveSegmentExists
+    )
     return (replace(planned, view=brought[-1]) if is_lost else planned), reply
 
 
@@ -161,7 +155,7 @@ def unopened_is_unknown(
 ) -> Plan:
     """[PRD-5] A frontend answers that a topic is unknown if the topic's vnode lists no segment."""
     if not metadata_of(front.view, topic).segments:
-        return front, NoSuchTopic()
+        return front, replies.NoSuchTopic()
     return original(front, topic, *given)
 
 

@@ -8,19 +8,9 @@ from malachi_model.reference.controlplane import ranges_of, segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of, route, topic_of
+from malachi_model.spec import truth
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
-from malachi_model.spec.truth import (
-    Blocks,
-    Catalog,
-    Copy,
-    Known,
-    Listing,
-    Seen,
-    Shard,
-    Viewed,
-    Wish,
-)
 from malachi_model.spec.vocabulary import PolicyName, Range, RangeId, TopicName, TopicPolicy
 
 _CACHE_IGNORES = ("id",)  # it is the key of a memo
@@ -76,7 +66,7 @@ def topics_in(view: View) -> tuple[TopicName, ...]:
 
 
 @IdentityCached
-def blocks_in(view: View, topic: TopicName) -> Blocks:
+def blocks_in(view: View, topic: TopicName) -> truth.Blocks:
     """Return the id and the entry of each range that a view lists for a topic."""
     return ranges_of(metadata_of(view, topic), topic)
 
@@ -93,13 +83,13 @@ def block_in(view: View, range_id: RangeId) -> Range | None:
 
 
 @IdentityCached
-def listing_in(view: View, range_id: RangeId) -> Listing:
+def listing_in(view: View, range_id: RangeId) -> truth.Listing:
     """Return the segments that a view lists for a range."""
     return segments_of(metadata_of(view, range_id.topic), range_id)
 
 
 @IdentityCached
-def segments_in(view: View, topic: TopicName) -> Listing:
+def segments_in(view: View, topic: TopicName) -> truth.Listing:
     """Return the segments that a view lists for all ranges of a topic."""
     listed = metadata_of(view, topic).segments.items()
     return tuple(sorted(pair for pair in listed if pair[0].range_id.topic == topic))
@@ -112,9 +102,9 @@ def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
 
 
 @IdentityCached
-def seen_by(front: Frontend, range_id: RangeId) -> Seen:
+def seen_by(front: Frontend, range_id: RangeId) -> truth.Seen:
     """Return a frontend's state for one range, as the `Seen` value that invariants take."""
-    return Seen(
+    return truth.Seen(
         counter=front.offsets.get(range_id),
         sequence=front.sequences.get(range_id),
         head=front.heads.get(range_id),
@@ -134,27 +124,29 @@ def _is_about(command: Command, range_id: RangeId) -> bool:
 
 
 @IdentityCached
-def copy_of(log: Log) -> Copy:
+def copy_of(log: Log) -> truth.Copy:
     """Convert one replica's log to `Copy`, the type that invariants take as an argument."""
     latch = log.latch
-    return Copy(log.start, log.records, None if latch is None else (latch.end, latch.byte_size))
+    return truth.Copy(
+        log.start, log.records, None if latch is None else (latch.end, latch.byte_size)
+    )
 
 
 @IdentityCached
-def catalog_of(view: View) -> Catalog:
+def catalog_of(view: View) -> truth.Catalog:
     """Convert a view to a `Catalog`: each vnode's topics, ranges, segments and commits."""
     return Map(
-        (vnode, Shard(each.topics, each.ranges, each.segments, each.committed))
+        (vnode, truth.Shard(each.topics, each.ranges, each.segments, each.committed))
         for vnode, each in view.vnodes.items()
     )
 
 
-def known_by(front: Frontend) -> Known:
+def known_by(front: Frontend) -> truth.Known:
     """Return a frontend's view, cached heads and journal, as a `Known` value."""
-    return Known(catalog_of(front.view), front.heads, front.journal)
+    return truth.Known(catalog_of(front.view), front.heads, front.journal)
 
 
-def viewed_in(read: PendingRead) -> Viewed:
+def viewed_in(read: PendingRead) -> truth.Viewed:
     """Convert a read of the control plane to the `Viewed` value that invariants take.
 
     Of the commands sent since the read began, only those for vnodes that answered the read are
@@ -165,12 +157,12 @@ def viewed_in(read: PendingRead) -> Viewed:
         for each in read.since
         if (topic := topic_of(each)) is None or route(read.view, topic) not in read.unread
     )
-    return Viewed(catalog_of(read.view), read.unread, since)
+    return truth.Viewed(catalog_of(read.view), read.unread, since)
 
 
 def placement_rules(
     policies: Mapping[PolicyName, TopicPolicy], front: Frontend, topic: TopicName | None
-) -> Wish:
+) -> truth.Wish:
     """Return the rules by which a frontend must place the replicas of a topic's segments.
 
     If `topic` is None, only the frontend's options count, and no topic policy.
@@ -178,7 +170,7 @@ def placement_rules(
     options = front.options
     known = None if topic is None else metadata_of(front.view, topic).topics.get(topic)
     policy = None if known is None or known.policy is None else policies.get(known.policy)
-    return Wish(
+    return truth.Wish(
         options.brokers,
         options.replication_factor,
         options.spread_by if policy is None else policy.spread_by,

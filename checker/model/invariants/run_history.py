@@ -14,7 +14,7 @@ from malachi_model.checker.model.invariants.subjects import commands_in, effects
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of
-from malachi_model.spec import ideal
+from malachi_model.spec import ideal, replies
 from malachi_model.spec.commands import (
     CommitOffset,
     CommittedPosition,
@@ -24,15 +24,6 @@ from malachi_model.spec.commands import (
 )
 from malachi_model.spec.ideal import Queue
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import (
-    AlreadySealed,
-    Appended,
-    Ok,
-    Planned,
-    Produced,
-    Records,
-    Refusal,
-)
 from malachi_model.spec.truth import Acknowledged, Copy, Delivered, edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
@@ -196,11 +187,15 @@ class RunLog:
                     promised = self.topics[topic].promised
                     for range_id, position in positions.items():
                         promised.pop((group, range_id), None)
-                        if event.call == "commit_offset" and event.reply == Ok():
+                        if event.call == "commit_offset" and event.reply == replies.Ok():
                             promised[group, range_id] = event.frontend, position
-                case RegisterSegment() if isinstance(event, Event) and isinstance(reply, Refusal):
+                case RegisterSegment() if isinstance(event, Event) and isinstance(
+                    reply, replies.Refusal
+                ):
                     self.marks.refused.add(command.segment_id)
-                case SealSegment() if isinstance(event, Event) and isinstance(reply, AlreadySealed):
+                case SealSegment() if isinstance(event, Event) and isinstance(
+                    reply, replies.AlreadySealed
+                ):
                     self.marks.seconded.add(command.segment_id)
                 case _:
                     pass
@@ -269,12 +264,12 @@ class RunLog:
         args, reply = event.args, event.reply
         if event.call in {"produce", "produce_plan"}:
             topic = args["topic"]
-            for each in reply.dispatches if isinstance(reply, Planned) else ():
+            for each in reply.dispatches if isinstance(reply, replies.Planned) else ():
                 self.planned.setdefault(each.segment_id, []).append(each.records)
         elif event.call in APPENDS:
             segment_id, records = args["segment"], args["records"]
             topic = segment_id.range_id.topic
-            if isinstance(reply, Appended):
+            if isinstance(reply, replies.Appended):
                 self.landed[segment_id, reply.last] = records
                 if records in self.planned.get(segment_id, ()):
                     self.planned[segment_id].remove(records)
@@ -292,9 +287,9 @@ class RunLog:
         `adopt_offsets`, the result is the batch that a store took at these offsets. If the run does
         not show the store, it is the oldest batch that was planned for the segment.
         """
-        if isinstance(event, Event) and isinstance(event.reply, Produced):
+        if isinstance(event, Event) and isinstance(event.reply, replies.Produced):
             for at, (kind, (sent, *_), answer) in enumerate(event.effects):
-                if kind == "replicate" and isinstance(answer, Appended):
+                if kind == "replicate" and isinstance(answer, replies.Appended):
                     yield AckedBatch(
                         _as_acked(sent.segment_id, answer.last, sent.records), at not in made_up
                     )
@@ -309,7 +304,7 @@ class RunLog:
 
     def _note_consumed(self, event: AnyEvent) -> None:
         for _, (_, segment_id, *_), answer in effects_of(event, "read"):
-            if isinstance(answer, Records):
+            if isinstance(answer, replies.Records):
                 found = [Delivered(segment_id, each) for each in answer.records]
                 delivered = self.of(segment_id.range_id).delivered
                 delivered.setdefault(segment_id.range_id, {}).update(dict.fromkeys(found))

@@ -23,18 +23,8 @@ from malachi_model.checker.model.invariants.queries import ENDLESS, NoValueError
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import metadata_of
-from malachi_model.spec import vocabulary
+from malachi_model.spec import replies, vocabulary
 from malachi_model.spec.commands import Command, RegisterSegment
-from malachi_model.spec.replies import (
-    CommandReply,
-    Eof,
-    Failed,
-    Ok,
-    Planned,
-    ReadReply,
-    Refusal,
-    Unexpected,
-)
 from malachi_model.spec.truth import Acknowledged
 from malachi_model.spec.vocabulary import (
     DONE,
@@ -115,7 +105,7 @@ def effects_of(event: AnyEvent, kind: str) -> list[EffectDone]:
     return [each for each in getattr(event, "effects", ()) if each.kind == kind]
 
 
-def commands_in(event: AnyEvent) -> tuple[tuple[Command, CommandReply], ...]:
+def commands_in(event: AnyEvent) -> tuple[tuple[Command, replies.CommandReply], ...]:
     """Return the commands that an event sent, each with its reply."""
     if event.call == "authority_command":
         return ((event.args["command"], event.reply),)
@@ -124,7 +114,7 @@ def commands_in(event: AnyEvent) -> tuple[tuple[Command, CommandReply], ...]:
 
 def is_unanswered(reply: object) -> bool:
     """Return whether the control plane gave no usable reply: neither success nor refusal."""
-    return isinstance(reply, Failed | Unexpected)
+    return isinstance(reply, replies.Failed | replies.Unexpected)
 
 
 def event_kind(event: AnyEvent) -> str:
@@ -158,7 +148,7 @@ def each_named_item(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
         return (Subject(step, event, args["range"]),)
     if "first" in args:
         return [Subject(step, event, args[each]) for each in ("first", "second")]
-    if isinstance(event.reply, Planned):
+    if isinstance(event.reply, replies.Planned):
         segments = [each.segment_id for each in event.reply.dispatches]
     elif event.call == "fences_to_send":
         segments = [each.segment_id for each in event.reply]
@@ -186,7 +176,7 @@ def each_listed_range(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
 def each_placement(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
     """Yield the replica set of each segment that a call registered, as an item to check."""
     for command, reply in commands_in(event):
-        if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
+        if isinstance(command, RegisterSegment) and isinstance(reply, replies.Ok):
             yield Subject(step, event).given({"replica_set": command.replica_set})
 
 
@@ -414,14 +404,16 @@ def ask_for_pages(step: StepEvents) -> Iterator[Subject]:
     rules: Any = step.after.rules
     for front in step.after.fronts():
         for each in ranges_in(front.view):
-            page = rules.read_consume(front, each, START, ONE, lambda *_: Eof())
+            page = rules.read_consume(front, each, START, ONE, lambda *_: replies.Eof())
             yield _query_subject(step, front, "read_consume", page, range=each)
 
 
-def _store_reader(state: Queries) -> Callable[[Broker, SegmentId, Offset, Count], ReadReply]:
-    def read(_: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> ReadReply:
+def _store_reader(
+    state: Queries,
+) -> Callable[[Broker, SegmentId, Offset, Count], replies.ReadReply]:
+    def read(_: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> replies.ReadReply:
         log = state.log(segment_id)
-        return Failed("unavailable") if log is None else store.read(log, offset, at_most)
+        return replies.Failed("unavailable") if log is None else store.read(log, offset, at_most)
 
     return read
 
@@ -460,7 +452,7 @@ def ask_for_histories(step: StepEvents) -> Iterator[Subject]:
             pages: list[HistoryPage] = []
             while len(pages) < MOST_PAGES and cursor != DONE:
                 page = rules.stream_history(front, each, cursor, Count(2), _store_reader(state))
-                if isinstance(page, Refusal):
+                if isinstance(page, replies.Refusal):
                     break
                 pages.append(page)
                 cursor = page.cursor

@@ -35,22 +35,10 @@ from malachi_model.checker.model.invariants.subjects import (
 )
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import route
-from malachi_model.spec import ideal
+from malachi_model.spec import ideal, replies
 from malachi_model.spec.commands import CommitOffset, SetSegmentReplicas
 from malachi_model.spec.ideal import Queue
 from malachi_model.spec.premises import Event
-from malachi_model.spec.replies import (
-    AlreadySealed,
-    Appended,
-    Migrating,
-    Ok,
-    Planned,
-    Produced,
-    Records,
-    Refusal,
-    Sealed,
-    Unexpected,
-)
 from malachi_model.spec.truth import (
     Acknowledged,
     Asked,
@@ -108,7 +96,7 @@ def _is_evenly_answered(it: Subject) -> bool:
 
     It is always False for a failed `produce`, which keeps only some of its updates to the view.
     """
-    if it.event.call == "produce" and not isinstance(it.event.reply, Produced):
+    if it.event.call == "produce" and not isinstance(it.event.reply, replies.Produced):
         return False
     return len({is_unanswered(reply) for _, reply in commands_in(it.event)}) <= 1
 
@@ -120,16 +108,16 @@ def _has_moved(it: Subject) -> bool:
         for command, reply in commands_in(it.event)
         if isinstance(command, SetSegmentReplicas) and command.segment_id == it.segment_id
     ]
-    return bool(moves) and all(isinstance(each, Ok) for each in moves)
+    return bool(moves) and all(isinstance(each, replies.Ok) for each in moves)
 
 
 def _is_not_migrating(it: Subject) -> bool:
     """[RNG-35] Return False if a call's command was refused because its topic is migrating."""
-    return not any(isinstance(reply, Migrating) for _, reply in commands_in(it.event))
+    return not any(isinstance(reply, replies.Migrating) for _, reply in commands_in(it.event))
 
 
 def _is_refused(it: Subject) -> bool:
-    return isinstance(it.event.reply, Refusal)
+    return isinstance(it.event.reply, replies.Refusal)
 
 
 COMMANDING = tuple(name for name, call in CALLS.items() if "command" in call.effects)
@@ -149,7 +137,7 @@ Invariants that compare a copy before and after a step skip these events.
 """
 
 TRIGGERS: Mapping[Event, Trigger] = {
-    "a plan": on("produce_plan", when=lambda it: isinstance(it.event.reply, Planned)),
+    "a plan": on("produce_plan", when=lambda it: isinstance(it.event.reply, replies.Planned)),
     "a failed plan": on(*both_names("produce_plan"), when=_is_refused),
     "a stored batch": on("store_append"),
     "an answer": on(
@@ -316,9 +304,9 @@ def _batch_reply(it: Subject) -> Heard:
     """Return the reply to a batch, from either a store's event or a frontend's event."""
     args, reply = it.event.args, it.event.reply
     if it.event.call == "adopt_offsets":
-        reply = Appended(args["last"])
+        reply = replies.Appended(args["last"])
     elif it.event.call == "forget_sealed":
-        reply = Sealed(args["end_offset"])
+        reply = replies.Sealed(args["end_offset"])
     return Heard(args["segment"], args.get("records", ()), args.get("answer", reply))
 
 
@@ -337,9 +325,9 @@ def _commands_and_reply(it: Subject) -> Asked:
     The result also lists the commands whose changes to the frontend's view were kept.
     """
     event, commands = it.event, effects_of(it.event, "command")
-    is_undone = event.call in ALL_OR_NOTHING and isinstance(event.reply, Refusal)
+    is_undone = event.call in ALL_OR_NOTHING and isinstance(event.reply, replies.Refusal)
     if event.call == "record_fence" and commands:  # it hides the refusal of its seal
-        is_undone = not isinstance(commands[0].answer[1], Ok | AlreadySealed)
+        is_undone = not isinstance(commands[0].answer[1], replies.Ok | replies.AlreadySealed)
     news = [each.asked[1] for each in commands if not is_undone and each.answer[0] != each.asked[0]]
     return Asked(commands_in(event), event.reply, tuple(news))
 
@@ -372,7 +360,7 @@ def _page_with_records(it: Subject) -> Passage:
 
 
 def _has_failed_read(it: Subject) -> bool:
-    return any(isinstance(each.answer, Refusal) for each in effects_of(it.event, "read"))
+    return any(isinstance(each.answer, replies.Refusal) for each in effects_of(it.event, "read"))
 
 
 def _readable_state(it: Subject) -> Seen:
@@ -629,7 +617,7 @@ def _is_not_garbled(it: Subject) -> bool:
 
     The invariant covers only successes and refusals.
     """
-    return not any(isinstance(reply, Unexpected) for _, reply in commands_in(it.event))
+    return not any(isinstance(reply, replies.Unexpected) for _, reply in commands_in(it.event))
 
 
 def _reply_type_test(kind: Any) -> Callable[[Subject], bool]:  # noqa: ANN401 # a class
@@ -650,7 +638,7 @@ EXCEPTIONS: Mapping[str, Overrides] = {
     ),
     "a_heal_is_answered_ok_only_if_every_command_took": Overrides(only=_is_not_garbled),
     "a_history_holds_what_is_listed": Overrides(
-        trigger=on("read_history", when=_reply_type_test(Records)), asks=HISTORIES
+        trigger=on("read_history", when=_reply_type_test(replies.Records)), asks=HISTORIES
     ),
     "a_page_asks_primaries_alone": Overrides({"listing": "own listing"}),
     "a_page_of_a_history_is_further_on": Overrides(

@@ -52,6 +52,7 @@ from malachi_model.reference.frontend import CommandFun, Frontend, Options
 from malachi_model.reference.ranges import metadata
 from malachi_model.reference.refreshing import journal
 from malachi_model.reference.vnodes import View
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import (
     BindTopicPolicy,
     Command,
@@ -64,19 +65,8 @@ from malachi_model.spec.commands import (
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Ok, Planned, Refusal, Unexpected
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import (
-    Broker,
-    ByteSize,
-    Count,
-    Cursor,
-    Millis,
-    Offset,
-    PolicyName,
-    TopicPolicy,
-    VnodeId,
-)
 
-AGE = Millis(1)
+AGE = vocabulary.Millis(1)
 """An age limit for segments that is so high that no segment in these scopes reaches it."""
 OTHERS = ("authority_command",)
 CALL_OF: Mapping[type, str] = {
@@ -332,7 +322,7 @@ class _ConcurrentRefresh:
         return [done(f"{self.name} restarts", after, calls)]
 
 
-RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), (1 << 32) - 1))
+RING = ((vocabulary.VnodeId("v1"), 1 << 31), (vocabulary.VnodeId("v2"), (1 << 32) - 1))
 """The hash ring of the control plane's two shards (vnodes): topic `u` is on v1, `t` on v2."""
 
 
@@ -356,12 +346,12 @@ def initial_call_state(world: World) -> dict[str, Hashable]:
     return parts | ({"faults": world.faults} if world.faults else {})
 
 
-P, Q, R = PolicyName("p"), PolicyName("q"), PolicyName("r")
+P, Q, R = vocabulary.PolicyName("p"), vocabulary.PolicyName("q"), vocabulary.PolicyName("r")
 
 
 def at(offset: int) -> Commit:
     """Return the `Commit` call that commits the consumer group's position at this offset."""
-    return Commit(Cursor(0, Offset(offset)))
+    return Commit(vocabulary.Cursor(0, vocabulary.Offset(offset)))
 
 
 FAULTS_OF_CALLS = frozenset(
@@ -377,9 +367,9 @@ FAULTS_OF_CALLS = frozenset(
 commanded = partial(World, batches=(), refreshes=(1, 0), kinds=FAULTS_OF_CALLS)
 """Makes the settings of a scope without stores, whose frontends only make listed calls."""
 
-FOUR = (*BROKERS, Broker("b4"))
+FOUR = (*BROKERS, vocabulary.Broker("b4"))
 MOVE = SetSegmentReplicas(segment_of(0), BROKERS[1:])
-SEAL = SealSegment(segment_of(0), Count(1), ByteSize(1), NOW)
+SEAL = SealSegment(segment_of(0), vocabulary.Count(1), vocabulary.ByteSize(1), NOW)
 
 COMMANDED: Mapping[str, World] = {
     "journal": commanded(
@@ -416,7 +406,7 @@ COMMANDED: Mapping[str, World] = {
             broker_attributes=rack_attributes({"b1": "a", "b2": "a", "b3": "b", "b4": "b"}),
             min_domains=2,
         ),
-        policies=Map({P: TopicPolicy(None), Q: TopicPolicy("zone")}),
+        policies=Map({P: vocabulary.TopicPolicy(None), Q: vocabulary.TopicPolicy("zone")}),
         further=commanded(
             orders=((Bind(Q, OTHER),), (Open(OTHER),)), operator=(BindTopicPolicy(OTHER, R),)
         ),

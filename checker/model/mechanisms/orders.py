@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import (
     BindTopicPolicy,
     Command,
@@ -17,17 +18,8 @@ from malachi_model.spec.commands import (
     SetSegmentReplicas,
 )
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import (
-    Attributes,
-    Broker,
-    PolicyName,
-    RangeId,
-    SegmentId,
-    Sequence,
-    TopicName,
-)
 
-OTHER = TopicName("u")
+OTHER = vocabulary.TopicName("u")
 """A second topic, owned by a different vnode than the topic `t`."""
 
 
@@ -35,7 +27,7 @@ OTHER = TopicName("u")
 class Create:
     """A call that a frontend is to make: create a topic."""
 
-    topic: TopicName = OTHER
+    topic: vocabulary.TopicName = OTHER
     bits: int = 1
 
 
@@ -44,22 +36,22 @@ class Commit:
     """A call that a frontend is to make: commit a group's position in a topic's first range."""
 
     position: CommittedPosition
-    topic: TopicName = TOPIC
+    topic: vocabulary.TopicName = TOPIC
 
 
 @dataclass(frozen=True, slots=True)
 class Bind:
     """A call that a frontend is to make: bind a topic to a policy name."""
 
-    policy: PolicyName | None
-    topic: TopicName = TOPIC
+    policy: vocabulary.PolicyName | None
+    topic: vocabulary.TopicName = TOPIC
 
 
 @dataclass(frozen=True, slots=True)
 class Delete:
     """A call that a frontend is to make: remove a segment."""
 
-    segment_id: SegmentId
+    segment_id: vocabulary.SegmentId
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +68,7 @@ class Open:
     This opens a segment if the frontend has no active one in its cache or its view.
     """
 
-    topic: TopicName = TOPIC
+    topic: vocabulary.TopicName = TOPIC
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,27 +80,27 @@ class Sweep:
 class Members:
     """A call that tells a frontend the current list of brokers."""
 
-    brokers: tuple[Broker, ...]
+    brokers: tuple[vocabulary.Broker, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Racks:
     """A call that tells a frontend the brokers' attributes, such as their racks."""
 
-    attributes: Map[Broker, Attributes]
+    attributes: Map[vocabulary.Broker, vocabulary.Attributes]
 
 
 Order = Create | Commit | Bind | Delete | Heal | Open | Sweep | Members | Racks
 
 
-def first_range(topic: TopicName) -> RangeId:
+def first_range(topic: vocabulary.TopicName) -> vocabulary.RangeId:
     """Return the first range of a topic."""
-    return RangeId(topic, Sequence(0))
+    return vocabulary.RangeId(topic, vocabulary.Sequence(0))
 
 
-def rack_attributes(places: Mapping[str, str]) -> Map[Broker, Attributes]:
+def rack_attributes(places: Mapping[str, str]) -> Map[vocabulary.Broker, vocabulary.Attributes]:
     """Return the broker attributes for a mapping from broker names to racks."""
-    return Map({Broker(name): Map({"rack": rack}) for name, rack in places.items()})
+    return Map({vocabulary.Broker(name): Map({"rack": rack}) for name, rack in places.items()})
 
 
 def describe(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # one case for each
@@ -147,7 +139,7 @@ def describe(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # o
             return order.tag
 
 
-def segment_in_words(segment_id: SegmentId) -> str:
+def segment_in_words(segment_id: vocabulary.SegmentId) -> str:
     """Return a segment's short name: `s1`, or `s1 of u` outside the default range."""
     short = f"s{segment_id.seq}"
     return short if segment_id.range_id == RANGE else f"{short} of {segment_id.range_id.topic}"

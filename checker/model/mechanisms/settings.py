@@ -17,16 +17,9 @@ from malachi_model.checker.model.mechanisms.variables import (
 )
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, Options
 from malachi_model.reference.producing import encoded_size
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import (
-    Broker,
-    ByteSize,
-    PolicyName,
-    Record,
-    SegmentId,
-    TopicPolicy,
-)
 
 
 class FaultKind(Enum):
@@ -175,7 +168,7 @@ class World:
     """How many reads of a frontend may be under way at once."""
     options: Options = ON_THREE_BROKERS
     """The options with which the frontends are opened."""
-    policies: Map[PolicyName, TopicPolicy] = field(default_factory=Map)
+    policies: Map[vocabulary.PolicyName, vocabulary.TopicPolicy] = field(default_factory=Map)
     """The defined topic policies, by name."""
     further: "World | None" = None
     """Extra `orders` and `operator` commands that a setting in the scope's name can add."""
@@ -243,7 +236,7 @@ class World:
         return self.duties is not None and duty in self.duties
 
     @property
-    def brokers(self) -> tuple[Broker, ...]:
+    def brokers(self) -> tuple[vocabulary.Broker, ...]:
         """The brokers that the scope models separately, with the spare ones last."""
         return (*BROKERS, SPARE)[: len(BROKERS) + self.spares] if self.has_brokers else ()
 
@@ -275,7 +268,7 @@ class World:
         """The names of the state variables that hold the copies of segments."""
         return ("logs",) if self.is_reshaped else tuple(f"s{seq}" for seq in range(self.segments))
 
-    def name_of(self, segment_id: SegmentId) -> str:
+    def name_of(self, segment_id: vocabulary.SegmentId) -> str:
         """Return a segment's short name: `s1`, or `r0.s1` if there are several ranges."""
         short = f"s{segment_id.seq}"
         return f"r{segment_id.range_id.seq}.{short}" if self.is_reshaped else short
@@ -286,7 +279,7 @@ class World:
         return tuple(self.records)
 
     @property
-    def records(self) -> Mapping[str, tuple[Record, ...]]:
+    def records(self) -> Mapping[str, tuple[vocabulary.Record, ...]]:
         """The records of each batch, by the batch's name."""
         return {
             f"{name}.{number}": _batch_records(name, number, batch)
@@ -295,13 +288,13 @@ class World:
         }
 
     @property
-    def segment_max_bytes(self) -> ByteSize:
+    def segment_max_bytes(self) -> vocabulary.ByteSize:
         """The segment size limit in bytes, chosen so that `roll_at` records reach it."""
         if self.is_reshaped:
             return DEFAULT_SEGMENT_MAX_BYTES
         if self.roll_at == 0:
-            return ByteSize(1 << 20)
-        return ByteSize(self.roll_at * encoded_size(record_of("f1", 1, 1)))
+            return vocabulary.ByteSize(1 << 20)
+        return vocabulary.ByteSize(self.roll_at * encoded_size(record_of("f1", 1, 1)))
 
     def dead_rules(self, *, is_raft: bool = False) -> Iterator[str]:
         """Yield the names of the rules that are expected never to fire with these settings."""
@@ -433,7 +426,7 @@ def _format_parents(shape: tuple[int, ...]) -> str:
     return " and ".join(f"r{seq}" for seq in shape)
 
 
-def _batch_records(name: str, number: int, batch: int | str) -> tuple[Record, ...]:
+def _batch_records(name: str, number: int, batch: int | str) -> tuple[vocabulary.Record, ...]:
     if isinstance(batch, str):
         return (record_with_key(name, number, batch),)
     return tuple(record_of(name, number, each) for each in range(1, batch + 1))

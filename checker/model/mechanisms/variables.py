@@ -13,18 +13,10 @@ from malachi_model.reference.calling import Healing, PendingRead
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
+from malachi_model.spec import truth
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Refusal, ReplicateReply
-from malachi_model.spec.truth import (
-    Acknowledged,
-    Asking,
-    Blocks,
-    Closing,
-    Delivered,
-    Listing,
-    Stored,
-)
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     START,
@@ -62,12 +54,12 @@ def stored_at(sent: Dispatch, last: Offset) -> str:
     return f"stored at {' to '.join(ends)}"
 
 
-def listed_ranges(view: View) -> Blocks:
+def listed_ranges(view: View) -> truth.Blocks:
     """Return the ranges that a view lists for the topic."""
     return blocks_in(view, TOPIC)
 
 
-def topic_listing(view: View) -> Listing:
+def topic_listing(view: View) -> truth.Listing:
     """Return the segments that a view lists for all ranges of the topic."""
     return segments_in(view, TOPIC)
 
@@ -108,7 +100,7 @@ class Failed:
     """A batch that the client was told has failed. It may still be stored in the log."""
 
 
-Batch = None | Sent | Answered | Held | Acknowledged | Failed
+Batch = None | Sent | Answered | Held | truth.Acknowledged | Failed
 """The state of a batch; None before it is planned. An acknowledged batch stays in the state."""
 
 
@@ -127,10 +119,10 @@ class Fence:
     closed: Closed | None = None
 
     @property
-    def closing(self) -> Closing:
+    def closing(self) -> truth.Closing:
         """The fence's answer as a `Closing`, the type that invariants take as an argument."""
         assert self.closed is not None, "the fence is answered"
-        return Closing(self.roll.segment_id, self.roll.start_offset, *self.closed)
+        return truth.Closing(self.roll.segment_id, self.roll.start_offset, *self.closed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,9 +134,9 @@ class Copies:
 
 
 @IdentityCached
-def stored_in(copies: Copies) -> Stored:
+def stored_in(copies: Copies) -> truth.Stored:
     """Convert a segment's replicas to `Stored`, the type that invariants take as an argument."""
-    return Stored(projection.copy_of(copies.primary), projection.copy_of(copies.majority))
+    return truth.Stored(projection.copy_of(copies.primary), projection.copy_of(copies.majority))
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,10 +232,10 @@ class FailingOver:
         return replace(self, answers=tuple(heard))
 
     @property
-    def asking(self) -> Asking:
+    def asking(self) -> truth.Asking:
         """The fenced brokers and their answers, as the type that invariants take."""
         ends = tuple((each.broker, each.end_offset) for each in self.answers)
-        return Asking(self.segment_id, self.asked, self.failed, ends)
+        return truth.Asking(self.segment_id, self.asked, self.failed, ends)
 
     def waits_for(self, broker: Broker) -> bool:
         """Return whether the failover has to fence a broker, and has no answer from it yet."""
@@ -303,7 +295,7 @@ class Reader:
 
     left: int
     cursor: ConsumeCursor = START
-    delivered: tuple[Delivered, ...] = ()
+    delivered: tuple[truth.Delivered, ...] = ()
 
 
 def halves_by_broker(

@@ -41,20 +41,12 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.frontend import open as open_frontend
 from malachi_model.reference.store import Log, append_past_latch
 from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import CreateTopic, DeleteSegment, DeleteTopic, SealSegment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Planned
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import (
-    ByteSize,
-    Count,
-    Dispatch,
-    Offset,
-    Record,
-    SegmentId,
-    State,
-)
 
 PARTS = ("f2", "control", "logs", "past", "left")
 NAMES = {"expire": "retention expires", "fail over": "a head fails over"}
@@ -172,7 +164,7 @@ class _TopicChanges:
     def produce(self, topic: Topic, left: Left) -> Iterator[Outcome]:
         """Yield the outcome in which the next record is stored and acknowledged, if it can be."""
         key, *later = left.keys
-        record = Record(str(key).encode(), f"{len(later)}".encode())
+        record = vocabulary.Record(str(key).encode(), f"{len(later)}".encode())
         for after, sent, calls in self._plan(topic, record):
             log, reply = self.rules.append(_log_for(sent, after), sent.records)
             if isinstance(reply, Appended):
@@ -186,7 +178,7 @@ class _TopicChanges:
 
     def open(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Open a head segment for a batch that is then lost, so the segment stays empty."""
-        for after, sent, calls in self._plan(topic, Record(b"0", b"lost")):
+        for after, sent, calls in self._plan(topic, vocabulary.Record(b"0", b"lost")):
             if after.view != topic.view:
                 logs = after.logs.set(sent.segment_id, Log(sent.base_offset))
                 label = f"f2 opens {place(sent.segment_id)}, and its batch is lost"
@@ -194,10 +186,10 @@ class _TopicChanges:
 
     def store_unacknowledged(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Store a batch at the primary only, without acknowledging it."""
-        for after, sent, calls in self._plan(topic, Record(b"0", b"short")):
+        for after, sent, calls in self._plan(topic, vocabulary.Record(b"0", b"short")):
             log = append_past_latch(_log_for(sent, after), sent.records)
             label = f"a batch reaches the primary of {place(sent.segment_id)} alone"
-            note_append(calls, sent, Appended(Offset(log.end - 1)), "store_force")
+            note_append(calls, sent, Appended(vocabulary.Offset(log.end - 1)), "store_force")
             yield done(label, after._replace(logs=after.logs.set(sent.segment_id, log)), calls)
 
     def roll(self, topic: Topic, _: Left) -> Iterator[Outcome]:
@@ -233,7 +225,7 @@ class _TopicChanges:
         for head in _heads_of(topic.view):
             start = metadata_of(topic.view, TOPIC).segments[head].start_offset
             end = max([start, *((each.offset or 0) + 1 for each in topic.past.get(head, ()))])
-            seal = SealSegment(head, Count(end - start), ByteSize(0), NOW)
+            seal = SealSegment(head, vocabulary.Count(end - start), vocabulary.ByteSize(0), NOW)
             calls = Recorder(self.rules, "f2")
             view = calls.command_as_other(topic.view, seal)[0]
             after = topic._replace(front=calls.install(topic.front, view), view=view)
@@ -262,7 +254,9 @@ class _TopicChanges:
             calls.add_outer("store_drop", segment=segment_id)
         yield done("the topic is deleted and created again", Topic(topic.front, view, Map()), calls)
 
-    def _plan(self, topic: Topic, record: Record) -> Iterator[tuple[Topic, Dispatch, Recorder]]:
+    def _plan(
+        self, topic: Topic, record: vocabulary.Record
+    ) -> Iterator[tuple[Topic, vocabulary.Dispatch, Recorder]]:
         """Plan a batch of one record, and yield the new state, the batch to send and the events.
 
         Nothing is yielded if the frontend refuses the batch.
@@ -277,7 +271,9 @@ class _TopicChanges:
         self, calls: Recorder, topic: Topic, shape: tuple[int, ...]
     ) -> Iterator[Outcome]:
         blocks, parents = dict(listed_ranges(topic.view)), tuple(map(range_of, shape))
-        if any(each not in blocks or blocks[each].state is State.SEALED for each in parents):
+        if any(
+            each not in blocks or blocks[each].state is vocabulary.State.SEALED for each in parents
+        ):
             return
         for seq in shape:
             topic = _seal_head(calls, topic, seq)
@@ -287,7 +283,7 @@ class _TopicChanges:
         label = f"{calls.name} {'splits' if len(shape) == 1 else 'merges'} {names}"
         yield done(label, topic._replace(front=reshaped, view=plane.view), calls)
 
-    def _expirable_segments(self, view: View) -> Iterator[SegmentId]:
+    def _expirable_segments(self, view: View) -> Iterator[vocabulary.SegmentId]:
         for range_id, _ in listed_ranges(view):
             listed = listing_in(view, range_id)
             sealed = tuple(each for each, segment in listed if edge_of(segment) is not None)
@@ -315,12 +311,12 @@ def _seal_head(calls: Recorder, topic: Topic, seq: int) -> Topic:
     return Topic(front, plane.view, topic.logs.set(roll.segment_id, log), topic.past)
 
 
-def _heads_of(view: View) -> list[SegmentId]:
+def _heads_of(view: View) -> list[vocabulary.SegmentId]:
     """Return the active segment of each range that has one."""
     heads = (active_segment(metadata_of(view, TOPIC), each) for each, _ in listed_ranges(view))
     return [head[0] for head in heads if head is not None]
 
 
-def _log_for(sent: Dispatch, topic: Topic) -> Log:
+def _log_for(sent: vocabulary.Dispatch, topic: Topic) -> Log:
     """Return the primary's log of a batch's segment, or a new empty log."""
     return topic.logs.get(sent.segment_id, Log(sent.base_offset))

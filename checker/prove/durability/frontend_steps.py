@@ -14,23 +14,8 @@ from functools import partial
 from typing import Any, cast
 
 from malachi_model.checker.model.mechanisms.variables import RANGE, TOPIC
-from malachi_model.checker.prove.durability import invariant
-from malachi_model.checker.prove.durability.cluster_steps import (
-    PLANS,
-    SegmentCommand,
-    any_seal,
-    plan_precondition,
-    replies_to,
-    reply_guarantee,
-)
+from malachi_model.checker.prove.durability import cluster_steps, invariant, lemma
 from malachi_model.checker.prove.durability.formulas import equal
-from malachi_model.checker.prove.durability.lemma import (
-    FREE,
-    MaybeForgotten,
-    any_value,
-    claim_helper_changes,
-    has_no_other_range,
-)
 from malachi_model.checker.prove.durability.scenes import (
     FIRST_VIEW,
     Scene,
@@ -110,7 +95,7 @@ class AnyFrontend:
             heads=self._lazy_optional_entry("a head", self.head),
             rolling=self._lazy_optional_entry("an owed roll", self._any_pending_roll),
             journal=(),
-            **{name: any_value(name, name) for name in FREE},
+            **{name: lemma.any_value(name, name) for name in lemma.FREE},
         )
 
     def _lazy_optional_entry(self, name: str, make: Callable[[], Any]) -> Any:  # noqa: ANN401 - any field
@@ -139,11 +124,11 @@ class AnyFrontend:
         scene, name = self.scene, f"reply {len(self.heard) + 1}"
         scene.claim_command(command)
         unheard = (TIMEOUT, Unexpected("garbled"))
-        reply = scene.pick(name, *unheard, *replies_to(command))
+        reply = scene.pick(name, *unheard, *cluster_steps.replies_to(command))
         self.heard.append((command, reply))
         if any(reply is each for each in unheard):
             return held, reply
-        if promise := reply_guarantee(command, reply):
+        if promise := cluster_steps.reply_guarantee(command, reply):
             scene.assume(promise[0], command.segment_id, *promise[1:])
         if not isinstance(cast("object", held.vnodes), LazyMap):
             scene.require(len(scene.claim_view_shape(held)) <= scene.segments)
@@ -157,14 +142,14 @@ class AnyFrontend:
         changed = {}
         for each in fields(Frontend):
             new = getattr(after, each.name)
-            while isinstance(new, MaybeForgotten):  # what holds of an entry holds without it
+            while isinstance(new, lemma.MaybeForgotten):  # what holds of an entry holds without it
                 new = new.source
             if new is not getattr(before, each.name):
                 changed[each.name] = new
-        scene.require(changed.keys() <= {*FREE, "view", "heads", "rolling", "journal"})
+        scene.require(changed.keys() <= {*lemma.FREE, "view", "heads", "rolling", "journal"})
         scene.require(after.journal is not None)
-        for name in (*FREE, "heads", "rolling"):
-            scene.require(has_no_other_range(changed.get(name, ())))
+        for name in (*lemma.FREE, "heads", "rolling"):
+            scene.require(lemma.has_no_other_range(changed.get(name, ())))
         if "view" in changed:
             scene.claim_view(after.view)
         for head in changed.get("heads", {}).values():
@@ -174,14 +159,14 @@ class AnyFrontend:
             scene.claim_roll(roll)
 
 
-def _one_command_of_each_kind(scene: Scene, name: str) -> tuple[SegmentCommand, ...]:
+def _one_command_of_each_kind(scene: Scene, name: str) -> tuple[cluster_steps.SegmentCommand, ...]:
     segment_id, replicas = scene.segment_id(name), scene.brokers(f"{name}.replica")
     move = SetSegmentReplicas(segment_id, replicas)
     if scene.counts_moves:
         named = scene.brokers(f"{name}.expected"), any_integer(f"{name}.moves")
         move = ReplaceSegmentReplicas(segment_id, replicas, *named)
     register = RegisterSegment(RANGE, segment_id, replicas, any_integer(f"{name}.start"))
-    return register, any_seal(segment_id), move, DeleteSegment(segment_id)
+    return register, cluster_steps.any_seal(segment_id), move, DeleteSegment(segment_id)
 
 
 def reply_brings_a_view(scene: Scene) -> None:
@@ -192,8 +177,8 @@ def reply_brings_a_view(scene: Scene) -> None:
     """
     held = view_with(scene.entries("view")) if scene.may("it is made up") else scene.view("view")
     command = scene.pick("the command", *_one_command_of_each_kind(scene, "command"))
-    reply = scene.pick("the reply", *replies_to(command))
-    if promise := reply_guarantee(command, reply):
+    reply = scene.pick("the reply", *cluster_steps.replies_to(command))
+    if promise := cluster_steps.reply_guarantee(command, reply):
         scene.assume(promise[0], command.segment_id, *promise[1:])
     log = lazy_map("log", DEFAULT_VNODE, lambda _: metadata_of(scene.view("log"), TOPIC))
     came = scene.rules.bring(replace(FIRST_VIEW, vnodes=log), held, command, reply)
@@ -322,9 +307,9 @@ def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
     if SealSegment in kinds and segment.length is not None:
         raise ExcludedError("the segment is sealed already, so no seal is planned for it")
     move = SetSegmentReplicas(segment_id, scene.brokers("move.replica"))
-    plan = tuple(each for each in (any_seal(segment_id), move) if type(each) in kinds)
+    plan = tuple(each for each in (cluster_steps.any_seal(segment_id), move) if type(each) in kinds)
     for command in plan:
-        part, *given = plan_precondition(scene, segment, command)
+        part, *given = cluster_steps.plan_precondition(scene, segment, command)
         scene.assume(part, segment_id, *given)
     after, answer = scene.rules.apply_heal_reply(caller.front, plan, caller.answer_command)
     caller.claim_invariant(after)
@@ -392,12 +377,12 @@ def helper_is_called(scene: Scene) -> None:
     The module `lemma` lists these helpers, and what each may change.
     """
     caller = AnyFrontend(scene)
-    claim_helper_changes(scene, caller.front, partial(caller.head, "given"))
+    lemma.claim_helper_changes(scene, caller.front, partial(caller.head, "given"))
 
 
 LEMMA = "a helper is called"
 STEPS: Mapping[str, Step] = {
-    "a failover is sent": partial(plan_is_sent, kinds=PLANS[2]),
+    "a failover is sent": partial(plan_is_sent, kinds=cluster_steps.PLANS[2]),
     "a read is installed": read_is_installed,
     "a produce waits": produce_waits,
     "a produce is planned": produce_is_planned,
@@ -405,8 +390,8 @@ STEPS: Mapping[str, Step] = {
     LEMMA: helper_is_called,
     "a fence is recorded": partial(answer_is_recorded, is_owed=True),
     "a seal is recorded": partial(answer_is_recorded, is_owed=False),
-    "a move is sent": partial(plan_is_sent, kinds=PLANS[1]),
-    "a seal is sent": partial(plan_is_sent, kinds=PLANS[0]),
+    "a move is sent": partial(plan_is_sent, kinds=cluster_steps.PLANS[1]),
+    "a seal is sent": partial(plan_is_sent, kinds=cluster_steps.PLANS[0]),
     "an empty plan is sent": nothing_is_planned,
     "a batch is answered": batch_is_answered,
     "rolls are requested": rolls_are_requested,

@@ -54,14 +54,7 @@ from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment
 from malachi_model.reference.store import Latch, Log
 from malachi_model.reference.vnodes import DEFAULT_VNODE, View, metadata_of
-from malachi_model.spec.commands import (
-    Command,
-    DeleteSegment,
-    RegisterSegment,
-    ReplaceSegmentReplicas,
-    SealSegment,
-    SetSegmentReplicas,
-)
+from malachi_model.spec import commands
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Dispatch, Roll, Segment, SegmentId, State
@@ -345,21 +338,23 @@ class Scene:
             self.require(equal(run.serial, place))
             place += run.count
 
-    def claim_command(self, command: Command) -> None:
+    def claim_command(self, command: commands.Command) -> None:
         """Record the proof goal that a command is safe however late it arrives."""
-        if isinstance(command, RegisterSegment):
+        if isinstance(command, commands.RegisterSegment):
             self.require(command.range_id == command.segment_id.range_id == RANGE)
             self.require(invariant.are_replicas(broker_numbers(command.replica_set)))
-        elif isinstance(command, SealSegment | SetSegmentReplicas | DeleteSegment):
+        elif isinstance(
+            command, commands.SealSegment | commands.SetSegmentReplicas | commands.DeleteSegment
+        ):
             part, *given = precondition_of(command)
             self.claim(part, command.segment_id, *given)
         else:
             self.require(False)
-        if isinstance(command, ReplaceSegmentReplicas):
+        if isinstance(command, commands.ReplaceSegmentReplicas):
             self.require(self.counts_moves, len(command.expected) == REPLICAS)
-        elif isinstance(command, SetSegmentReplicas):
+        elif isinstance(command, commands.SetSegmentReplicas):
             self.require(not self.counts_moves)
-        elif isinstance(command, SealSegment):
+        elif isinstance(command, commands.SealSegment):
             self.require(command.byte_size is not None, command.sealed_at is not None)
 
     @property
@@ -458,13 +453,15 @@ class Scene:
 Step = Callable[[Scene], None]
 
 
-def precondition_of(command: SealSegment | SetSegmentReplicas | DeleteSegment) -> tuple[Any, ...]:
+def precondition_of(
+    command: commands.SealSegment | commands.SetSegmentReplicas | commands.DeleteSegment,
+) -> tuple[Any, ...]:
     """Return the invariant that a command in flight must satisfy, followed by its arguments."""
-    if isinstance(command, SealSegment):
+    if isinstance(command, commands.SealSegment):
         return invariant.a_seal_covers_all_that_can_be_acknowledged, command.length
-    if isinstance(command, DeleteSegment):
+    if isinstance(command, commands.DeleteSegment):
         return (invariant.only_an_opened_segment_is_deleted,)
-    moves = command.moves if isinstance(command, ReplaceSegmentReplicas) else None
+    moves = command.moves if isinstance(command, commands.ReplaceSegmentReplicas) else None
     return invariant.a_move_keeps_a_majority, broker_numbers(command.replica_set), moves
 
 

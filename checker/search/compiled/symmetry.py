@@ -6,14 +6,9 @@ The plain Python search still verifies the symmetries, and computes the renamed 
 from collections.abc import Callable, Sequence
 
 from malachi_model.checker.search.compiled import kernels as k
+from malachi_model.checker.search.compiled import partitions
 from malachi_model.checker.search.compiled.layout import PRESENT, BitLayout
 from malachi_model.checker.search.compiled.memory import Block
-from malachi_model.checker.search.compiled.partitions import (
-    NO_BUDGET,
-    PARTITIONS,
-    Buffers,
-    RamBudget,
-)
 from malachi_model.checker.search.compiled.search import Compiled
 from malachi_model.checker.search.symmetry import ClosedTables, Permutation, SymmetricSearch
 
@@ -31,7 +26,7 @@ class CompiledSymmetricSearch(Compiled):
         begun: SymmetricSearch,
         workers: int,
         warn: Callable[[str], None] | None,
-        budget: RamBudget = NO_BUDGET,
+        budget: partitions.RamBudget = partitions.NO_BUDGET,
     ) -> None:
         self._closed = begun.closed
         super().__init__(begun, workers, warn, budget)
@@ -70,9 +65,9 @@ class SecondBuffers:
     successors.
     """
 
-    def __init__(self, buffers: Buffers, words: int) -> None:
-        view, most = buffers.context.view, PARTITIONS * buffers.rows
-        self.rows = [Block(most * words) for _ in range(2 * PARTITIONS)]
+    def __init__(self, buffers: partitions.Buffers, words: int) -> None:
+        view, most = buffers.context.view, partitions.PARTITIONS * buffers.rows
+        self.rows = [Block(most * words) for _ in range(2 * partitions.PARTITIONS)]
         self._image = Block(words)
         view[k.OUT], view[k.OUT + 1], view[k.CANONICAL], view[k.CANONICAL + 1] = (
             block.address for block in self.rows
