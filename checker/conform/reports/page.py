@@ -31,8 +31,8 @@ class MessageArrow:
     is_wrong: bool
 
 
-def html(summary: Summary) -> str:
-    """Return the HTML report, with everything that the adapter sent escaped."""
+def render_page(package: str, /, **values: object) -> str:
+    """Fill the template `page.html.jinja` of a package with values, escaping all their text."""
     from jinja2 import Environment, StrictUndefined  # noqa: PLC0415 - slow to import, and rare
 
     environment = Environment(
@@ -42,9 +42,14 @@ def html(summary: Summary) -> str:
         lstrip_blocks=True,
         finalize=lambda value: sanitise(value) if type(value) is str else value,
     )
-    package = files("malachi_model.checker.conform.reports")
-    source = package.joinpath("page.html.jinja").read_text("utf-8")
-    return environment.from_string(source).render(
+    source = files(package).joinpath("page.html.jinja").read_text("utf-8")
+    return environment.from_string(source).render(**values)
+
+
+def html(summary: Summary) -> str:
+    """Return the HTML report, with everything that the adapter sent escaped."""
+    return render_page(
+        "malachi_model.checker.conform.reports",
         summary=summary,
         counted=counts_line(summary),
         causes=causes_line(summary),

@@ -1,13 +1,10 @@
 """Formats a run as a single self-contained HTML page without scripts."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from importlib.resources import files
 from math import ceil, floor, log10
 from typing import NamedTuple
 
-from jinja2 import Environment, StrictUndefined
-
-from malachi_model.checker.conform.reports.summary import sanitise
+from malachi_model.checker.conform.reports.page import render_page
 from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.live.diagnosis import GONE, SKIPPED, UNDELIVERED, Incident
 from malachi_model.checker.observe.live.live_report import LiveResult
@@ -53,18 +50,9 @@ def html(result: LiveResult) -> str:
     symptoms = result.diagnosis.symptoms.values()
     shown = [each for same in symptoms for each in same[:LIVES]]
     timeline = Timeline(result.history, result.ran.seconds, [each.anomaly for each in shown])
-    environment = Environment(
-        autoescape=True,
-        undefined=StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-        finalize=lambda value: sanitise(value) if type(value) is str else value,
-    )
-    source = (
-        files("malachi_model.checker.observe.live").joinpath("page.html.jinja").read_text("utf-8")
-    )
     step = _round_step(timeline.seconds / 6)
-    return environment.from_string(source).render(
+    return render_page(
+        "malachi_model.checker.observe.live",
         result=result,
         timeline=timeline,
         shown=shown,
