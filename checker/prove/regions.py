@@ -4,7 +4,7 @@ A region is identified by a small integer; `EVERYWHERE` is the first one. Every 
 is cached.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
@@ -73,19 +73,19 @@ class Regions:
             found = self._covered[region, others] = self._is_covered(region, others)
         return found
 
-    def smallest_values(self, region: int, within: Iterable[Atom] = ()) -> Values:
+    def smallest_values(self, region: int) -> Values:
         """Return small concrete values of the unknowns that satisfy a region's constraints.
 
         Their sum is minimal or nearly minimal.
         """
-        best = self._solver.satisfying_values(*self.atoms[region], *within)
+        best = self._solver.satisfying_values(*self.atoms[region])
         assert best is not None, "a region that is somewhere has integers in it"
         names = sorted(best)
         low, high = -1, sum(best.values())
         while high - low > 1:
             middle = (low + high) // 2
             total = Atom(tuple((name, 1) for name in names), "<=", middle)
-            found = self._solver.satisfying_values(*self.atoms[region], *within, total)
+            found = self._solver.satisfying_values(*self.atoms[region], total)
             if found is None:
                 low = middle
             else:
