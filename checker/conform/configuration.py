@@ -55,9 +55,8 @@ class AdapterSpec:
             return lambda: InProcess(adapter, limits.effects)
         if self.address is not None:
             return partial(connect, *host_and_port(self.address), limits)
-        return partial(
-            start_over_tcp if self.tcp else start_over_pipes, self.argv, limits, self.folder
-        )
+        start = start_over_tcp if self.tcp else start_over_pipes
+        return partial(start, self.argv, limits, self.folder)
 
     def bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
         """Return a `Bench`, which starts this adapter on first use and plays scenarios on it."""
@@ -78,9 +77,8 @@ class AdapterSpec:
         if not self.argv:
             return True
         name = self.argv[0]
-        return (
-            which(name if os.sep not in name else str((self.folder or Path()) / name)) is not None
-        )
+        program = name if os.sep not in name else str((self.folder or Path()) / name)
+        return which(program) is not None
 
 
 def working_directory(argv: Sequence[str], folder: Path) -> Path | None:

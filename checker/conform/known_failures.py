@@ -355,9 +355,8 @@ def found_causes(results: Iterable[CheckedResult]) -> Iterator[FoundCause]:
     shown: dict[CauseKey, list[tuple[str, ShrunkFailure]]] = {}
     for each in results:
         for failure in each.result.failures:
-            shown.setdefault(cause_key(failure.finding), []).append(
-                (each.result.scenario.id, failure)
-            )
+            cause = cause_key(failure.finding)
+            shown.setdefault(cause, []).append((each.result.scenario.id, failure))
     for key, several in shown.items():
         best = min(several, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))
         yield FoundCause(key, *best, frozenset(name for name, _ in several))

@@ -118,9 +118,8 @@ def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # 
         return ", ".join(f"{key_text(one.range_id)} at {one.first}" for one in reply.placements)
     if hasattr(reply, "records"):
         said = naming(reply.records)
-        said += (
-            f", next {format_for_report(reply.cursor, naming)}" if hasattr(reply, "cursor") else ""
-        )
+        if hasattr(reply, "cursor"):
+            said += f", next {format_for_report(reply.cursor, naming)}"
         skips = getattr(reply, "skips", ())
         return said + "".join(f", skips {one.offsets or 'some'}" for one in skips)
     if type(reply) is tuple or isinstance(reply, Roll):

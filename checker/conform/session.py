@@ -71,9 +71,8 @@ class AdapterSession:
         self._channel = channel
         self._welcome = welcome
         self._level = level
-        self._outside = RunEnvironment(
-            with_plane_repairs(begun, repairs) if repairs.of_plane else begun
-        )
+        backend = with_plane_repairs(begun, repairs) if repairs.of_plane else begun
+        self._outside = RunEnvironment(backend)
         self._is_logged = welcome.capabilities.view == "log"
         self._is_shown = level == "L3" and welcome.capabilities.show
         """Whether each reply includes the broker's state, so that no snapshot is needed."""

@@ -284,11 +284,8 @@ class CallChecker:
         if self._accept_reply(observed):
             return
         self._allow_other_orders()
-        if (
-            self._accept_reply(observed)
-            or self._accept_read_reply(observed)
-            or self._accept_undocumented()
-        ):
+        is_accepted = self._accept_reply(observed) or self._accept_read_reply(observed)
+        if is_accepted or self._accept_undocumented():
             return
         if self._may_reply_now():
             self._record_mismatch("fail/reply", observed, "answers what is not allowed")
@@ -300,11 +297,8 @@ class CallChecker:
     def _accept_reply(self, observed: object) -> bool:
         """Return whether this reply is allowed; if so, drop the behaviours with another reply."""
         is_any = self._checks_only_reply()
-        found = [
-            each
-            for each in self._alive
-            if each.reply == observed and (is_any or len(each.exchanges) == len(self._seen))
-        ]
+        same = (each for each in self._alive if each.reply == observed)
+        found = [each for each in same if is_any or len(each.exchanges) == len(self._seen)]
         if found:
             self._alive = found
         return bool(found)

@@ -110,14 +110,10 @@ def call_variants(
     The way that follows all repairs comes first. `reads` are the store reads that the broker made
     in this call.
     """
-    has_topics = (
-        len({*vnodes.merged(front.view).topics, *vnodes.merged(world.authority).topics}) > 1
-    )
-    yield from (
-        each
-        for each in _repair_combinations(op, repairs)
-        if has_topics or each.bring is not forms.fetch_vnode
-    )
+    topics = {*vnodes.merged(front.view).topics, *vnodes.merged(world.authority).topics}
+    has_topics = len(topics) > 1
+    repaired = _repair_combinations(op, repairs)
+    yield from (each for each in repaired if has_topics or each.bring is not forms.fetch_vnode)
     if op == "put_cache" and "no-replay" in repairs.every:
         older = forms.maybe_newer_topics(front.view, as_view(args["view"]), world)
         subsets = (some for n in range(len(older)) for some in combinations(older, len(older) - n))

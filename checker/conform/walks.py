@@ -106,9 +106,8 @@ def random_steps(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...
         walker.brokers.append(broker)
         if "journal" in ops and walker.mostly():
             walker.add_step(BrokerCall(broker, "journal"))
-    walker.add_step(
-        BrokerCall("f1", "create_topic", {"topic": "t", "bits": chance.choice((1, 2, 3))})
-    )
+    bits = chance.choice((1, 2, 3))
+    walker.add_step(BrokerCall("f1", "create_topic", {"topic": "t", "bits": bits}))
     end = len(steps) + length
     while len(steps) < end:
         if chance.random() < AROUND:
@@ -164,9 +163,8 @@ def add_sealed_segments(walker: Walker) -> None:
         walker.add_step(outer_event("authority_command", command=seal))
         start = Offset(start + length)
         if chance.randrange(4) == 0:
-            walker.add_step(
-                outer_event("authority_command", command=commands.DeleteSegment(segment_id))
-            )
+            delete = commands.DeleteSegment(segment_id)
+            walker.add_step(outer_event("authority_command", command=delete))
 
 
 def add_call(walker: Walker, op: str) -> None:
@@ -231,9 +229,8 @@ def replicate_fault(walker: Walker, at: int) -> Injected:
 
 def read_fault(walker: Walker, at: int) -> Injected:
     """Draw a fault for a read: it fails, or returns no records."""
-    answer = walker.chance.choice(
-        (replies.Failed("unreachable"), replies.Eof(), replies.Records(()))
-    )
+    answers = (replies.Failed("unreachable"), replies.Eof(), replies.Records(()))
+    answer = walker.chance.choice(answers)
     return Injected("read", at, answer)
 
 

@@ -215,9 +215,8 @@ def kind_of_content(source: HistoryFile, sign: KindHint) -> Kind:
         raise history_files.HistoryError(f"{source.name} {NOT_JUDGED[word]}")
     if not sign.is_binary and (kind := BY_FORMAT.get(word) or kind_of_damaged(text)):
         return kind
-    looks = looks or (
-        "JSON" if text.lstrip().startswith(("{", "[")) else formats.guess_text_format(text)
-    )
+    is_json = text.lstrip().startswith(("{", "["))
+    looks = looks or ("JSON" if is_json else formats.guess_text_format(text))
     raise history_files.HistoryError(f"{source.name} looks like {looks}; {TAKEN}")
 
 

@@ -187,13 +187,11 @@ def unknown_end_obligation(rules: Rules) -> Obligation:
         before = reader.shown(
             asked=lambda: f"{budget} records from {at(cursor)}", recovery=lambda: "is waited for"
         )
+        law = reading.a_range_whose_end_is_unknown_serves_no_page
+        seen = seen_by(front, reader.range_id)
         claims = (
             claim(reading.an_empty_budget_is_refused, budget, answer),
-            claim(
-                reading.a_range_whose_end_is_unknown_serves_no_page,
-                seen_by(front, reader.range_id),
-                answer,
-            ),
+            claim(law, seen, answer),
         )
         yield ProofStep("a page", before, before | lazy_answer_text(answer), claims)
 

@@ -329,11 +329,10 @@ class KnownBounds:
             return None
         if least is not None and least == most == atom.bound:
             return atom.holds
-        if (
-            (least is not None and least > atom.bound)
-            or (most is not None and most < atom.bound)
-            or (atom.parts, atom.bound) in self.other
-        ):
+        is_outside = (least is not None and least > atom.bound) or (
+            most is not None and most < atom.bound
+        )
+        if is_outside or (atom.parts, atom.bound) in self.other:
             return not atom.holds
         return None
 

@@ -201,9 +201,8 @@ def any_range_with_loss(draw: Draw) -> AnyRange:
     All its records have keys of the range being read.
     """
     gone = _any_segment(draw, RANGE, 0, 0, "expired", is_ancestor=False)
-    return AnyRange(
-        RANGE, (gone, _any_segment(draw, RANGE, 1, gone.count, "sealed", is_ancestor=False))
-    )
+    kept = _any_segment(draw, RANGE, 1, gone.count, "sealed", is_ancestor=False)
+    return AnyRange(RANGE, (gone, kept))
 
 
 def any_open_range(draw: Draw, range_id: RangeId) -> AnyRange:

@@ -83,9 +83,8 @@ def quorum_obligation(rules: Rules) -> Obligation:
         if isinstance(reply, Appended):
             # What a fenced copy takes does not count: a failover may have heard of its end.
             counting = after.update({b: log for b, log in before.items() if log.fenced})
-            placed = Acknowledged(
-                SEGMENT, Offset(reply.last - count + 1), reply.last, _as_one_run(batch)
-            )
+            first = Offset(reply.last - count + 1)
+            placed = Acknowledged(SEGMENT, first, reply.last, _as_one_run(batch))
             law = supporting.an_answered_batch_lies_in_every_copy_that_counts
             two = _as_two_logs(counting)
             parts = {"s0": two, "f1.1": placed}

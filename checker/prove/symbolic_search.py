@@ -414,11 +414,7 @@ def search_all_integers(
     trace, numbers = (
         (None, {}) if search.found is None else concrete_trace(search, world, search.found)
     )
+    report = search.report_with(trace)
     return SymbolicResult(
-        search.report_with(trace),
-        len(search.known),
-        search.covered,
-        len(regions.atoms),
-        regions.calls,
-        numbers,
+        report, len(search.known), search.covered, len(regions.atoms), regions.calls, numbers
     )

@@ -317,9 +317,8 @@ def draw_split_and_merge() -> GraphDrawing:
         for parent in direct_parents(each, known):
             rule = "split_range" if parent == first else "merge_ranges"
             arrows[range_label(parent, known), range_label(range_id, known)] = rule
-    return draw_arrows(
-        "lineage", "Ranges over a split and a merge", arrows, range_label(first, known)
-    )
+    label = range_label(first, known)
+    return draw_arrows("lineage", "Ranges over a split and a merge", arrows, label)
 
 
 def direct_parents(each: Range, known: dict[RangeId, Range]) -> list[RangeId]:

@@ -100,9 +100,8 @@ def short_description(cause: Hole) -> Iterator[str]:
     yield hanging_paragraph("", f"{cause.seen_as} ({likelihood}{names})")
     yield hanging_paragraph("", today_sentence(cause))
     needed_today = [name for each in statuses if each.is_reachable for name in each.repairs]
-    yield hanging_paragraph(
-        "", f"Repair: {', '.join(with_dependencies(needed_today or cause.repairs))}"
-    )
+    repairs = with_dependencies(needed_today or cause.repairs)
+    yield hanging_paragraph("", f"Repair: {', '.join(repairs)}")
 
 
 def hanging_paragraph(heading: str, text: str) -> str:

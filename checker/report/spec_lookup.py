@@ -160,10 +160,9 @@ def relevance_scores(word: str, *, with_reasons: bool = False) -> Iterator[tuple
     """Yield the id of each clause that contains any form of a word, with a relevance score."""
     stem = stem_of(word)
     for clause in clauses() if _PLAIN.fullmatch(word) else ():
+        weighed = zip(WEIGHTS, stems_in(clause), strict=True)
         weights = [
-            weight
-            for weight, stems in zip(WEIGHTS, stems_in(clause), strict=True)
-            if stem in stems and (weight > 1 or with_reasons)
+            weight for weight, stems in weighed if stem in stems and (weight > 1 or with_reasons)
         ]
         if weights:
             yield clause.id, sum(weights)

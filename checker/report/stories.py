@@ -389,9 +389,8 @@ def state_tables(trace: Trace) -> StateTables:
 
     The trace's states must already be in display form, as `displayed_trace` returns them.
     """
-    states = [
-        field_texts(parts) for parts in (trace.initial, *(move.parts for move in trace.moves))
-    ]
+    moves = (move.parts for move in trace.moves)
+    states = [field_texts(parts) for parts in (trace.initial, *moves)]
     # In some worlds a place is there only for a while.
     places = list(dict.fromkeys(place for state in states for place in state))
     moving = [each for each in places if len({state.get(each, "") for state in states}) > 1]

@@ -380,9 +380,8 @@ class _AuditWalk:
         self._outcomes: dict[tuple[str, Numbers], list[Numbers]] = {}
 
     def run(self, max_states: int) -> None:
-        found = self._value_ids(
-            "the initial state", self._names, tuple(self._model.initial.values())
-        )
+        initial = tuple(self._model.initial.values())
+        found = self._value_ids("the initial state", self._names, initial)
         if found is None:
             return
         known, queue = {found}, [found]

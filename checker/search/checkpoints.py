@@ -287,9 +287,8 @@ def read_checkpoint(folder: Path, model: Model, *, is_reduced: bool) -> Checkpoi
 def read_rows(folder: Path, state: Checkpoint, partition: int) -> bytes:
     """Read the packed states of one half of the visited set from a checkpoint."""
     size = state.counts[partition] * state.layout.words * 8
-    return _read_verified(
-        rows_file(folder, state.generation, partition), size, state.row_sums[partition]
-    )
+    file = rows_file(folder, state.generation, partition)
+    return _read_verified(file, size, state.row_sums[partition])
 
 
 def read_calls(folder: Path, state: Checkpoint) -> "array[int]":

@@ -249,11 +249,8 @@ def _state_key(parts: Parts) -> Hashable:
 
 def _subgraph(graph: Graph, places: Sequence[int]) -> Graph:
     numbers = {place: number for number, place in enumerate(places)}
-    edges = tuple(
-        GraphEdge(numbers[edge.source], numbers[edge.target], edge.label)
-        for edge in graph.edges
-        if edge.source in numbers and edge.target in numbers
-    )
+    kept = (edge for edge in graph.edges if edge.source in numbers and edge.target in numbers)
+    edges = tuple(GraphEdge(numbers[it.source], numbers[it.target], it.label) for it in kept)
     nodes = tuple(graph.nodes[place] for place in places)
     return replace(graph, nodes=nodes, edges=edges)
 

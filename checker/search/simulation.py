@@ -35,12 +35,8 @@ def violation_report(broken: Broken) -> LawReport:
 
 def is_terminal(row: Row, entries: Entries) -> bool:
     """Return whether no step can change a state. `entries` has each step's outcomes there."""
-    return all(
-        row[position] == value
-        for entry in filter(None, entries)
-        for change in entry[1]
-        for position, value in zip(*change, strict=True)
-    )
+    changes = (change for entry in filter(None, entries) for change in entry[1])
+    return all(row[at] == value for each in changes for at, value in zip(*each, strict=True))
 
 
 def state_after(row: Row, entries: Entries, choice: Choice) -> Row:

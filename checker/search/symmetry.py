@@ -314,9 +314,8 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
         )
     if set(symmetry.names) != set(symmetry.names.values()):
         raise ModelError(f"the symmetry {symmetry.name} is not a permutation of its names")
-    exchange = Permutation(
-        tables.positions_of(part_names), tuple(steps[name] for name in step_names)
-    )
+    positions = tables.positions_of(part_names)
+    exchange = Permutation(positions, tuple(steps[name] for name in step_names))
     for step, other in enumerate(exchange.steps):
         if any(
             {exchange.parts[part] for part in mine} != set(its)
@@ -461,11 +460,10 @@ class SymmetricSearch(Search):
         starts += [len(self.rows)] * 2
         last = self.rows[starts[depth] : starts[depth + 1]]
         marked = [frozenset(row for row in last if self._images.is_violation(row))]
-        readings: frozenset[Reading] = frozenset(
-            reading
-            for breach in self.tables.breaches
-            for reading in self.tables.input_images(breach.step, breach.read_ids)
+        images = (
+            self.tables.input_images(each.step, each.read_ids) for each in self.tables.breaches
         )
+        readings: frozenset[Reading] = frozenset(reading for each in images for reading in each)
         for layer in range(depth - 1, -1, -1):
             rows = self.rows[starts[layer] : starts[layer + 1]]
             leading = frozenset(

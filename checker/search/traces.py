@@ -275,11 +275,8 @@ def confirm_lasso(model: Model, trace: Trace, goal: ProgressGoal) -> None:
         first -= 1
     if not any(_is_goal_required(goal, state) for state in states[first:]):
         raise InternalError(f"{model.name}: the goal {goal.name} is not required on the trace")
-    taken = {
-        move.step
-        for move, before in zip(trace.moves[loop:], cycle, strict=False)
-        if dict(move.parts) != dict(before)
-    }
+    before_each = zip(trace.moves[loop:], cycle, strict=False)
+    taken = {move.step for move, before in before_each if dict(move.parts) != dict(before)}
     for step in model.steps:
         is_fair = step.name in model.fair or step.rule_name in model.fair
         if is_fair and step.name not in taken and all(can_change(step, at) for at in cycle):
@@ -356,11 +353,8 @@ def _violating_edges(graph: StateGraph, depth: int, law: Law | StepLaw) -> dict[
         ends = {state for state in _states_at_depth(graph, depth) if not holds[state]}
         return _edges_into(graph, depth - 1, ends)
     tables = graph.tables
-    breaches = {
-        (breach.step, breach.read_ids, breach.outcome)
-        for breach in tables.breaches
-        if tables.model.step_laws[breach.law] is law
-    }
+    of_law = (each for each in tables.breaches if tables.model.step_laws[each.law] is law)
+    breaches = {(each.step, each.read_ids, each.outcome) for each in of_law}
 
     def breaks(state: int, edge: int) -> bool:
         step, row = graph.steps[edge], graph.rows[state]

@@ -372,9 +372,8 @@ def rerun_arguments(given: dict[str, Any], adapter: AdapterSpec) -> Rerun:
     With `--exhaustive` it also repeats `--profile`, because the generated scenarios are numbered
     within the selected profiles.
     """
-    deciding = DECIDING | (
-        {"profiles"} if given["scopes"] or DEFENSIVE in given["profiles"] else set()
-    )
+    is_narrowed = given["scopes"] or DEFENSIVE in given["profiles"]
+    deciding = DECIDING | ({"profiles"} if is_narrowed else set())
 
     options = [] if given["config"] is None else ["--config", str(given["config"])]
     for each in click.get_current_context().command.params:
@@ -507,15 +506,10 @@ def empty_results(
     Reports are still written, because otherwise CI would think that the run was lost.
     """
     name, level = "an adapter that did not start", asked.level or LEVELS[0]
+    files = setup_files(asked)
+    why = str(error)
     summary = Summary(
-        name,
-        level,
-        asked.rerun,
-        (),
-        is_whole=False,
-        unplayed=count,
-        files=setup_files(asked),
-        unstarted=str(error),
+        name, level, asked.rerun, (), is_whole=False, unplayed=count, files=files, unstarted=why
     )
     return summary, event_stream.Writer(asked.reports.events_path, name, level)
 

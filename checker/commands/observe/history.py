@@ -53,10 +53,8 @@ def judge_histories(
             verdict = judge_files(sources, is_complete=is_complete, tool=tool)
     except HistoryError as error:
         raise CommandError(str(error)) from None
+    lines = map(printable, history_report.lines(verdict))
+    warnings = [verdict.cut] if verdict.cut else []
     return JudgeOutcome(
-        verdict.exit(),
-        "conform-history",
-        lambda: history_report.content(verdict),
-        map(printable, history_report.lines(verdict)),
-        [verdict.cut] if verdict.cut else [],
+        verdict.exit(), "conform-history", lambda: history_report.content(verdict), lines, warnings
     )

@@ -187,9 +187,8 @@ def run_live_test(asked: LiveOptions) -> Exit:
     settings = asked.settings()
     run: Run = partial(_test_demo, asked, settings)
     if not asked.demo:
-        run = partial(
-            live_run.run, list(map(parse_address, asked.addresses)), asked.access(), settings
-        )
+        addresses = list(map(parse_address, asked.addresses))
+        run = partial(live_run.run, addresses, asked.access(), settings)
     for each in filter(None, (asked.junit, asked.markdown)):
         if not each.parent.is_dir():
             raise CommandError(f"{each} cannot be written: there is no folder {each.parent}")
@@ -255,9 +254,8 @@ async def _test_demo(
     """Start a demo cluster, and run the test against it."""
     access = Access("demo", token_urlsafe(), timeout=asked.timeout, logins=DEMO_LOGINS)
     login = "demo", access.password
-    wanted = servers.DemoSettings(
-        (asked.generation or "G3").upper(), asked.wrong, login, seed=asked.seed
-    )
+    generation = (asked.generation or "G3").upper()
+    wanted = servers.DemoSettings(generation, asked.wrong, login, seed=asked.seed)
     if asked.tls:
         with TemporaryDirectory() as folder:
             cert, key = servers.make_certificate(Path(folder))

@@ -311,9 +311,8 @@ def seal_segment(view: Message, args: Message, _now: int) -> Message:
     if found is None or found["length"] is not None:
         return view
     closed = {name: args[name] for name in ("length", "byte_size", "sealed_at")}
-    return with_entries(
-        view, "segments", {args["segment_id"]: {**found, **closed, "state": "sealed"}}
-    )
+    sealed = {**found, **closed, "state": "sealed"}
+    return with_entries(view, "segments", {args["segment_id"]: sealed})
 
 
 def delete_segment(view: Message, args: Message, _now: int) -> Message:
@@ -722,11 +721,8 @@ def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
     """Add a pending roll for each active segment that the caller found too old."""
     for segment_id, segment in args["segments"]:
         range_id = segment["range_id"]
-        if (
-            segment["state"] == "active"
-            and segment["replica_set"]
-            and not is_sealed(broker, segment_id)
-        ):
+        is_open = segment["state"] == "active" and segment["replica_set"]
+        if is_open and not is_sealed(broker, segment_id):
             sequences = raise_to(broker.sequences, range_id, segment_id[1] + 1)
             rolling = {range_id: roll_of(range_id, segment_id, segment)} | broker.rolling
             broker = broker._replace(sequences=sequences, rolling=rolling)

@@ -32,9 +32,8 @@ def write(summary: Summary, path: Path) -> None:
     for number, group in enumerate(summary.causes, 1):
         facts[f"cause {number}"] = sanitise(f"{group.title} ({group.counted})")
     passed = [each for each in summary.weighed if each.is_expected]
-    cases += (
-        _test_case(each, summary.rerun) for each in (*summary.failed, *passed, *summary.untested)
-    )
+    reported = (*summary.failed, *passed, *summary.untested)
+    cases += (_test_case(each, summary.rerun) for each in reported)
     xml = junit_xml({"malachi-model conform": cases}, *facts.items(), is_strict=True)
     path.write_text(xml, "utf-8")
 
@@ -48,9 +47,8 @@ def _test_case(weighed: CheckedResult, rerun: Rerun) -> TestCase:
     elif result.outcome in UNDETERMINED:
         case.result = [Skipped(sanitise(result.note))]
     elif result.outcome.startswith("error/") or not weighed.is_expected:
-        message = sanitise(
-            "; ".join(result_title(weighed, each) for each in weighed.unknown or (None,))
-        )
+        titles = (result_title(weighed, each) for each in weighed.unknown or (None,))
+        message = sanitise("; ".join(titles))
         said = "\n".join(sanitise(line) for line in failure_with_rerun(weighed, rerun))
         case.result = [junit_failure(message, result.outcome, said)]
     return case

@@ -276,9 +276,8 @@ class CallDifference:
             f"  observed {abridged(first.observed)}",
             f"  {self.clause}: {sentence_of(self.clause)}",
         ]
-        lines += (
-            [f"  and at {more} more {'place' if more == 1 else 'places'} below it"] if more else []
-        )
+        if more:
+            lines.append(f"  and at {more} more {'place' if more == 1 else 'places'} below it")
         return "\n".join(map(printable, lines))
 
 

@@ -305,9 +305,8 @@ class RunState(Queries):
         ]
         if self.event.call == "read_consume":
             asked = as_cursor(args["cursor"])
-            found += (
-                [(args["range"], asked)] if asked in history.given.get(args["range"], ()) else []
-            )
+            if asked in history.given.get(args["range"], ()):
+                found.append((args["range"], asked))
         for range_id, cursor in found:
             block = block_in(self.plane, range_id)
             if block is not None and cursor.source <= len(block.parents):

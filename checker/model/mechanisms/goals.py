@@ -654,11 +654,10 @@ def can_lose_answers(world: World) -> bool:
 def count_unknown_successes(view: View, slots: tuple[Told | None, ...]) -> int:
     """Return how many commands were applied although their callers were told that they failed."""
     listed = whole(catalog_of(view))
+    heard = (each for slot in slots if slot is not None for each in slot.heard)
     return sum(
         isinstance(reply, Refusal) and not reply.is_definite and shows(listed, command)
-        for slot in slots
-        if slot is not None
-        for command, reply in slot.heard
+        for command, reply in heard
     )
 
 

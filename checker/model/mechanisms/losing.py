@@ -143,11 +143,9 @@ class _RetentionRule:
 
         Retention waits for that answer.
         """
-        return (
-            isinstance(slot, Answered)
-            and isinstance(slot.reply, Appended)
-            and slot.dispatch.segment_id == self.segment_id
-        )
+        if not isinstance(slot, Answered) or not isinstance(slot.reply, Appended):
+            return False
+        return slot.dispatch.segment_id == self.segment_id
 
     def _slot_after_expiry(self, slot: Hashable) -> Hashable:
         match slot:

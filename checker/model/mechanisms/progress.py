@@ -88,12 +88,9 @@ def held_batch_goals(world: World) -> Iterator[ProgressGoal]:
     A batch waits if it was refused because of its frontend's own fence. That happens at most once
     to each batch.
     """
+    sentence = "It is planned again or failed once its fence is answered or its window ends. (P4)"
     yield _inevitable_goal(
-        "no_batch_is_held_for_ever",
-        "ROL-42",
-        "It is planned again or failed once its fence is answered or its window ends. (P4)",
-        world.batch_variables,
-        no_batch_is_held,
+        "no_batch_is_held_for_ever", "ROL-42", sentence, world.batch_variables, no_batch_is_held
     )
 
 
@@ -230,13 +227,10 @@ def only_followers_are_fenced(world: World, view: View, *parts: Hashable) -> boo
 
 def consumer_goals(_: World) -> Iterator[ProgressGoal]:
     """[RDG-32] Yield the goals that a consumer reaches its range's end despite expiry or faults."""
+    sentence = "Whatever expired or failed, some way leads the consumer to the end of its range."
+    reads = ("f1", "control", "logs", "past", "c1")
     possible = ProgressGoal(
-        "a_consumer_can_still_reach_the_end",
-        "RDG-32",
-        "Whatever expired or failed, some way leads the consumer to the end of its range.",
-        "possible",
-        ("f1", "control", "logs", "past", "c1"),
-        has_read_to_end,
+        "a_consumer_can_still_reach_the_end", "RDG-32", sentence, "possible", reads, has_read_to_end
     )
     yield possible
     name = "a_consumer_reaches_the_end_at_last"

@@ -113,9 +113,8 @@ class _RefreshRules:
 
 def recover_ends(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Frontend:
     """[RFR-29] Return the frontend after it has learned the end of each range in its view."""
-    return rules.recover(
-        front, tuple((each[0], range_end(each, held)) for each in last_segments(front))
-    )
+    ends = tuple((each[0], range_end(each, held)) for each in last_segments(front))
+    return rules.recover(front, ends)
 
 
 @IdentityCached

@@ -310,10 +310,9 @@ class World:
             yield "settle"
         if not any(map(self.may, leaves_nothing_under_way)):
             yield "wait"
+        batches_of = zip(self.frontends, self.batches, strict=False)
         holding = {
-            name
-            for name, batches in zip(self.frontends, self.batches, strict=False)
-            if batches and (self.roll_at or name in self.sweepers)
+            name for name, own in batches_of if own and (self.roll_at or name in self.sweepers)
         }
         ends_a_wait = leaves_nothing_under_way | {FaultKind.DELAY, FaultKind.FAILOVER}
         is_let_go = is_swept_by_two or any(map(self.may, ends_a_wait))

@@ -162,9 +162,8 @@ def format_by_object(source: HistoryFile, found: dict[str, Any]) -> Kind:
         raise unsupported_error(source, "an ITF trace, as Apalache and Quint write it")
     if found.keys() & {"invoke", "ok", "fail", "lost", "footer"}:
         return Kind.NATIVE  # without its header, which the native reader asks for
-    raise unsupported_error(
-        source, f"JSON with {brief(', '.join(list(found)[:3])) or 'nothing in it'}"
-    )
+    keys = brief(", ".join(list(found)[:3])) or "nothing in it"
+    raise unsupported_error(source, f"JSON with {keys}")
 
 
 def format_by_start(source: HistoryFile, text: str) -> Kind:

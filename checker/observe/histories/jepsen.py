@@ -245,9 +245,8 @@ class JepsenHistory:
         """Note that a process starts to read each of these keys from its beginning."""
         consumer = self._consumers[who]
         for key in keys:
-            position = ReadProgress(
-                ReadRun(reader, is_from_start=True), consumer.polls, time=self._time
-            )
+            run = ReadRun(reader, is_from_start=True)
+            position = ReadProgress(run, consumer.polls, time=self._time)
             consumer.positions[key] = position
             self._keys[key].runs.append(position.run)
             self._keys[key].finals[reader] = position

@@ -209,11 +209,8 @@ class Calls:
         same = self._open.get(number, [])
         if len(same) == 1 and "client" not in found and "process" not in found:
             return self._open.pop(number)[0][0]
-        own = [
-            each
-            for each in same
-            if found.get("client", each[1]) == each[1] and found.get("process", each[2]) == each[2]
-        ]
+        of_client = (each for each in same if found.get("client", each[1]) == each[1])
+        own = [each for each in of_client if found.get("process", each[2]) == each[2]]
         if not own:
             raise HistoryError(f"{outcome} {number} ends a call that is not open")
         if len(own) > 1:
@@ -311,9 +308,8 @@ def parse_outcome(outcome: Outcome, found: dict[str, Any], calls: Calls) -> Call
         skipped = float("inf")
     elif type(skipped) is not int or not 0 <= skipped < 1 << 64:
         raise HistoryError(f"skipped is {quote(skipped)}, and neither a count nor {UNKNOWN!r}")
-    return CallOutcome(
-        outcome, number, got, None if to is None else parse_cursor(to, "cursor"), skipped
-    )
+    cursor = None if to is None else parse_cursor(to, "cursor")
+    return CallOutcome(outcome, number, got, cursor, skipped)
 
 
 def parse_records(value: object, name: str) -> tuple[tuple[str | None, str], ...]:

@@ -174,9 +174,8 @@ class Connection:
                 head = await reader.readexactly(frames.LENGTH.size)
                 if (size := int.from_bytes(head)) > self._longest:
                     raise FrameError(f"it would have {size:,} bytes")  # noqa: TRY301
-                self._handle_frame(
-                    *frames.split_frame(frames.RESPONSE, await reader.readexactly(size))
-                )
+                frame = await reader.readexactly(size)
+                self._handle_frame(*frames.split_frame(frames.RESPONSE, frame))
                 self._longest = FRAME_BYTES
         except FrameError as error:
             if head.startswith(TLS_ALERT):

@@ -173,9 +173,8 @@ def content(result: LiveResult) -> dict[str, object]:
 
 def junit(result: LiveResult) -> str:
     """Return JUnit XML with a test for each kind of anomaly, and one for the run itself."""
-    doubts = sanitise(
-        "; ".join([*result.caveats, *history_report.undecided_reasons(result.verdict)])
-    )
+    reasons = [*result.caveats, *history_report.undecided_reasons(result.verdict)]
+    doubts = sanitise("; ".join(reasons))
     errors = (junit_failure(sanitise(each), "error/run") for each in result.ran.problems)
     cases = [case_of("the run is carried out", "live", *errors, seconds=result.ran.seconds)]
     for kind in get_args(Kind):
@@ -183,9 +182,8 @@ def junit(result: LiveResult) -> str:
         found = [each for each in result.verdict.anomalies if each.kind == kind]
         if found:
             shown = (f"{each.first.spot}: {each.text}" for each in found[: history_report.SHOWN])
-            case.result = [
-                junit_failure(f"{len(found):,} {kind}", kind, "\n".join(map(sanitise, shown)))
-            ]
+            details = "\n".join(map(sanitise, shown))
+            case.result = [junit_failure(f"{len(found):,} {kind}", kind, details)]
         elif doubts or result.ran.problems:
             case.result = [Skipped(doubts or "the run was not carried out as asked")]
         elif kind == "position" and not result.verdict.calls.get("committed"):

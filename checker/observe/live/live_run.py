@@ -128,9 +128,8 @@ async def run(
             if watcher.is_interrupted():
                 raise asyncio.CancelledError
         generation, client = preparing.result()
-        ran = RunFacts(
-            settings.topic, generation, [each.name for each in nodes.in_use], settings.seed
-        )
+        names = [each.name for each in nodes.in_use]
+        ran = RunFacts(settings.topic, generation, names, settings.seed)
         faults = settings.plan.faults if settings.plan else ()
         repeats = client.repeats_after_splits and any(each.needs_range for each in faults)
         delivery = "at-least-once" if repeats else "exactly-once"

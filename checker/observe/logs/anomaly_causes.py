@@ -263,9 +263,8 @@ def possible_causes(trail: Trail) -> Iterator[Cause]:
         if facts.refused and not facts.registered:
             yield facts.refused, "the registration of that segment is refused here"
     deleted = at.facts.deleted if at is not None and kind == "lost" else None
-    yield from sorted(
-        [*trail.passed, *([(deleted, "that segment is deleted here")] if deleted else [])]
-    )
+    deletion = [(deleted, "that segment is deleted here")] if deleted else []
+    yield from sorted([*trail.passed, *(deletion)])
     if at is not None and kind == "lost" and at.place.name == "append":
         for primary in {*at.facts.listed[:1]} - {at.place.node}:
             yield at.place, f"this store is not {primary}, the primary that readers ask"

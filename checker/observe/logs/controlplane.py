@@ -154,9 +154,8 @@ class CommandLog:
         self._report.tally["commands", ""] += 1
         if known.entry != entry:
             text = str(Mismatch(f"entry {index}", known.entry, entry))
-            self._report.reject(
-                LogViolation(event.place, "commands", "RNG-43", text, (known.place,))
-            )
+            violation = LogViolation(event.place, "commands", "RNG-43", text, (known.place,))
+            self._report.reject(violation)
 
     def _check_reply(self, event: LogEvent, command: Command, reply: CommandReply) -> None:
         """Apply a command; if its logged reply is wrong, report that and forget the state."""

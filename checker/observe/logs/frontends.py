@@ -147,9 +147,8 @@ class FrontendLog:
             self._report.tally[KIND_OF[op], why_reply_missing(seen)] += 1
             self._track_hidden_state(event, seen, outcome[0])
             if op in TELLING and not self._learned >= before.ranges.keys():
-                self._note_learned_ends(
-                    seen, replace(call.front, options=outcome[0].options), before
-                )
+                front = replace(call.front, options=outcome[0].options)
+                self._note_learned_ends(seen, front, before)
         elif isinstance(outcome, str):
             self.skip_call(event, outcome)
         else:
@@ -244,9 +243,8 @@ class FrontendLog:
 
         The call is rerun with all offset counters marked as guesses, to see which it confirms.
         """
-        found = logged_calls.replay_on_reference(
-            replace(front, guessed=frozenset(before.ranges)), seen
-        )
+        guessing = replace(front, guessed=frozenset(before.ranges))
+        found = logged_calls.replay_on_reference(guessing, seen)
         if found and len(self._learned) < RANGES:
             self._learned.update(each for each in before.ranges if is_end_known(found[0], each))
 

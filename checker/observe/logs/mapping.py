@@ -273,9 +273,8 @@ def parse_mapping(content: Line) -> LogMapping:
     rules = tuple(parse_rule(shared | each) for each in tables)
     if not rules:
         raise MalformedError("it has no [[events]]")
-    return LogMapping(
-        header, "envelope" in content, rules, compile_pattern(content.get("skip"), "skip")
-    )
+    skip = compile_pattern(content.get("skip"), "skip")
+    return LogMapping(header, "envelope" in content, rules, skip)
 
 
 def read_mapping(name: str) -> LogMapping:

@@ -236,11 +236,8 @@ def selection_of(
     if logs_committed_positions(event) or not is_placed:
         for listed in (one for front in fronts for one in front.view.vnodes.values()):
             topics.update(listed.topics if name in {"put_cache", "open"} else ())
-            ranges.update(
-                each
-                for each, block in listed.ranges.items()
-                if each.topic in topics and block.state is State.ACTIVE
-            )
+            active = (each for each, block in listed.ranges.items() if block.state is State.ACTIVE)
+            ranges.update(each for each in active if each.topic in topics)
     if name in OF_HELD:
         ranges.update(before.heads, before.rolling, before.fencing)
     if after is not before:

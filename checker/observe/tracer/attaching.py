@@ -56,9 +56,8 @@ def tracer_program(settings: TracerSettings) -> bytes:
     """Return the Elixir program that the traced node evaluates."""
     # The node may have the recorder, so the modules that both use get other names.
     shared = SHARED.read_bytes().replace(b"Malachi.Recorder", b"MalachiModel.Tracer")
-    source = b"\n".join(
-        [shared, *((HERE / each).read_bytes() for each in ("calls.ex", "session.ex"))]
-    )
+    own = ((HERE / each).read_bytes() for each in ("calls.ex", "session.ex"))
+    source = b"\n".join([shared, *own])
     options = {
         "queue_bytes": settings.queue_bytes,
         "delay_ms": DELAY_SECONDS * 1000,

@@ -211,9 +211,8 @@ def any_seal(segment_id: SegmentId) -> SealSegment:
 def seal_lands(scene: Scene) -> None:
     """Prove the step in which the control plane receives a `seal_segment`."""
     log = RaftLog(scene)
-    scene.claim_change(
-        lifetime_of(log.target.seq), apply_and_claim(scene, log, any_seal(log.target))[0]
-    )
+    sealed = apply_and_claim(scene, log, any_seal(log.target))[0]
+    scene.claim_change(lifetime_of(log.target.seq), sealed)
 
 
 def deletion_lands(scene: Scene) -> None:

@@ -52,9 +52,8 @@ def command_at_any_time(view: View, request: Command) -> tuple[View, CommandRepl
 
 def rules_with(repairs: Collection[str], defect: Changes | None = None) -> Rules:
     """Return the rules of the mode `raft` with exactly these repairs, plus an optional defect."""
-    return with_changes(
-        add_repairs(replace(RAFT, command=command_at_any_time), repairs), defect or {}
-    )
+    rules = add_repairs(replace(RAFT, command=command_at_any_time), repairs)
+    return with_changes(rules, defect or {})
 
 
 def functions_of_reference() -> dict[str, FunctionType]:

@@ -258,14 +258,12 @@ class Scene:
         listed = [*metadata.segments.items()]
         for segment_id, segment in listed:
             is_active = segment.state is State.ACTIVE
+            when_sealed = (segment.length, segment.byte_size, segment.sealed_at)
             self.require(
                 segment_id.range_id == segment.range_id == RANGE,
                 segment.opened_at is not None,
                 len(segment.replica_set) == REPLICAS,
-                *(
-                    (each is None) == is_active
-                    for each in (segment.length, segment.byte_size, segment.sealed_at)
-                ),
+                *((each is None) == is_active for each in when_sealed),
             )
             if is_active:
                 self.require(not isinstance(segment, MovedSegment))

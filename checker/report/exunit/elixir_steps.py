@@ -65,12 +65,8 @@ def body_lines(run: HarmfulRun, hole: str) -> Iterator[str]:
     """
     yield f"cluster = start_cluster({', '.join(_cluster_options(run))})"
     yield ""
-    openings = [
-        (at, each.name)
-        for at, moment in enumerate(run.moments)
-        for each in moment.facts
-        if isinstance(each, facts.HoleOpened)
-    ]
+    facts_at = ((at, each) for at, moment in enumerate(run.moments) for each in moment.facts)
+    openings = [(at, each.name) for at, each in facts_at if isinstance(each, facts.HoleOpened)]
     first = min((at for at, _ in openings), default=0)
     marked = min((at for at, name in openings if name == hole), default=first)
     for at, moment in enumerate(run.moments[:-1]):

@@ -59,9 +59,8 @@ class Reachable:
         steps = counted(len(trace.moves), "step")
         yield f"{counted(count, f'{word} state')}, the first after {steps}:"
         yield from (f"{number:>2}. {move.label}" for number, move in enumerate(trace.moves, 1))
-        *_, before, after = map(
-            self.scope.show, (trace.initial, *(each.parts for each in trace.moves))
-        )
+        states = (trace.initial, *(each.parts for each in trace.moves))
+        *_, before, after = map(self.scope.show, states)
         yield from (f"      {each}" for each in diff_lines(before, after))
 
 

@@ -89,9 +89,8 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
     result.differences = merge_by_cause(result.differences)
     for at, each in enumerate(result.differences):
         if suites is not None and not each.scopes:
-            task = CompareTask(
-                "scenario", each.scenarios[0], partial(shrink_difference, suites, each)
-            )
+            shrink = partial(shrink_difference, suites, each)
+            task = CompareTask("scenario", each.scenarios[0], shrink)
             shorter = run_task(pair, selection.max_seconds, task).differences
             result.differences[at] = next(iter(shorter), each)
     if result.verdict == "same":

@@ -114,11 +114,9 @@ class Product:
             name: self.pair_id(old.initial.get(name, ABSENT), new.initial.get(name, ABSENT))
             for name in {**new.initial, **old.initial}
         }
+        pairs = ((one, other) for one in old.step_laws for other in new.step_laws)
         self.step_laws = [
-            (one, other)
-            for one in old.step_laws
-            for other in new.step_laws
-            if one.name == other.name and one.name in laws
+            (one, other) for one, other in pairs if one.name == other.name and one.name in laws
         ]
         before, after = ({step.name: step for step in each.steps} for each in (old, new))
         self.joints: list[Joint] = [

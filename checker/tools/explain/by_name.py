@@ -87,13 +87,9 @@ def explain_invariant(law: KnownInvariant) -> explanations.Explanation:
 def explain_proved_invariant(law: KnownInvariant) -> explanations.Explanation:
     """Return the explanation of an invariant that is only proved, and checked in no scope."""
     facts = (("searched in", "no scope: only `malachi-model prove` checks it"),)
+    with_proof = (*facts, proof_fact(law.name))
     return explanations.Explanation(
-        kind="law",
-        name=law.name,
-        title="",
-        words=law.sentence,
-        law=law,
-        facts=(*facts, proof_fact(law.name)),
+        kind="law", name=law.name, title="", words=law.sentence, law=law, facts=with_proof
     )
 
 
@@ -130,9 +126,6 @@ def proved_only_invariants() -> Mapping[str, KnownInvariant]:
     """Return the invariants that the prover checks but no search does, by name."""
     from malachi_model.checker.prove.obligations import invariant_clause, invariant_names  # noqa: PLC0415 - slow to import
 
-    names = (
-        name
-        for name in spec_invariant_names()
-        if name in invariant_names() and name not in searched_invariants()
-    )
+    known = (name for name in spec_invariant_names() if name in invariant_names())
+    names = (name for name in known if name not in searched_invariants())
     return {name: KnownInvariant(name, invariant_clause(name), in_words(name)) for name in names}

@@ -216,12 +216,9 @@ class LoggedState:
     def _segment_box(self, segment_id: SegmentId) -> Box:
         """Return the box that shows the copies of a segment."""
         listed = self._listed.get(segment_id)
+        segment = listed if isinstance(listed, Segment) else None
         rows = [
-            Box(
-                "copy",
-                node,
-                boxes=copy_boxes(copy, listed if isinstance(listed, Segment) else None),
-            )
+            Box("copy", node, boxes=copy_boxes(copy, segment))
             for node, copy in sorted(self._copies[segment_id].items())
         ]
         return Box("segment", f"segment {key_text(segment_id)}", boxes=rows)

@@ -192,11 +192,10 @@ class MutantServer:
         from hypothesis import Phase, settings  # noqa: PLC0415 - pytest wants to import it first
 
         session.config.pluginmanager.register(self.failures)
+        steady = settings.get_profile("steady")
+        phases = [Phase.explicit, Phase.generate]
         settings.register_profile(
-            "mutants",
-            parent=settings.get_profile("steady"),
-            phases=[Phase.explicit, Phase.generate],
-            report_multiple_bugs=False,
+            "mutants", parent=steady, phases=phases, report_multiple_bugs=False
         )
         settings.load_profile("mutants")
 

@@ -458,11 +458,9 @@ def relevant_test_files(root: Path) -> list[str]:
     if find_spec("pytest") is None:
         raise NoTestsError("mutants need pytest: install malachi-model[dev], or run make setup")
     found = sorted(folder.rglob("test_*.py"))
+    own = (path for path in found if not path.relative_to(folder).as_posix().startswith(OTHERS))
     return [
-        str(path.relative_to(root))
-        for path in found
-        if not path.relative_to(folder).as_posix().startswith(OTHERS)
-        and imports_reference(path.read_text("utf-8"))
+        str(path.relative_to(root)) for path in own if imports_reference(path.read_text("utf-8"))
     ]
 
 

@@ -110,6 +110,5 @@ def _extend_chapter(
     """Add the evidence of each clause, and the chapter's graph, to a chapter."""
     annotate_clauses(document, {each.clause.id: each for each in rows}, told)
     if graph is not None:
-        next(document.findall(nodes.section)).append(
-            section(graph.title, evidence.graph_picture(graph))
-        )
+        picture = section(graph.title, evidence.graph_picture(graph))
+        next(document.findall(nodes.section)).append(picture)

@@ -62,9 +62,8 @@ def counterexample_page(story: stories.Story) -> nodes.section:
     facts = (*stories.facts_before_run(found), *stories.facts_after_run(found), *found.grounds)
     for label, text in facts:
         known[label].append(text)
-    start = (
-        row([[each.place], [each.now]]) for each in (*story.tables.states[0], *story.tables.still)
-    )
+    variables = (*story.tables.states[0], *story.tables.still)
+    start = (row([[each.place], [each.now]]) for each in variables)
     verdict = paragraph("This breaks ", code(law.name), f" [{law.clause}]: {law.sentence}")
     return section(
         f"{name} {story.record.title}",
@@ -137,6 +136,11 @@ def explorer_page() -> nodes.section:
         nodes.list_item("", paragraph(link(each.title, f"{EXPLORER}#{name}"), ". ", each.question))
         for name, each in lessons().items()
     )
+    to_open = paragraph(
+        link("Open the explorer", EXPLORER),
+        " to walk through any scope, defect or finding, or to load a case or an event log.",
+    )
+    own = section("Explore by yourself", to_open)
     return section(
         "Lessons and explorer",
         paragraph("The explorer runs the model in your browser. You choose each next step."),
@@ -145,13 +149,7 @@ def explorer_page() -> nodes.section:
             paragraph("Each lesson asks a question, which you answer in a small cluster."),
             nodes.enumerated_list("", *listed, enumtype="arabic"),
         ),
-        section(
-            "Explore by yourself",
-            paragraph(
-                link("Open the explorer", EXPLORER),
-                " to walk through any scope, defect or finding, or to load a case or an event log.",
-            ),
-        ),
+        own,
     )
 
 
@@ -206,14 +204,12 @@ def scopes_page() -> nodes.section:
 def deviations_page() -> nodes.section:
     """Return the page of the known differences between Malachi's broker and the specification."""
     labels = ("clause", "why", "call")
-    return section(
-        "Deviations",
-        paragraph("Where a recorded run of Malachi's broker differs from the specification."),
-        *(
-            section(each.title, definition_list(zip(labels, each.cells, strict=True)))
-            for each in table_rows.deviation_rows()
-        ),
+    intro = "Where a recorded run of Malachi's broker differs from the specification."
+    parts = (
+        section(each.title, definition_list(zip(labels, each.cells, strict=True)))
+        for each in table_rows.deviation_rows()
     )
+    return section("Deviations", paragraph(intro), *parts)
 
 
 def names_page() -> nodes.section:

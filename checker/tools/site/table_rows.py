@@ -108,11 +108,8 @@ def _result_cell_lines(
     tests the clause.
     """
     failed = [each for each in run.results.values() if each.get("clause") == clause]
-    passed = [
-        each
-        for each in run.results.values()
-        if each["outcome"] == "pass" and each["id"] in scenarios
-    ]
+    passes = (each for each in run.results.values() if each["outcome"] == "pass")
+    passed = [each for each in passes if each["id"] in scenarios]
     if failed:
         yield f"fails in {len(failed)} of {len(failed) + len(passed)}:"
         yield from (str(each["id"]) for each in failed[:FEW])

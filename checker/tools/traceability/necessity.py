@@ -160,13 +160,10 @@ def check_entry(entry: Necessity) -> NecessityResult:
     model = FAULTS[entry.change].put_into(entry.scope)
     alone = search(judged_by(model, {entry.law}), max_states=MOST_STATES)
     rest = search(judged_by(model, names_of(model) - {entry.law}), max_states=MOST_STATES)
-    return NecessityResult(
-        entry,
-        falls=alone.trace is not None,
-        others=None if rest.trace is None else rest.trace.law.name,
-        states=rest.states,
-        is_whole=rest.stopped_by is None,
-    )
+    falls = alone.trace is not None
+    others = None if rest.trace is None else rest.trace.law.name
+    is_whole = rest.stopped_by is None
+    return NecessityResult(entry, falls=falls, others=others, states=rest.states, is_whole=is_whole)
 
 
 def find_entry(fault: Defect, scope: str) -> Necessity | None:

@@ -120,9 +120,8 @@ class DemoSession:
             if refusal := self._refusal(key):
                 return frames.error(self.correlation, refusal)
             asked, answered = frames.LAYOUTS[key]
-            answer = await self._handlers.get(key, self._log_in)(
-                frames.decode_payload(asked, payload)
-            )
+            handler = self._handlers.get(key, self._log_in)
+            answer = await handler(frames.decode_payload(asked, payload))
         except FrameError:
             return frames.error(self.correlation, "malformed_request")
         except RequestError as error:
