@@ -162,7 +162,7 @@ def judge(
         raise CommandError("name a file to judge, a folder, or - for standard input")
     with ExitStack() as stack:
         # Only its mapping can tell that a log of another format holds events.
-        kind = options["kind"] or ("events" if options["mapping"] else None)
+        kind: Kind | None = options["kind"] or ("events" if options["mapping"] else None)
         groups = group_files(paths, kind, stack)
         refuse_unused_options(options, groups)
         if len(groups) == 1 and groups[0].kind:

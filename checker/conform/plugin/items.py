@@ -342,5 +342,6 @@ def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None
 
 def is_final_report(report: object) -> bool:
     """Return whether a report is the final result of a scenario, played or skipped."""
-    is_call = isinstance(report, pytest.TestReport) and report.when == "call"
-    return is_call and ID in dict(report.user_properties)
+    if not isinstance(report, pytest.TestReport):
+        return False
+    return report.when == "call" and ID in dict(report.user_properties)

@@ -250,7 +250,7 @@ def format_one_range(parts: Parts) -> Parts:
 
     Components that only record a frontend's restart or a segment's expiry come last.
     """
-    kinds = Orphan | Expired | frozenset
+    kinds = (Orphan, Expired, frozenset)
     left = {name: value for name, value in parts.items() if isinstance(value, kinds)}
     usual = {name: value for name, value in parts.items() if name not in left}
     return {

@@ -324,7 +324,7 @@ def _fencecore_cluster(parts: Mapping[str, Any]) -> DrawnCluster:
         head, owed = parts[f"cached {name}"], parts[f"owed {name}"]
         heads = [] if head is None else [Head(part.segment_of(head), Offset(0), size, ())]
         view = _fencecore_view(parts[f"view {name}"])
-        offsets = Map({part.RANGE: parts[f"next {name}"]})
+        offsets: Map[RangeId, Offset] = Map({part.RANGE: parts[f"next {name}"]})
         opened = Map((part.RANGE, each) for each in heads)
         cluster.frontends[name] = Frontend(Options(part.PRIMARY), view, offsets, opened)
         cluster.facts[name] |= {} if owed is None else {"owes": f"a fence of s{owed}"}

@@ -50,7 +50,7 @@ def _evidence(row: ClauseRow, told: Mapping[str, Story]) -> Iterator[tuple[str, 
     yield "Invariants", [source_link(_name_in_words(each), each) for each in row.laws]
     findings = [name for name, story in told.items() if story.found.law.clause == clause.id]
     names = dict.fromkeys([*row.defects, *findings])
-    links = [
+    links: list[Inline] = [
         link(f"{name} {told[name].record.title}", f"{name}.html") if name in told else name
         for name in names
     ]
