@@ -1,20 +1,18 @@
-"""The audit's test of service: faults end, stopped brokers stay down, and all must be served."""
+"""The audit that ends a run: faults end, stopped brokers stay down, and all must be served."""
 
-from collections.abc import Iterator
 from itertools import chain, combinations
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act
-from malachi_model.checker.model.cluster.state import Setup
+from malachi_model.checker.model.cluster.situation import Lines, Situation, about
+from malachi_model.checker.model.cluster.state import TOPIC, Setup, Surroundings
 from malachi_model.checker.model.promises import facts
 from malachi_model.reference import vnodes
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import Broker
-
-Lines = Iterator[str]
+from malachi_model.spec.vocabulary import Broker, Position, SegmentId
 
 
-@act("service is due")
+@act("service is due", "")
 def demand_service(cluster: Cluster) -> None:
     """Tell the observer that from now on each frontend must serve all records and requests."""
     ranges = frozenset(vnodes.merged(cluster.control).ranges)
@@ -24,8 +22,9 @@ def demand_service(cluster: Cluster) -> None:
 class Service:
     """The script lines that lead from the end of a run to its reads and writes without excuses."""
 
-    def __init__(self, setup: Setup, control: View, down: frozenset[Broker]) -> None:
-        self.setup, self.down = setup, down
+    def __init__(self, setup: Setup, control: View, around: Surroundings) -> None:
+        down = around.down
+        self.setup, self.down, self.damaged = setup, down, around.damaged
         self._listed = vnodes.merged(control)
         choices = chain.from_iterable(
             combinations(sorted(down), count) for count in range(len(down) + 1)
@@ -41,17 +40,24 @@ class Service:
         return bool(live) and len(racks) >= (options.min_domains or 0)
 
     def _can_serve(self, down: frozenset[Broker]) -> bool:
-        """Return whether segments can be placed, and each nonempty one has a live majority."""
-        sets = (each.replica_set for each in self._listed.segments.values() if each.length != 0)
+        """Return whether segments can be placed, and each nonempty one has a sound majority."""
         return self._can_place(down) and all(
-            2 * len(down.intersection(each)) < len(each) for each in sets if each
+            2 * self._unusable(each, down) < len({*one.replica_set})
+            for each, one in self._listed.segments.items()
+            if one.length != 0 and one.replica_set
         )
 
+    def _unusable(self, segment_id: SegmentId, down: frozenset[Broker]) -> int:
+        """Return how many replicas of a segment are down or damaged."""
+        replicas = {*self._listed.segments[segment_id].replica_set}
+        return sum(each in down or (segment_id, each) in self.damaged for each in replicas)
+
     def _can_write(self) -> bool:
-        """Return whether segments can be placed, and each head has half its replicas up."""
-        sets = (each.replica_set for each in self._listed.segments.values() if each.length is None)
+        """Return whether segments can be placed, and each head has half its replicas sound."""
         return self._can_place(self.down) and all(
-            2 * len(self.down.intersection(each)) <= len(each) for each in sets
+            2 * self._unusable(each, self.down) <= len(one.replica_set)
+            for each, one in self._listed.segments.items()
+            if one.length is None
         )
 
     def _recovery_lines(self, down: frozenset[Broker]) -> Lines:
@@ -61,7 +67,7 @@ class Service:
         for name in self.setup.frontends if brokers[1:] else ():
             yield f"{name} hears that the brokers are {live}"
         yield "things settle"
-        yield from [f"{first} fails over"] if down else ()
+        yield from [f"{first} fails over"] if down or self.damaged else ()
         yield f"{first} looks for orphaned fences"
         yield from [f"{first} heals"] if down else ()
         yield "things settle"
@@ -87,3 +93,44 @@ class Service:
             yield "all brokers come back"
             yield from self._recovery_lines(frozenset())
             yield "service is due"
+
+
+def audit_lines(now: Situation) -> Lines:
+    """Yield the script lines that end a run: faults stop, and clients must be served."""
+    names, listed = now.setup.frontends, now.listed
+    first, last = names[0], names[-1]
+    service, topics = Service(now.setup, now.control, now.around), sorted({TOPIC, *now.topics})
+    keys = {each: [it.key_start for at, it in now.active if at.topic == each] for each in topics}
+    if TOPIC not in now.topics:
+        keys[TOPIC] = [Position(0)]
+    reads = [f"a new consumer reads{about(each, '')} through F" for each in topics]
+    goes_on = [f"the consumer reads{about(each, 'in')} through {last}" for each in topics]
+    asked = [*now.by_each_frontend(["F is asked"] if listed.committed else ())]
+    yield from asked
+    yield from _end_lasting_faults(now) if now.is_wide else ()
+    yield from [f"{first} creates t"] if TOPIC not in now.topics else ()
+    yield from service.before_reads()
+    yield from (*now.by_each_frontend(reads), *goes_on)
+    yield from service.before_writes()
+    for name, letter in zip(names, "xyz", strict=False):
+        yield from [f"{name} refreshes"] if name != first else ()
+        for at, topic in enumerate(topics, 1):
+            if records := " ".join(f"{letter * at}{key}" for key in keys[topic]):
+                yield f"{name} produces {records}{about(topic, 'to')} and waits"
+    yield from service.after_writes()
+    yield from (*goes_on, *(each.replace("F", first) for each in reads))
+    yield from asked or [f"{last} is asked"]
+    yield from (f"{first} sweeps{about(each, 'in')}" for each in topics)
+    yield from ("things settle", f"{first} finds what is more than 0 records")
+
+
+def _end_lasting_faults(now: Situation) -> Lines:
+    """Yield the lines that end partitions, migrations, and settings that no segment can meet."""
+    options, first = now.setup.options, now.setup.frontends[0]
+    yield from (f"{each} comes back" for each in sorted(now.around.isolated - now.down))
+    yield from (f"{each} is released by its vnode" for each in sorted(now.listed.migrating))
+    if options.spread_by:
+        racks = " ".join(options.broker_attributes[each]["rack"] for each in options.brokers)
+        yield from now.by_each_frontend([f"F hears that the racks are {racks}"])
+        bound = (each for each in now.open_topics if now.listed.topics[each].policy)
+        yield from (f"{first} binds {each} to nothing" for each in bound)

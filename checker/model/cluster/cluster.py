@@ -6,11 +6,12 @@ of an act. A task is either of the two.
 
 import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
+from typing import Any, Concatenate, Literal, NamedTuple, ParamSpec, TypeVar
 
 from malachi_model.checker.model.calls.rules import NOW, Copies, Rules
 from malachi_model.checker.model.cluster.holes import triggered_holes
 from malachi_model.checker.model.cluster.monitors import Monitors, monitored_names
+from malachi_model.checker.model.cluster.situation import Lines, Situation
 from malachi_model.checker.model.cluster.state import (
     SHARED,
     STALE,
@@ -63,23 +64,49 @@ Function = TypeVar("Function", bound=Callable[..., None])
 TIMEOUT = Failed("timeout")
 TASKS: dict[str, Callable[..., None]] = {}
 """The function of every act (such as a produce) and of each of its later steps, by name."""
-PHRASES: dict[str, str] = {}
-"""For each act, the regular expression of the script lines that name it."""
 ARRIVING: set[str] = set()
 """The messages to a store or the control plane, which arrive even if their sender restarts."""
 CONTROL, DISKS, SURROUNDINGS, CALLERS = range(-len(SHARED), 0)
 NO_COPIES: Copies = Map()
 
 
-def act(phrase: str) -> Callable[[Function], Function]:
-    """Return a decorator that makes a function run the script lines that match `phrase`.
+class Act(NamedTuple):
+    """Something that a client, an operator or a timer starts. Its steps are in `TASKS`."""
 
-    Such a function is an act, for example a produce. It receives the groups of the regular
-    expression `phrase`, in which `F` matches a frontend.
+    phrase: str
+    """The regular expression of the script lines that name it."""
+    kind: str
+    """One of `KINDS_OF_ACTS`; empty for an act that only scripts and the audit begin."""
+    offers: Callable[[Situation], Iterable[str]]
+    """Yields the lines with which it can begin in a state. `F` stands for each frontend."""
+    is_searched: bool
+    """Whether the open search tries it too, and not only the random runs."""
+
+    def lines(self, now: Situation) -> Lines:
+        """Return the script lines with which the act can begin now."""
+        return now.by_each_frontend(self.offers(now) if now.is_wide or self.is_searched else ())
+
+
+ACTS: dict[str, Act] = {}
+"""Every act, by the name of its function."""
+
+
+def act(
+    phrase: str,
+    kind: str,
+    offers: Callable[[Situation], Iterable[str]] | None = None,
+    *,
+    is_searched: bool = False,
+) -> Callable[[Function], Function]:
+    """Return a decorator that declares a function as the first step of an `Act`.
+
+    The function receives the groups of the regular expression `phrase`, in which `F` matches a
+    frontend. Without `offers`, the phrase itself is the act's line, and can always begin.
     """
 
     def keep(function: Function) -> Function:
-        PHRASES[function.__name__] = re.sub(r"\bF\b", r"(?P<front>f\\d+)", phrase)
+        pattern = re.sub(r"\bF\b", r"(?P<front>f\\d+)", phrase)
+        ACTS[function.__name__] = Act(pattern, kind, offers or (lambda _: [phrase]), is_searched)
         return message(function)
 
     return keep
@@ -284,8 +311,8 @@ class Cluster:
         The search repeats the step once for each call of this method, with the fault at that call.
         """
         self.possible.append(phrase)
-        if phrase in self.scripted:
-            self.scripted.remove(phrase)
+        if self.scripted and (asked := self.last_fault()) in self.scripted:
+            self.scripted.remove(asked)
         elif kind in self.setup.unreliable and self.chooses(kind):
             self.say(phrase)
         else:
@@ -293,6 +320,12 @@ class Cluster:
         self.has_failed = True
         self.report(facts.Faulted())
         return True
+
+    def last_fault(self) -> str:
+        """Return a script's words for the latest possible fault, such as `a read fails (2)`."""
+        phrase = self.possible[-1]
+        count = self.possible.count(phrase)
+        return phrase if count == 1 or phrase in self.scripted else f"{phrase} ({count})"
 
     def chooses(self, _kind: str) -> bool:
         """Count one more place where a fault could happen; return whether one is injected here."""

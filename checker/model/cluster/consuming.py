@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from itertools import islice
+from itertools import islice, product
 from typing import Any
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act, error_of, listed_in, values_of
@@ -12,7 +12,8 @@ from malachi_model.checker.model.cluster.leading import (
     leader_of,
 )
 from malachi_model.checker.model.cluster.rolling import RANGE
-from malachi_model.checker.model.cluster.state import TOPIC, range_named
+from malachi_model.checker.model.cluster.situation import Lines, Situation, about
+from malachi_model.checker.model.cluster.state import TOPIC, range_name, range_named
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Asked, Doubting, Paged, Read, Served
 from malachi_model.reference import ranges, reading
@@ -38,14 +39,30 @@ from malachi_model.spec.vocabulary import (
 PAGE = Count(2)
 UNAVAILABLE = Failed("unavailable")
 CONSUMER = "the consumer"
+CONSUMERS = (CONSUMER, "consumer 2")
+WAYS_TO_READ = ("a page of 1", "a page of 2", "in pages of 3")
 
 Answers = Iterator[Page | Refusal]
 """The replies that a consumer gets as it reads a range page by page to the end."""
 Paging = Callable[[RangeId, ConsumeCursor], Answers]
 
 
+def _consume_lines(now: Situation) -> Lines:
+    yield f"{CONSUMER} reads through F"
+    for topic, consumer, how in product(now.either((), now.topics), CONSUMERS, WAYS_TO_READ):
+        yield f"{consumer} reads {how}{about(topic, 'in')} through F"
+
+
+def _for_each_topic(*lines: str, word: str) -> Callable[[Situation], Lines]:
+    """Return the `offers` of an act whose lines have `{}` where `word` and a topic belong."""
+    return lambda now: (line.format(about(it, word)) for it in now.topics for line in lines)
+
+
 @act(
-    rf"({CONSUMER}|consumer \d) reads( a page)?(?:(?: in pages)? of (\d+))?(?: in (\w))? through F"
+    rf"({CONSUMER}|consumer \d) reads( a page)?(?:(?: in pages)? of (\d+))?(?: in (\w))? through F",
+    "read",
+    _consume_lines,
+    is_searched=True,
 )
 def consume(
     cluster: Cluster, consumer: str, is_once: str | None, budget: str | None, topic: str | None
@@ -59,7 +76,13 @@ def consume(
     _read_topic(cluster, asked, partial(_consume_pages, cluster, most))
 
 
-@act(r"a new consumer reads(?: (\w))?(?: in pages of (\d+))? through F")
+@act(
+    r"a new consumer reads(?: (\w))?(?: in pages of (\d+))? through F",
+    "read",
+    _for_each_topic(
+        *(f"a new consumer reads{{}} in pages of {n} through F" for n in "139"), word=""
+    ),
+)
 def consume_anew(cluster: Cluster, topic: str | None, budget: str | None) -> None:
     """Let a new consumer read every range from its start."""
     most = Count(int(budget or PAGE))
@@ -67,7 +90,11 @@ def consume_anew(cluster: Cluster, topic: str | None, budget: str | None) -> Non
     _read_topic(cluster, asked, partial(_consume_pages, cluster, most))
 
 
-@act(r"the history(?: of (\w))? is read through F")
+@act(
+    r"the history(?: of (\w))? is read through F",
+    "read",
+    _for_each_topic("the history{} is read through F", word="of"),
+)
 def page_history(cluster: Cluster, topic: str | None) -> None:
     """Read every range and its ancestors page by page, from the start."""
 
@@ -85,7 +112,7 @@ def page_history(cluster: Cluster, topic: str | None) -> None:
     )
 
 
-@act("the whole history is read through F")
+@act("the whole history is read through F", "read")
 def read_history(cluster: Cluster) -> None:
     """Read all records of every range and its ancestors, with one call for each range."""
 
@@ -98,7 +125,7 @@ def read_history(cluster: Cluster) -> None:
     _read_topic(cluster, facts.Consuming("", TOPIC, (), budget, has_skips=False), pages)
 
 
-@act("each offset is read through F")
+@act("each offset is read through F", "read")
 def read_offsets(cluster: Cluster) -> None:
     """Read each active range's own records by offset, without those of its ancestors."""
 
@@ -115,7 +142,14 @@ def read_offsets(cluster: Cluster) -> None:
     )
 
 
-@act(rf"{RANGE} is read at (\d+) in a page of (\d+) through F")
+def _fetch_lines(now: Situation) -> Lines:
+    """Yield the lines that read near the start of a segment."""
+    for (each, segment), step, most in product((*now.sealed, *now.heads), (-1, 0, 1), (1, 3)):
+        at = max(0, segment.start_offset + step)
+        yield f"{range_name(each.range_id)} is read at {at} in a page of {most} through F"
+
+
+@act(rf"{RANGE} is read at (\d+) in a page of (\d+) through F", "read", _fetch_lines)
 def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
     """Read records from a range at one offset, and report them."""
     range_id, at, most = range_named(name), Offset(int(offset)), Count(int(budget))
@@ -125,7 +159,14 @@ def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
     cluster.say(f"it gives {values_of(records)}")
 
 
-@act(rf"{RANGE} is read in pages of (\d) through F")
+def _wrong_page_lines(now: Situation) -> Lines:
+    """Yield the lines that ask for an empty page, or for a range that was never made."""
+    yield "r999 is read in pages of 1 through F in vain"
+    for each, _ in now.active:
+        yield f"{range_name(each)} is read in pages of 0 through F in vain"
+
+
+@act(rf"{RANGE} is read in pages of (\d) through F", "read", _wrong_page_lines)
 def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
     """Request a first page with each paging call, and report whether it is accepted."""
     range_id, most = range_named(name), Count(int(budget))

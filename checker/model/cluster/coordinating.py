@@ -3,8 +3,11 @@
 The coordinator runs on a frontend, which refreshes its view before each of its jobs.
 """
 
+from collections.abc import Iterable
+
 from malachi_model.checker.model.cluster.cluster import Cluster, act, message
 from malachi_model.checker.model.cluster.refreshing import refresh_quietly
+from malachi_model.checker.model.cluster.situation import Lines, Situation
 from malachi_model.checker.model.cluster.state import place
 from malachi_model.checker.model.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.promises import facts
@@ -25,28 +28,54 @@ Plan = tuple[Command, ...]
 Heard = tuple[tuple[SegmentId, FenceAnswer], ...]
 
 
-@act(r"(b\d) stops")
+def _stoppable(now: Situation) -> list[Broker]:
+    """Return the brokers that may stop. The open search stops one primary or one follower."""
+    if now.is_wide:
+        return now.live
+    return [] if now.down or now.setup.options.replication_factor == 1 else now.live[:2]
+
+
+def _stop_primary_lines(now: Situation) -> Iterable[str]:
+    primaries = {each for _, one in now.heads for each in one.replica_set[:1] if each in now.live}
+    chosen = now.either(_stoppable(now)[:1] if now.heads else (), sorted(primaries))
+    return (f"{each} stops and F fails over" for each in chosen)
+
+
+def _return_lines(now: Situation) -> Iterable[str]:
+    return (f"{each} comes back" for each in sorted(now.down | now.around.isolated))
+
+
+@act(
+    r"(b\d) stops",
+    "stop",
+    lambda now: (f"{each} stops" for each in _stoppable(now)),
+    is_searched=True,
+)
 def stop(cluster: Cluster, broker: Broker) -> None:
     """Stop a broker."""
     cluster.surround(down=cluster.surroundings.down | {broker})
     cluster.disturb()
 
 
-@act(r"(b\d) stops and F fails over")
+@act(r"(b\d) stops and F fails over", "stop", _stop_primary_lines, is_searched=True)
 def stop_and_fail_over(cluster: Cluster, broker: Broker) -> None:
     """Stop a broker, and begin a failover at once."""
     stop(cluster, broker)
     fail_over(cluster, None)
 
 
-@act(r"(b\d) is cut off from its followers")
+@act(
+    r"(b\d) is cut off from its followers",
+    "stop",
+    lambda now: (f"{each} is cut off from its followers" for each in now.live[:2]),
+)
 def isolate(cluster: Cluster, broker: Broker) -> None:
     """Isolate a broker: it still accepts batches, but cannot copy them to its followers."""
     cluster.surround(isolated=cluster.surroundings.isolated | {broker})
     cluster.disturb()
 
 
-@act(r"(b\d) comes back")
+@act(r"(b\d) comes back", "stop", _return_lines, is_searched=True)
 def come_back(cluster: Cluster, broker: Broker) -> None:
     """[ROL-34] Bring a broker back, with its disk intact and its connections restored."""
     around = cluster.surroundings
@@ -56,14 +85,25 @@ def come_back(cluster: Cluster, broker: Broker) -> None:
             cluster.put("copy", segment_id, broker, kept)
 
 
-@act("all brokers come back")
+@act("all brokers come back", "stop", lambda now: ["all brokers come back"] if now.down else ())
 def all_come_back(cluster: Cluster) -> None:
     """Bring back every broker that is down or isolated."""
     for broker in sorted(cluster.surroundings.down | cluster.surroundings.isolated):
         come_back(cluster, broker)
 
 
-@act(r"the copies at (b\d) are damaged")
+def _damage_lines(now: Situation) -> Lines:
+    """Yield the lines that damage a broker's copies, if each segment keeps a sound majority."""
+    for broker in now.live if now.disks else ():
+        damaged = now.around.damaged | {(each, broker) for each in now.disks}
+        if all(
+            2 * sum((each, it) in damaged for it in one.replica_set) < len(one.replica_set)
+            for each, one in (*now.sealed, *now.heads)
+        ):
+            yield f"the copies at {broker} are damaged"
+
+
+@act(r"the copies at (b\d) are damaged", "stop", _damage_lines)
 def damage(cluster: Cluster, broker: Broker) -> None:
     """Damage a broker's copies: they answer as if they were empty, and are reported as failed."""
     damaged = {(each, broker) for each in cluster.disks}
@@ -71,7 +111,15 @@ def damage(cluster: Cluster, broker: Broker) -> None:
     cluster.disturb()
 
 
-@act(r"F fails over(?: from (b\d))?")
+def _failover_lines(now: Situation) -> Lines:
+    """Yield the lines that fail over from a primary that is dead or only suspected."""
+    yield from now.either((), ["F fails over"])
+    for primary in dict.fromkeys(one.replica_set[:1] for _, one in now.heads):
+        if primary and now.setup.options.replication_factor > 1:
+            yield f"F fails over from {primary[0]}"
+
+
+@act(r"F fails over(?: from (b\d))?", "failover", _failover_lines, is_searched=True)
 def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
     """[HEA-8, HEA-25] Begin to fence the head segments whose primary is down or presumed dead."""
     rules, metadata, damaged = (
@@ -152,7 +200,12 @@ def send_failover(
         cluster.report(facts.FenceEnded(COORDINATOR, segment_id))
 
 
-@act("F looks for orphaned fences")
+def _orphan_lines(now: Situation) -> Lines:
+    if now.is_wide or any(log.fenced for it, _ in now.heads for log in now.copies(it).values()):
+        yield "F looks for orphaned fences"
+
+
+@act("F looks for orphaned fences", "failover", _orphan_lines, is_searched=True)
 def seal_orphans(cluster: Cluster) -> None:
     """[HEA-14, HEA-15] Seal the head segments whose primary reports that it is fenced."""
     metadata, answers, tails = refreshed_metadata(cluster), [], []

@@ -1,8 +1,11 @@
 """The script acts that repair the copies of sealed segments."""
 
+from itertools import product
+
 from malachi_model.checker.model.cluster.cluster import Cluster, act, arrival, listed_in, message
 from malachi_model.checker.model.cluster.coordinating import refreshed_metadata
 from malachi_model.checker.model.cluster.operating import SEGMENT, segment_named
+from malachi_model.checker.model.cluster.situation import Lines, Situation
 from malachi_model.checker.model.cluster.state import place
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Cleared, Naming
@@ -16,28 +19,12 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Segment, SegmentId
 
 
-@act("F cuts overruns")
-def cut_overruns(cluster: Cluster) -> None:
-    """[HEA-18] Truncate the copies that extend past their segment's sealed end."""
-    ends = [
-        (segment_id, broker, copies[broker].end)
-        for segment_id, copies in sorted(cluster.disks.items())
-        for broker in filter(cluster.is_up, sorted(copies))
-    ]
-    for each in cluster.rules.sealed_overrun(refreshed_metadata(cluster), ends):
-        cluster.say(f"{place(each.segment_id)} at {each.broker} ends at {each.edge}")
-        cluster.order(cut_arrives, each)
+def _heal_lines(now: Situation) -> Lines:
+    if any(now.down.intersection(one.replica_set) for _, one in now.sealed):
+        yield "F heals"
 
 
-@arrival
-def cut_arrives(cluster: Cluster, order: Overrun) -> None:
-    """Let a broker truncate its copy of a segment at the sealed edge."""
-    log = cluster.copies(order.segment_id).get(order.broker)
-    if cluster.is_delivered(order.broker, f"cut {place(order.segment_id)}") and log is not None:
-        cluster.put("drop", order.segment_id, order.broker, cluster.rules.cut(log, order.edge))
-
-
-@act("F heals")
+@act("F heals", "heal", _heal_lines, is_searched=True)
 def heal(cluster: Cluster) -> None:
     """[HEA-17, HEA-27] Copy each sealed segment that lacks a replica, and record the new one."""
     metadata, live = refreshed_metadata(cluster), cluster.live
@@ -59,7 +46,43 @@ def has_healed(cluster: Cluster, healable: tuple[tuple[SegmentId, Segment], ...]
         cluster.report(facts.Healed(segment_id, tuple(sorted(filter(cluster.is_up, there))), live))
 
 
-@act(rf"F replaces (b\d) by (b\d) in {SEGMENT}")
+def _cut_lines(now: Situation) -> Lines:
+    ends = ((one, log.end) for each, one in now.sealed for log in now.copies(each).values())
+    if now.is_wide or any(end > (edge_of(one) or 0) for one, end in ends):
+        yield "F cuts overruns"
+
+
+@act("F cuts overruns", "heal", _cut_lines, is_searched=True)
+def cut_overruns(cluster: Cluster) -> None:
+    """[HEA-18] Truncate the copies that extend past their segment's sealed end."""
+    ends = [
+        (segment_id, broker, copies[broker].end)
+        for segment_id, copies in sorted(cluster.disks.items())
+        for broker in filter(cluster.is_up, sorted(copies))
+    ]
+    for each in cluster.rules.sealed_overrun(refreshed_metadata(cluster), ends):
+        cluster.say(f"{place(each.segment_id)} at {each.broker} ends at {each.edge}")
+        cluster.order(cut_arrives, each)
+
+
+@arrival
+def cut_arrives(cluster: Cluster, order: Overrun) -> None:
+    """Let a broker truncate its copy of a segment at the sealed edge."""
+    log = cluster.copies(order.segment_id).get(order.broker)
+    if cluster.is_delivered(order.broker, f"cut {place(order.segment_id)}") and log is not None:
+        cluster.put("drop", order.segment_id, order.broker, cluster.rules.cut(log, order.edge))
+
+
+def _replace_lines(now: Situation) -> Lines:
+    """Yield the lines that move a replica of a sealed segment to a live broker without one."""
+    for each, one in now.either(now.sealed[-1:], now.sealed):
+        spare = [broker for broker in now.live if broker not in one.replica_set]
+        few = product(one.replica_set[:1], spare[-1:])
+        for old, new in now.either(few, product(one.replica_set, spare)):
+            yield f"F replaces {old} by {new} in {place(each)}"
+
+
+@act(rf"F replaces (b\d) by (b\d) in {SEGMENT}", "move", _replace_lines, is_searched=True)
 def replace_replica(cluster: Cluster, old: Broker, new: Broker, *name: str) -> None:
     """Move one replica of a sealed segment, as healing does for a dead broker."""
     segment_id = segment_named(*name)

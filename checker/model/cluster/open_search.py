@@ -10,11 +10,12 @@ from functools import partial
 from operator import itemgetter
 from typing import NamedTuple
 
-from malachi_model.checker.model.cluster.choices import Situation, Used
-from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.auditing import audit_lines
+from malachi_model.checker.model.cluster.scripts import acts_of, task_of
 from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, Script
+from malachi_model.checker.model.cluster.situation import Situation, Used
 from malachi_model.checker.model.cluster.space import Agenda, Doing, Move, Option, Space, State
-from malachi_model.checker.model.cluster.state import Task
+from malachi_model.checker.model.cluster.state import Surroundings, Task
 from malachi_model.checker.model.cluster.stepping import (
     COPIES,
     DOWN,
@@ -107,7 +108,7 @@ class OpenSpace(Space):
             (name, rule, Guard(self.names[:2], guard))
             for name, rule, guard in steps[: START + bool(start)]
         )
-        self._kinds = [getattr(Situation, name) for name in script.anytime or KINDS_OF_ACTS]
+        self._allowed = [it for kind in script.anytime or KINDS_OF_ACTS for it in acts_of(kind)]
         self._lines: dict[Hashable, tuple[str, ...]] = {}
         self._offered: dict[tuple[Agenda, tuple[str, ...]], tuple[Option, ...]] = {}
         self._audits: dict[Hashable, Audit] = {}
@@ -153,8 +154,8 @@ class OpenSpace(Space):
         key = (budget.used, _seen(node.numbers))
         lines = self._lines.get(key)
         if lines is None:
-            situation = self._situation(node, budget.used)
-            lines = self._lines[key] = tuple(one for kind in self._kinds for one in kind(situation))
+            now = self._situation(node, budget.used)
+            lines = self._lines[key] = tuple(one for act in self._allowed for one in act.lines(now))
         found = self._offered.get((agenda, lines))
         if found is None:
             acts = (one for line in lines for one in self._options_for_act(line, messages, budget))
@@ -163,14 +164,11 @@ class OpenSpace(Space):
 
     def _situation(self, node: Node, used: Used) -> Situation:
         control, disks, down = map(self.stepper.values.__getitem__, _seen(node.numbers))
-        return Situation(self.stepper.setup, control, disks, down, used)
+        return Situation(self.stepper.setup, control, disks, Surroundings(down=down), used)
 
     def _options_for_act(self, line: str, messages: Tasks, budget: Budget) -> Iterator[Option]:
-        task, (records, commits) = task_of(line, is_whole=False), budget.used
-        if task.name == "produce":
-            own = self.stepper.setup.frontends.index(task.front)
-            records = tuple(made + (at == own) for at, made in enumerate(records))
-        used = Used(records, commits + (task.name == "commit"))
+        task = task_of(line, is_whole=False)
+        used = budget.used.after(task, self.stepper.setup.frontends)
         after, number = Budget(budget.acts - 1, budget.faults, used), self._acts - budget.acts + 1
         if number <= self._deciding:
             begun = tuple(sorted((*budget.begun, line)))
@@ -224,7 +222,7 @@ class OpenSpace(Space):
     def _audit_for_state(self, node: Node) -> Audit:
         key = _seen(node.numbers)
         if key not in self._audits:
-            lines = tuple(self._situation(node, Used(())).audit())
+            lines = tuple(audit_lines(self._situation(node, Used(()))))
             self._audits[key] = self._audit_from_lines(lines)
         return self._audits[key]
 

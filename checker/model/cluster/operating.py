@@ -10,13 +10,16 @@ from malachi_model.checker.model.cluster.cluster import (
     message,
     wipe_arrives,
 )
+from malachi_model.checker.model.cluster.situation import Lines, Situation
 from malachi_model.checker.model.cluster.state import (
     BITS,
     GROUPS,
     OTHER,
     POLICIES,
     TOPIC,
+    place,
     racks_named,
+    range_name,
     range_named,
 )
 from malachi_model.checker.model.promises import facts
@@ -59,7 +62,16 @@ def brokers_named(names: str) -> tuple[Broker, ...]:
     return tuple(Broker(each) for each in names.split() if each != "nobody")
 
 
-@act(r"F creates (\S+)(?: with (\d+) bits?)?")
+def _create_lines(now: Situation) -> Lines:
+    for topic in now.either([TOPIC], [TOPIC, OTHER]):
+        if topic not in now.topics:
+            yield f"F creates {topic}"
+        elif now.is_wide:
+            yield f"F creates {topic} in vain"
+    yield from now.either((), ["F creates .. in vain", "F creates v with 33 bits in vain"])
+
+
+@act(r"F creates (\S+)(?: with (\d+) bits?)?", "topic", _create_lines, is_searched=True)
 def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
     """Create a topic. [REP-24] First repeat any pending deletion of an older topic's copies."""
     if _is_name_free(cluster, topic):
@@ -94,7 +106,18 @@ def create_if_free(cluster: Cluster, topic: TopicName, size: int, has_waited: bo
     _report_setting(cluster, reply, {(topic, "keys"): 1 << size}, is_overlapped=is_overlapped)
 
 
-@act(r"F (seals|deletes) (\w+)")
+def _deletable(now: Situation) -> list[TopicName]:
+    """Return the topics that may be deleted. No caller of today's Malachi deletes one."""
+    return [] if now.setup.is_today else now.topics
+
+
+def _end_lines(now: Situation) -> Lines:
+    yield from (f"F deletes {topic}" for topic in _deletable(now))
+    yield from (f"F seals {topic}" for topic in now.either((), now.open_topics))
+    yield from now.either((), ["F seals v in vain", "F deletes v in vain"])
+
+
+@act(r"F (seals|deletes) (\w+)", "topic", _end_lines, is_searched=True)
 def end_topic(cluster: Cluster, verb: str, topic: TopicName) -> None:
     """Seal or delete a topic, after which none of its keys is served."""
     if verb == "seals":
@@ -108,7 +131,12 @@ def end_topic(cluster: Cluster, verb: str, topic: TopicName) -> None:
         _report_setting(cluster, reply, {(topic, "keys"): None, (topic, "policy"): None})
 
 
-@act(r"F deletes (\w) and creates it again")
+@act(
+    r"F deletes (\w) and creates it again",
+    "topic",
+    lambda now: (f"F deletes {each} and creates it again" for each in _deletable(now)),
+    is_searched=True,
+)
 def create_again(cluster: Cluster, topic: TopicName) -> None:
     """Delete a topic, and then create one of the same name."""
     end_topic(cluster, "deletes", topic)
@@ -116,16 +144,15 @@ def create_again(cluster: Cluster, topic: TopicName) -> None:
         create(cluster, topic, None)
 
 
-@act(r"F binds (\w) to (\w+|an empty name)")
-def bind(cluster: Cluster, topic: TopicName, name: str) -> None:
-    """Bind a topic to a policy, or to `nothing`."""
-    policy = {"nothing": None, "an empty name": PolicyName("")}.get(name, PolicyName(name))
-    rules = cluster.rules
-    cluster.front, reply = rules.bind_topic_policy(cluster.front, topic, policy, cluster.tell)
-    _report_setting(cluster, reply, {(topic, "policy"): policy})
+def _commit_lines(now: Situation) -> Lines:
+    """Yield the lines that commit a position higher than all before, in one range or in all."""
+    at = {each: f"{range_name(each)} at 0.{now.used.commits + 1}" for each, _ in now.active}
+    whole = (", ".join(at[each] for each in at if each.topic == it) for it in now.open_topics)
+    for said in dict.fromkeys((*at.values(), *now.either((), whole))):
+        yield from (f"F commits {said} for {group}" for group in now.either(GROUPS[:1], GROUPS))
 
 
-@act(f"F commits ({POSITIONS}) for ([gh])")
+@act(f"F commits ({POSITIONS}) for ([gh])", "commit", _commit_lines, is_searched=True)
 def commit(cluster: Cluster, said: str, group: Group) -> None:
     """Commit a group's positions, written as `r1 at 0.2, r2 at start` (source.offset)."""
     positions: dict[RangeId, commands.CommittedPosition] = {}
@@ -144,7 +171,29 @@ def commit(cluster: Cluster, said: str, group: Group) -> None:
         cluster.report(facts.Pruned(frozenset(shown).difference(active)))
 
 
-@act(f"F deletes {SEGMENT}")
+def _bind_lines(now: Situation) -> Lines:
+    for topic in now.open_topics:
+        other = "anywhere" if now.listed.topics[topic].policy is None else "nothing"
+        for name in now.either([other], [*sorted(POLICIES), "nothing", "an empty name in vain"]):
+            yield f"F binds {topic} to {name}"
+    yield from now.either((), ["F binds v to nothing in vain"])
+
+
+@act(r"F binds (\w) to (\w+|an empty name)", "commit", _bind_lines, is_searched=True)
+def bind(cluster: Cluster, topic: TopicName, name: str) -> None:
+    """Bind a topic to a policy, or to `nothing`."""
+    policy = {"nothing": None, "an empty name": PolicyName("")}.get(name, PolicyName(name))
+    rules = cluster.rules
+    cluster.front, reply = rules.bind_topic_policy(cluster.front, topic, policy, cluster.tell)
+    _report_setting(cluster, reply, {(topic, "policy"): policy})
+
+
+def _delete_lines(now: Situation) -> Lines:
+    yield from (f"F deletes {place(each)}" for each, _ in now.sealed)
+    yield from (f"F deletes {place(each)} in vain" for each, _ in now.heads[:1])
+
+
+@act(f"F deletes {SEGMENT}", "expire", _delete_lines)
 def delete_segment(cluster: Cluster, *name: str) -> None:
     """Ask to remove a segment from the control plane."""
     segment_id = segment_named(*name)
@@ -155,7 +204,22 @@ def delete_segment(cluster: Cluster, *name: str) -> None:
     cluster.respond(reply)
 
 
-@act(f"F (moves|tries to move) {SEGMENT} to {BROKERS}")
+def _move_lines(now: Situation) -> Lines:
+    """Yield the lines that give a head another follower, or a sealed segment another primary.
+
+    This command copies nothing, so no operator takes a replica from a sealed segment with it. The
+    callers of today's Malachi never move a head.
+    """
+    for each, one in () if now.setup.is_today else now.heads:
+        spare = [broker for broker in now.live if broker not in one.replica_set]
+        if spare and one.replica_set[1:]:
+            yield f"F tries to move {place(each)} to {' '.join((*one.replica_set[:-1], spare[0]))}"
+    for each, one in now.either((), now.sealed):
+        if others := one.replica_set[:-1]:
+            yield f"F tries to move {place(each)} to {' '.join((one.replica_set[-1], *others))}"
+
+
+@act(f"F (moves|tries to move) {SEGMENT} to {BROKERS}", "move", _move_lines, is_searched=True)
 def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
     """Change a segment's replica set. Moving it to no broker at all counts as a fault.
 
@@ -174,13 +238,20 @@ def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
         cluster.disturb()
 
 
-@act("F sends an unknown command")
+@act("F sends an unknown command", "topic", lambda _: ["F sends an unknown command in vain"])
 def send_unknown(cluster: Cluster) -> None:
     """Send a command that the control plane does not know, as a later Malachi version might."""
     cluster.respond(_send_command(cluster, commands.OtherCommand('["later"]')))
 
 
-@act(f"F hears that the brokers are {BROKERS}")
+def _broker_lines(now: Situation) -> Lines:
+    brokers = now.setup.options.brokers
+    for names in now.either([brokers[1:]], [brokers[1:], brokers[:-1], brokers, now.live]):
+        yield from [f"F hears that the brokers are {' '.join(names)}"] if names else ()
+    yield from now.either((), ["F hears that the brokers are nobody in vain"])
+
+
+@act(f"F hears that the brokers are {BROKERS}", "membership", _broker_lines, is_searched=True)
 def hear_of_brokers(cluster: Cluster, names: str) -> None:
     """Tell the acting frontend the current list of brokers."""
     heard = cluster.rules.set_brokers(cluster.front, brokers_named(names))
@@ -190,14 +261,34 @@ def hear_of_brokers(cluster: Cluster, names: str) -> None:
         cluster.report(facts.Informed(brokers=brokers_named(names)))
 
 
-@act("F hears that the racks are (.+)")
+def _rack_lines(now: Situation) -> Lines:
+    count = len(now.setup.options.brokers)
+    for racks in ("aaaaaaaaa", "ababababa", "abcdefghi", "?-abcdefg"):
+        yield f"F hears that the racks are {' '.join(racks[:count])}"
+
+
+@act("F hears that the racks are (.+)", "membership", _rack_lines)
 def hear_of_racks(cluster: Cluster, names: str) -> None:
     """Tell the acting frontend which rack each broker is in."""
     cluster.front = cluster.rules.set_broker_attributes(cluster.front, racks_named(names))
     cluster.report(facts.Informed(racks=racks_named(names)))
 
 
-@act("([tu]) (begins to move|moves|does not move) to a new( first)? vnode")
+def _migration_lines(now: Situation) -> Lines:
+    """Yield the lines that split a vnode; a run does that once."""
+    if len(now.setup.ring) == len(now.control.ring) > 1 - now.is_wide:
+        for topic in now.topics:
+            stages = ["does not move" if topic in now.listed.migrating else "begins to move"]
+            for stage in ("moves", *now.either((), stages)):
+                yield f"{topic} {stage} to a new vnode"
+
+
+@act(
+    "([tu]) (begins to move|moves|does not move) to a new( first)? vnode",
+    "topic",
+    _migration_lines,
+    is_searched=True,
+)
 def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -> None:
     """[RNG-44] Move a topic to a new vnode (a shard of the control plane) by splitting its vnode.
 
@@ -220,7 +311,12 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
     cluster.report(facts.Changed(is_known=False))
 
 
-@act(r"([tu]) is (held|released) by its vnode")
+def _hold_lines(now: Situation) -> Lines:
+    for topic in now.topics:
+        yield f"{topic} is {'released' if topic in now.listed.migrating else 'held'} by its vnode"
+
+
+@act(r"([tu]) is (held|released) by its vnode", "topic", _hold_lines)
 def hold_topic(cluster: Cluster, topic: TopicName, stage: str) -> None:
     """[RNG-35] Begin or end a topic's migration, during which the topic accepts no command."""
     command = commands.BeginMigration(topic) if stage == "held" else commands.EndMigration(topic)
@@ -237,7 +333,7 @@ def submit_migration(cluster: Cluster, holder: VnodeId, command: commands.Comman
     cluster.enter(Applied(command, reply, "", before, after))
 
 
-@act("F is asked")
+@act("F is asked", "commit", is_searched=True)
 def look_up(cluster: Cluster) -> None:
     """Query the frontend for all topics, policies, positions, and segments on too few racks."""
     cluster.report(facts.Shown(tuple(_reported_settings(cluster))))
@@ -246,7 +342,7 @@ def look_up(cluster: Cluster) -> None:
     cluster.report(facts.Counted(cluster.rules.domain_violations(cluster.front), placed))
 
 
-@act("F is inspected")
+@act("F is inspected", "commit")
 def inspect(cluster: Cluster) -> None:
     """Make the queries that only a dashboard makes. No invariant of harm checks their results."""
     rules, front = cluster.rules, cluster.front

@@ -1,6 +1,7 @@
 """The script acts of producers, with `produce_plan` and messages or the blocking `produce`."""
 
 from collections.abc import Iterator
+from itertools import product
 
 from malachi_model.checker.model.calls.rules import Appending
 from malachi_model.checker.model.cluster.cluster import (
@@ -14,6 +15,7 @@ from malachi_model.checker.model.cluster.cluster import (
     values_of,
 )
 from malachi_model.checker.model.cluster.leading import NOT_PRIMARY, reach_the_leader
+from malachi_model.checker.model.cluster.situation import LETTERS, Lines, Situation, about
 from malachi_model.checker.model.cluster.state import POLICIES, TOPIC, Request, place, record_named
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Aimed, Copied, Promised, TurnedAway
@@ -41,14 +43,29 @@ RECORDS = r"([a-z]+[0-9_-](?: [a-z]+[0-9_-])*)(?: to (\w+))?"
 """
 
 
-@act(f"F produces {RECORDS}")
+BATCHES = (*"0123_-", "00", "03", "12", "30_", "0123")
+"""The keys of the records in a produce of a random run."""
+
+
+def _produce_lines(now: Situation, ending: str = "") -> Lines:
+    """Yield the lines that produce records. The open search takes one record for each range."""
+    if now.is_wide:
+        for topic, keys in product(now.open_topics, BATCHES):
+            yield f"F produces {now.new_records(keys)}{about(topic, 'to')}{ending}"
+        return
+    for name, letters, made in zip(now.setup.frontends, LETTERS, now.used.records, strict=False):
+        for (_, block), letter in product(now.active, letters[made : made + 1]):
+            yield f"{name} produces {letter}{block.key_start}"
+
+
+@act(f"F produces {RECORDS}", "produce", _produce_lines, is_searched=True)
 def produce(cluster: Cluster, names: str, topic: str | None) -> None:
     """Begin a produce: reserve offsets for the records, and send a batch to each range."""
     for request in _begin_requests(cluster, names, topic):
         plan(cluster, request)
 
 
-@act(f"F produces {RECORDS} and waits")
+@act(f"F produces {RECORDS} and waits", "produce", lambda now: _produce_lines(now, " and waits"))
 def produce_and_wait(cluster: Cluster, names: str, topic: str | None) -> None:
     """[PRD-20] Produce records with the blocking call `produce`, which sends each batch itself."""
     for request in _begin_requests(cluster, names, topic):

@@ -45,7 +45,7 @@ class Heard(NamedTuple):
     """The primaries' ends that no majority has answered, while some replica was silent."""
 
 
-@act("F refreshes")
+@act("F refreshes", "refresh", is_searched=True)
 def refresh(cluster: Cluster) -> None:
     """Begin a refresh: read the control plane now, and replace the view in a later step.
 
@@ -67,7 +67,7 @@ def refresh_quietly(cluster: Cluster) -> None:
         cluster.facts[earlier:] = [e for e in cluster.facts[earlier:] if not isinstance(e, str)]
 
 
-@act("F refreshes its view")
+@act("F refreshes its view", "recover", is_searched=True)
 def refresh_view(cluster: Cluster) -> None:
     """Begin a refresh that only replaces the view, and does not ask where the ranges end.
 
@@ -154,7 +154,7 @@ def _with_journal(refresh: Refresh, journal: tuple[Command, ...]) -> PendingRead
     return replace(refresh.read, since=refresh.read.since + journal[refresh.journaled :])
 
 
-@act("F recovers")
+@act("F recovers", "recover", is_searched=True)
 def recover(cluster: Cluster) -> None:
     """Ask the primaries where the ranges end. Their answers may be stale when they arrive."""
     under_way = cluster.callers.recoveries
@@ -205,7 +205,7 @@ def ends_are_answered(cluster: Cluster, number: int, heard: Heard) -> None:
         cluster.front = seed(cluster.front, range_id, Offset(0), Sequence(0))
 
 
-@act("F restarts")
+@act("F restarts", "restart", is_searched=True)
 def restart(cluster: Cluster) -> None:
     """[RFR-28] Restart a frontend, which then reads the control plane and learns where ranges end.
 

@@ -11,6 +11,7 @@ from malachi_model.checker.model.cluster.cluster import (
 from malachi_model.checker.model.cluster.coordinating import refreshed_metadata
 from malachi_model.checker.model.cluster.operating import SEGMENT, segment_named
 from malachi_model.checker.model.cluster.refreshing import read_control_plane
+from malachi_model.checker.model.cluster.situation import Lines, Situation
 from malachi_model.checker.model.cluster.state import RECORD_SIZE, place
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Swept
@@ -21,7 +22,23 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, Record, SegmentId, VnodeId
 
 
-@act(r"F (expires|finds) what is (?:older than (\d+))?(?: or )?(?:more than (\d+) records?)?")
+def _retention_lines(now: Situation) -> Lines:
+    """Yield the lines that run retention. The open search keeps no record, or the last one."""
+    sizes = ["more than 0 records", "more than 1 record", "more than 3 records"]
+    ages = [f"older than {each * now.setup.window}" for each in (0, 1, 3)]
+    for limit in now.either(
+        sizes[:2][: len(now.sealed)], [*sizes, *ages, f"{ages[1]} or {sizes[2]}"]
+    ):
+        yield f"F expires what is {limit}"
+    yield from now.either((), [f"F finds what is {limit}" for limit in (sizes[1], ages[1])])
+
+
+@act(
+    r"F (expires|finds) what is (?:older than (\d+))?(?: or )?(?:more than (\d+) records?)?",
+    "expire",
+    _retention_lines,
+    is_searched=True,
+)
 def expire(cluster: Cluster, verb: str, age: str | None, records: str | None) -> None:
     """[HEA-19, HEA-20, HEA-23] Run retention: find the segments over the age or size limit.
 
@@ -115,7 +132,9 @@ def _retained_records(cluster: Cluster, segment_id: SegmentId) -> tuple[Record, 
     return ()
 
 
-@act(f"F drops {SEGMENT}")
+@act(
+    f"F drops {SEGMENT}", "expire", lambda now: (f"F drops {place(each)}" for each, _ in now.sealed)
+)
 def drop(cluster: Cluster, *name: str) -> None:
     """Remove one sealed segment as retention does, without refreshing the frontend's view first."""
     segment_id = segment_named(*name)

@@ -1,13 +1,17 @@
 """The script acts that close segments: rolls by size and age, splits, merges, and timeouts."""
 
+from itertools import combinations
+
 from malachi_model.checker.model.calls.rules import RangeIds
 from malachi_model.checker.model.cluster.cluster import TIMEOUT, Cluster, act, arrival, message
 from malachi_model.checker.model.cluster.producing import release
 from malachi_model.checker.model.cluster.refreshing import refresh, refresh_quietly
-from malachi_model.checker.model.cluster.state import TOPIC, place, range_named
+from malachi_model.checker.model.cluster.situation import Lines, Situation, about
+from malachi_model.checker.model.cluster.state import TOPIC, place, range_name, range_named
 from malachi_model.checker.model.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.promises import facts
 from malachi_model.reference import coordinating, vnodes
+from malachi_model.reference.keyspace import are_buddies, is_splittable
 from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import ByteSize, Millis, Offset, Roll, TopicName
 
@@ -15,7 +19,7 @@ OPERATOR = "the operator"
 RANGE = r"(r\d+(?: of \w)?)"
 
 
-@act("F fences")
+@act("F fences", "roll")
 def send_fences(cluster: Cluster) -> None:
     """[ROL-47] Send the fences that are due."""
     before, rules = cluster.front, cluster.rules
@@ -87,7 +91,13 @@ def _fence_primary(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, Byte
     return closed
 
 
-@act(r"F sweeps(?: what is (\d+) old)?(?: in (\w))?")
+def _sweep_lines(now: Situation) -> Lines:
+    for topic in dict.fromkeys(each.range_id.topic for each, _ in now.heads):
+        for age in ("", f" what is {now.setup.window} old"):
+            yield f"F sweeps{age}{about(topic, 'in')}"
+
+
+@act(r"F sweeps(?: what is (\d+) old)?(?: in (\w))?", "roll", _sweep_lines)
 def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) -> None:
     """[HEA-24] Request a roll of each head segment of a topic that has reached the given age."""
     if cluster.setup.is_today and len(cluster.control.ring) == 1:
@@ -98,14 +108,30 @@ def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) ->
     cluster.report(facts.Swept(name, Millis(now - limit)))
 
 
-@act("F rolls")
+@act("F rolls", "roll", lambda now: ["F rolls"] if now.heads else (), is_searched=True)
 def sweep_and_fence(cluster: Cluster) -> None:
     """Request a roll of every head segment of the topic, and send the fences."""
     sweep(cluster)
     send_fences(cluster)
 
 
-@act(f"F (?:splits(?!.* and )|merges(?=.* and )) {RANGE}(?: and {RANGE})?")
+def _reshape_lines(now: Situation) -> Lines:
+    """Yield the lines that split a range or merge two; if the situation is wide, wrong ones too."""
+    wanted = [([each], is_splittable(block)) for each, block in now.active]
+    for (one, first), (other, second) in combinations(now.active, 2):
+        wanted.append(([one, other], one.topic == other.topic and are_buddies(first, second)))
+    wrong = [pair for pair in wanted if now.is_wide and not pair[1]]
+    for parents, is_right in (*(pair for pair in wanted if pair[1]), *wrong[:1], *wrong[1:][-1:]):
+        verb, ending = "merges" if parents[1:] else "splits", "" if is_right else " in vain"
+        yield f"F {verb} {' and '.join(map(range_name, parents))}{ending}"
+
+
+@act(
+    f"F (?:splits(?!.* and )|merges(?=.* and )) {RANGE}(?: and {RANGE})?",
+    "reshape",
+    _reshape_lines,
+    is_searched=True,
+)
 def reshape(cluster: Cluster, *names: str | None) -> None:
     """[ROL-40] Split or merge ranges: seal their active segments, then send the command.
 
@@ -174,7 +200,12 @@ def parent_is_closed(
         cluster.then(next_parent, parents, ready, True)
 
 
-@act("time passes")
+@act(
+    "time passes",
+    "wait",
+    lambda now: ["time passes"] if now.heads or now.is_wide else (),
+    is_searched=True,
+)
 def pass_time(cluster: Cluster) -> None:
     """Advance the clock by the fence timeout, and resume the produces that waited for a fence."""
     cluster.surround(now=cluster.surroundings.now + cluster.setup.window)
@@ -185,7 +216,11 @@ def pass_time(cluster: Cluster) -> None:
     cluster.report(facts.StillHeld(len(cluster.callers.held)))
 
 
-@act(r"the clock of F jumps by (-?\d+)")
+def _jump_lines(now: Situation) -> Lines:
+    return (f"the clock of F jumps by {each * now.setup.window}" for each in (-3, -1, 1, 3))
+
+
+@act(r"the clock of F jumps by (-?\d+)", "wait", _jump_lines)
 def jump(cluster: Cluster, by: str) -> None:
     """Set a frontend's clock forward or back."""
     skew = cluster.surroundings.skews.get(cluster.name, 0) + int(by)
@@ -194,7 +229,14 @@ def jump(cluster: Cluster, by: str) -> None:
     cluster.disturb()
 
 
-@act("things settle")
+def _settle_lines(now: Situation) -> Lines:
+    """Yield the line that ends the excuse of earlier faults, if none of them lasts."""
+    around = now.around
+    if now.is_idle and not (around.down or around.isolated or around.damaged or around.skews):
+        yield "things settle at once"
+
+
+@act("things settle", "wait", _settle_lines)
 def settle(cluster: Cluster) -> None:
     """Let the cluster settle by running all frontends' timers.
 

@@ -7,7 +7,7 @@ from functools import cache, lru_cache
 from itertools import chain
 
 from malachi_model.checker.model.cluster import auditing, consuming, healing, retaining  # noqa: F401 - their acts
-from malachi_model.checker.model.cluster.cluster import PHRASES
+from malachi_model.checker.model.cluster.cluster import ACTS, TASKS, Act
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import Task
 
@@ -38,7 +38,14 @@ def audit(frontends: Sequence[str]) -> tuple[str, ...]:
 
 @cache
 def _act_patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
-    return tuple((name, re.compile(phrase)) for name, phrase in PHRASES.items())
+    return tuple((name, re.compile(each.phrase)) for name, each in ACTS.items())
+
+
+@cache
+def acts_of(kind: str) -> tuple[Act, ...]:
+    """Return the acts of one kind, in an order that does not depend on that of the imports."""
+    names = (name for name, each in ACTS.items() if each.kind == kind)
+    return tuple(ACTS[name] for name in sorted(names, key=lambda name: TASKS[name].__module__))
 
 
 @lru_cache(1 << 14)
@@ -66,7 +73,8 @@ def task_of(line: str, *, is_whole: bool) -> Task:
 
 def _spelling_hint(line: str) -> str:
     """Return a spelling suggestion for a line's first unknown word, or an empty string."""
-    known = re.findall("[a-z]{2,}", " ".join([*PHRASES.values(), LINE.pattern, "audit"]))
+    phrases = (each.phrase for each in ACTS.values())
+    known = re.findall("[a-z]{2,}", " ".join([*phrases, LINE.pattern, "audit"]))
     for word in line.partition(", but")[0].split():
         if word not in known and (near := get_close_matches(word.lower(), known, 1, 0.75)):
             return f"did you mean {near[0]!r} for {word!r}? "

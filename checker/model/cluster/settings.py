@@ -30,7 +30,7 @@ KINDS_OF_ACTS = (
 )
 """The kinds of acts that the search may choose freely, such as `produce` or `restart`.
 
-Each is a method of `choices.Situation`.
+Each act names its kind where it is declared.
 """
 CHOICES = {
     "callers": ("documented", "today"),

@@ -140,7 +140,7 @@ def run_final_check(actions: Actions) -> None:
         for key, position in positions.items()
         if blocks[each].key_start <= position < blocks[each].key_end
     }
-    service = Service(setup, cluster.control, cluster.surroundings.down)
+    service = Service(setup, cluster.control, cluster.surroundings)
     reads = [
         f"a new consumer reads {topic} in pages of 16 through {name}"
         for topic, name in product(setup.topics, setup.frontends)

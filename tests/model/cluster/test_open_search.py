@@ -9,7 +9,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import with_dependencies
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
-from malachi_model.checker.model.cluster.choices import Situation
+from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.model import scripted
 from malachi_model.checker.model.cluster.open_search import ACT
 from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, Script
@@ -112,10 +112,10 @@ def test_the_default_check_judges_harm_in_400_000_states_from_six_starts_in_both
 
 
 def test_every_kind_of_act_is_in_some_default_scope():
-    methods = {name for name in vars(Situation) if not name.startswith("_")} - {"audit"}
+    kinds = {each.kind for each in ACTS.values() if each.is_searched}
 
-    assert {kind for each in OPEN for kind in settings_named(each).script.anytime} == methods
-    assert methods == {*KINDS_OF_ACTS}
+    assert {kind for each in OPEN for kind in settings_named(each).script.anytime} == kinds
+    assert kinds == {*KINDS_OF_ACTS} == {each.kind for each in ACTS.values()} - {""}
 
 
 def orders_in(name):

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.cluster.cluster import PHRASES
+from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.open_search import ACT, START
 from malachi_model.checker.model.cluster.scripts import actors_of, task_of
 from malachi_model.checker.model.cluster.state import record_named
@@ -145,9 +145,7 @@ def test_every_act_is_searched_and_stands_in_the_manual():
 
     written = {task.name for scope in CLIENT_SCOPES for task in tasks_in(scope)}
 
-    assert (
-        written | begun_in("open-replicated") | begun_in("open-operated") == set(PHRASES) == shown
-    )
+    assert written | begun_in("open-replicated") | begun_in("open-operated") == set(ACTS) == shown
     assert [each for each in HARMS if each not in MANUAL] == []
 
 
@@ -159,7 +157,7 @@ def test_a_line_is_one_act_or_is_refused_by_its_words():
         words = re.split(", but| in vain", draw.choice(lines))[0].split()
         words[draw.randrange(len(words))] = draw.choice([*words, "f2", "f3", "r1", "", "("])
         line = " ".join(filter(None, words))
-        fitting = [name for name, phrase in PHRASES.items() if re.fullmatch(phrase, line)]
+        fitting = [name for name, act in ACTS.items() if re.fullmatch(act.phrase, line)]
         if fitting:
             assert [task_of(line, is_whole=False).name] == fitting
         else:
