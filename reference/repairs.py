@@ -82,6 +82,7 @@ Versions = Map[TopicName, int]
 OF_OPERATORS = (CreateTopic, SealTopic, DeleteTopic, BindTopicPolicy)
 
 UNREADABLE = Failed("sealed_segment_unreadable")
+SHORT_COPY = Failed("copy_unreadable")
 SET_CHANGED = InvalidArgument("replica_set", "is no longer the one that was expected")
 GOES_BACK = InvalidArgument("positions", "would move the group back")
 
@@ -377,13 +378,18 @@ def read_to_known_ends(
 def read_from_any_replica(
     read: Callable[..., Reply], front: Frontend, range_id: RangeId, *given: object
 ) -> Reply:
-    """[REP-9] Read a range. Ask a sealed segment's replicas in turn, and believe no `eof` there."""
+    """[REP-9] Read a range. Ask a sealed segment's replicas in turn, and believe no `eof` there.
+
+    Nor believe a primary's `eof` below the durable mark of an active segment.
+    """
     read_fun = cast("ReadFun", given[-1])
 
     def in_turn(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
         segment = _listed(front.view, segment_id)
         if segment is None or segment.length is None:
-            return read_fun(broker, segment_id, offset, most)
+            reply = read_fun(broker, segment_id, offset, most)
+            is_short = reply == Eof() and offset < front.durable.get(segment_id.range_id, 0)
+            return SHORT_COPY if is_short else reply
         errors = []
         for replica in segment.replica_set:
             reply = read_fun(replica, segment_id, offset, most)

@@ -4,7 +4,7 @@ A world shows its states to the laws as these values, so the laws know neither t
 any other machine.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from malachi_model.spec.commands import Command, Positions
@@ -174,6 +174,8 @@ class Seen:
     """Whether its end need not be learned first."""
     is_guessed: bool = False
     """Whether the counter rests on plans for an adopted head alone."""
+    is_retired: bool = field(default=False, compare=False)
+    """Whether the view calls the range sealed. It is nothing that the frontend remembers."""
 
     @property
     def next_offset(self) -> Offset:

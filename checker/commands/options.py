@@ -146,8 +146,8 @@ def parse_shard(text: str) -> Shard:
     return Shard(int(found[1]), int(found[2]))
 
 
-def sharing_options(parts: str) -> Callable[[Callable[..., Any]], Any]:
-    """Return a decorator that adds `--scheduler`, `--shard`, and `--parts` with this help text."""
+def sharing_options(parts: str = "") -> Callable[[Callable[..., Any]], Any]:
+    """Return a decorator that adds `--scheduler`, `--shard`, and `--parts` if its help is given."""
     options = (
         click.option(
             "--scheduler",
@@ -163,7 +163,7 @@ def sharing_options(parts: str) -> Callable[[Callable[..., Any]], Any]:
         ),
         int_option("--parts", most=MOST_PARTS, metavar="N", said=parts),
     )
-    return lambda command: options[0](options[1](options[2](command)))
+    return lambda command: options[0](options[1](options[2](command) if parts else command))
 
 
 def repair_options(command: Callable[..., Any]) -> Callable[..., Any]:

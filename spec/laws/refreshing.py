@@ -26,6 +26,8 @@ def no_sealed_head_survives_a_refresh(before: Seen, after: Seen) -> bool:
     """[RFR-12] A stale head is dropped, and the counter set to the sealed edge. (S22)"""
     if before.head is None:
         return after.head is None
+    if after.is_retired and not is_sealed_in(after.listing, before.head.id):  # RFR-13
+        return after.head is None and after.counter == before.counter
     edge = edge_shown(after.listing, before.head.id)
     if edge is None:
         return after.head == before.head and after.counter == before.counter
@@ -39,7 +41,7 @@ def a_roll_is_dropped_exactly_when_it_is_superseded(before: Seen, after: Seen) -
     if before.owed is None:
         return after.owed is None
     head = before.head
-    is_of_head = head is not None and head.id == before.owed.segment_id
+    is_of_head = head is not None and head.id == before.owed.segment_id and not after.is_retired
     if is_of_head and edge_shown(after.listing, before.owed.segment_id) is not None:
         return after.owed is None
     return after.owed == (None if is_superseded(after.listing, before.owed) else before.owed)
@@ -203,7 +205,9 @@ def is_kept(command: Command, after: Listing) -> bool:
 @where(
     "something was held of a vnode that did not answer",
     lambda before, read, _: any(
-        before.catalog[each].topics or before.catalog[each].committed for each in read.unread
+        before.catalog[each].topics or before.catalog[each].committed
+        for each in read.unread
+        if each in before.catalog
     ),
 )
 def an_unread_vnode_keeps_what_was_held(before: Known, read: Viewed, after: Known) -> bool:
@@ -212,6 +216,7 @@ def an_unread_vnode_keeps_what_was_held(before: Known, read: Viewed, after: Know
         set(before.catalog[vnode].topics) <= set(after.catalog[vnode].topics)
         and set(before.catalog[vnode].committed) <= set(after.catalog[vnode].committed)
         for vnode in read.unread
+        if vnode in before.catalog
     )
 
 
@@ -224,6 +229,7 @@ def a_refresh_with_nothing_to_replay_holds_what_it_read(
     return bool(before.journal) or all(
         after.catalog[vnode] == (before if vnode in read.unread else read).catalog[vnode]
         for vnode in after.catalog
+        if vnode in before.catalog or vnode not in read.unread
     )
 
 

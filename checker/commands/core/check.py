@@ -20,8 +20,8 @@ from malachi_model.checker.support.shards import Shard
     "level",
     flag_value=Level.DEEP,
     type=Level,
-    help="Also search the larger scopes, and those in the mode authoritative. It takes some"
-    " minutes.",
+    help="Also search the larger scopes, and those in the mode authoritative, and play ten"
+    " times the random runs. It takes some minutes.",
 )
 @click.option(
     "--exhaustive",
@@ -112,7 +112,8 @@ def check(
     """Check every invariant in every reachable state of each SCOPE.
 
     Without SCOPE, it searches the scopes that `malachi-model scopes` marks with *, and checks that
-    every defect and finding still gives its recorded result.
+    every defect and finding still gives its recorded result. Then it plays a fixed set of random
+    runs of the repaired protocol, unless you limit the search or choose only some repairs.
 
     If an invariant breaks, you see the shortest counterexample. The command also fails if the
     number of states, or of checks of an invariant, differs from the recorded one. Results are
@@ -159,6 +160,8 @@ def check(
     run.is_recording, run.is_cached = is_recording, not is_fresh
     run.has_records = data == "explicit" and not (names or is_recording or without or repairs)
     run.is_brief = form == "text" and not (is_verbose or junit)
+    is_limited = bool(names or without or max_states or max_seconds or data == "symbolic")
+    run.seeds = range(0) if is_limited else check_run.seeds_for(level or Level.QUICK, repairs)
     chosen = run.share_of(chosen)
     try:
         run.search_all(chosen)

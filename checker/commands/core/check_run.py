@@ -14,6 +14,7 @@ from malachi_model.checker.commands.core import check_report, check_summary
 from malachi_model.checker.commands.core.check_report import detail_lines, recorded_change_lines
 from malachi_model.checker.commands.core.check_summary import holes_phrase
 from malachi_model.checker.commands.options import Format
+from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.counts import record_counts
@@ -43,8 +44,11 @@ from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.wording import DataFileError, counted
 
 if TYPE_CHECKING:
+    from malachi_model.checker.commands.core.random_runs import Playing, Sampled
     from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
 
+RUNS = {Level.QUICK: 2_000, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
+"""How many random runs a check of each level plays."""
 VERDICTS = {
     Exit.OK: "holds",
     Exit.UNDETERMINED: "undetermined",
@@ -77,6 +81,11 @@ def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scop
             raise CommandError(no_such_scope(name))
         chosen[scope.name] = scope
     return tuple(chosen.values())
+
+
+def seeds_for(level: Level, repairs: Collection[str]) -> range:
+    """Return the seeds of a check's random runs; none if only some repairs are asked for."""
+    return range(0 if 0 < len(repairs) < len(REPAIRS) else RUNS[level])
 
 
 def with_repairs(
@@ -158,6 +167,9 @@ class CheckRun:
     """Whether defects and findings are searched too."""
     is_brief: bool = False
     """Whether to skip the searches of defects and findings once an invariant is broken."""
+    seeds: range = range(0)
+    """The seeds of the random runs that follow the searches, unless an invariant is broken."""
+    sampled: "Sampled | None" = None
     searches: Searches = field(default_factory=Searches)
     is_named: bool = False
     """Whether the user named the scopes. Each result is then printed as soon as it is ready."""
@@ -203,6 +215,8 @@ class CheckRun:
             names = (each.name for each in self.records() if each.kind == kind)
             done = {each.record.name for each in caught}
             found[f"{kind}s"] = [each for each in names if each not in done]
+        if self.sampled and not self.sampled.is_complete and self.sampled.tally.failing is None:
+            found["random runs"] = [f"{len(self.seeds) - self.sampled.tally.runs} seeds"]
         return {kind: names for kind, names in found.items() if names}
 
     def share_of(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
@@ -243,6 +257,8 @@ class CheckRun:
                 self.expected = expected
                 self.exits.extend(expected.exits)
             self.require_evidence(scopes)
+            if scopes or self.expected:
+                self.play_random_runs()
             moved = [each for each in self.reports if check_report.size_problem(*each)]
             if (
                 moved
@@ -250,6 +266,32 @@ class CheckRun:
                 and not (self.is_named or REQUEST.is_made)
             ):
                 self.locate_size_change(*min(moved, key=lambda each: each[1].states))
+
+    def play_random_runs(self) -> None:
+        """Play the random runs of the repaired protocol; search one that fails as a scope."""
+        if not self.seeds or any(report.trace for _, report in self.reports):
+            return
+        from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
+
+        protocol = random_runs.Protocol(frozenset(REPAIRS))
+        playing = self.remote_playing() or random_runs.on_cores(self.given["workers"])
+        if REQUEST.is_made:
+            tally = random_runs.Tally()
+        elif self.searches.is_cached:
+            tally = random_runs.play_unless_cached(protocol, self.seeds, playing)
+        else:
+            tally = random_runs.play_all(random_runs.samples_of(protocol, self.seeds), playing)
+        self.sampled = random_runs.Sampled(protocol, tally, tally.runs == len(self.seeds))
+        if (failure := self.sampled.failure()) is not None:
+            self.exits.append(Exit.BROKEN)
+            self.reports.append((failure, self.sampled.confirm(failure, self.folder)))
+            self.seen[failure.name] = check_report.ExtraAnalyses()
+        elif not self.sampled.is_complete:
+            self.exits.append(Exit.UNFINISHED)
+
+    def remote_playing(self) -> "Playing | None":
+        """Return None: the random runs are played here. `SharedRun` overrides this."""
+        return None
 
     def require_evidence(self, scopes: Sequence[Scope]) -> None:
         """Warn and prevent exit code 0 if no scope is selected, or a scope checked nothing."""
@@ -418,7 +460,8 @@ class CheckRun:
 
     def extra_json(self) -> dict[str, object]:
         """Return the additional fields of the JSON report."""
-        return {} if self.expected is None else self.expected.as_json()
+        results = (self.expected, self.sampled)
+        return {key: value for it in results if it for key, value in it.as_json().items()}
 
     def notices(self) -> Iterator[str]:
         """Yield the warnings to print after the verdict. Only a run with `--shard` has any."""
@@ -464,8 +507,10 @@ class CheckRun:
         has_rows = self.is_named or self.is_verbose
         if has_rows and any(scope.mode == "authoritative" for scope, _ in self.reports):
             yield f"mode {mode_in_words('authoritative')}"
+        sampled = [*self.sampled.lines()] if self.sampled else []
+        yield from () if self.verdict == "holds" else sampled
         if self.verdict == "holds":
-            yield from check_summary.passed_lines(self.reports, self.expected)
+            yield from check_summary.passed_lines(self.reports, self.expected, sampled)
             yield from (
                 () if has_rows else ("A row for each scope:         malachi-model check -v", "")
             )

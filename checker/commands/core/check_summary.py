@@ -47,8 +47,10 @@ def holes_phrase(searched: Searched, expected: "DefectsAndFindings | None") -> s
     return f" apart from {counted(len(holes), 'known hole')}" if holes else ""
 
 
-def passed_lines(searched: Searched, expected: "DefectsAndFindings | None") -> Iterator[str]:
-    """Yield the summary sentences of a check that passed, each based on a search of this run."""
+def passed_lines(
+    searched: Searched, expected: "DefectsAndFindings | None", sampled: Sequence[str] = ()
+) -> Iterator[str]:
+    """Yield the summary of a check that passed: what was searched, and then the lines `sampled`."""
     breaches = known_violations(searched, expected)
     holes = holes_causing(breaches)
     losing = holes_causing({(law, name) for law, name in breaches if law in LOSSES})
@@ -61,6 +63,7 @@ def passed_lines(searched: Searched, expected: "DefectsAndFindings | None") -> I
     if holes and searched:
         yield "Outside the known holes, no invariant breaks in any scope that was searched."
     yield from _repaired_lines(searched)
+    yield from sampled
     if expected is not None:
         if defects := len(expected.defects.caught):
             yield f"Seeded defects (bugs put in to test the check): {defects} of {defects} caught."

@@ -1,13 +1,15 @@
 """`malachi-model simulate` and `graph`: random walks in a scope, and export of its state graph."""
 
 import json
+import shlex
 from pathlib import Path
 from typing import Literal
 
 import click
+from click.core import ParameterSource
 
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.core.check_run import scopes_named
+from malachi_model.checker.commands.core.check_run import scopes_named, with_repairs
 from malachi_model.checker.commands.options import FILE, FOLDER, int_option, seconds
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.scope_cases import NO_LAW
@@ -37,38 +39,64 @@ from malachi_model.checker.support.output import (
     write_file,
     write_json,
 )
+from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.wording import counted, unknown
 
 
 @click.command("simulate")
-@click.argument("name", metavar="SCOPE")
-@int_option("--walks", default=100, said="How many walks to take.")
-@int_option("--steps", default=1_000, said="The maximum length of a walk.")
-@int_option("--seed", default=0, least=0, said="The same seed gives the same walks on any machine.")
+@click.argument("name", metavar="[SCOPE]", required=False)
+@int_option(
+    "--walks",
+    said="How many walks or runs: by default 100 in a SCOPE, and else 2,000, or as many as"
+    " --max-seconds allows.",
+)
+@int_option("--steps", default=1_000, said="The maximum length of a walk in a SCOPE.")
+@int_option(
+    "--seed",
+    default=0,
+    least=0,
+    said="The same seed gives the same walks on any machine. Without SCOPE, the first run's seed.",
+)
 @click.option("--max-seconds", type=seconds, help="Stop after this many seconds.")
 @click.option(
     "--out",
     "folder",
     type=FOLDER,
     help="Save the failing walk, or else the longest, in this folder: as a case (.toml), as"
-    " a recording (.jsonl), and as states in the Informal Trace Format (.itf.json).",
+    " a recording (.jsonl), and as states in the Informal Trace Format (.itf.json). Without"
+    " SCOPE, only a failing run is saved, and also as entries for scopes.toml (.scope.txt).",
 )
+@options.repair_options
+@options.sharing_options()
 @options.format_option
 def simulate_command(
-    name: str,
-    walks: int,
+    name: str | None,
+    walks: int | None,
     steps: int,
     seed: int,
     max_seconds: float | None,
     folder: Path | None,
+    repairs: tuple[str, ...],
+    address: str | None,
+    shard: Shard | None,
     form: options.Format,
 ) -> int:
-    """Take random walks through SCOPE, and check every invariant after each step.
+    """Play random runs of whole clusters, or take random walks through SCOPE.
 
-    A walk that breaks an invariant is shrunk until no step can be left out. Passing walks prove
-    nothing: `check` searches every state. To test your own frontend at random, use `cluster`.
+    Without SCOPE, each seed draws a cluster and up to 30 acts of every kind, on all cores. Every
+    invariant is checked after each step, and a failure is shrunk. A pass proves nothing: `check`
+    searches every state of a scope. To test your own frontend at random, use `cluster`.
     """
-    (scope,) = scopes_named([name])
+    if name is None:
+        from malachi_model.checker.commands.core.simulate_clusters import Simulating  # noqa: PLC0415 - slow to import
+
+        if click.get_current_context().get_parameter_source("steps") is ParameterSource.COMMANDLINE:
+            raise click.UsageError("--steps is for a SCOPE: a random run draws its own length")
+        return Simulating(repairs, seed, walks, max_seconds, shard).run(address, folder, form)
+    if address is not None or shard:
+        raise click.UsageError(f"--scheduler and --shard share random runs: leave out {name}")
+    scopes, walks = scopes_named([name]), walks or 100
+    (scope,) = with_repairs(repairs, scopes, are_named=True) if repairs else scopes
     with progress_line() as show:
 
         def show_progress(begun: int, taken: int) -> None:
@@ -86,7 +114,8 @@ def simulate_command(
         )
     if folder is not None:
         save_walk(folder, scope, report)
-    again = f"malachi-model simulate {scope.name} --walks {walks} --steps {steps} --seed {seed}"
+    again = f"malachi-model simulate {shlex.quote(scope.name)} --walks {walks}"
+    again += f" --steps {steps} --seed {seed}"
     if form == "json":
         write_json("simulate", walk_json(scope, report))
     else:

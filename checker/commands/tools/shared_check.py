@@ -1,7 +1,7 @@
 """A run of `malachi-model check` that shares its searches among CI jobs, workers or cores."""
 
 from collections.abc import Generator, Iterable, Iterator, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
@@ -9,6 +9,8 @@ import click
 
 from malachi_model.checker.commands.core import check_run
 from malachi_model.checker.commands.core.check_run import scopes_named
+from malachi_model.checker.commands.core.random_runs import Playing
+from malachi_model.checker.model.sampling.campaign import Sample
 from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.parallel_searches import group_jobs
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -131,6 +133,18 @@ def max_acts(scope: Scope) -> int:
     return world.script.acts if world is not None and world.script is not None else 0
 
 
+def playing_on(scheduler: Scheduler) -> Playing:
+    """Return a function that plays random runs on a scheduler's workers."""
+    return lambda samples: scheduler.run_all(Sample.play, samples, None)
+
+
+@contextmanager
+def workers_at(address: str) -> Iterator[Playing]:
+    """Connect to a scheduler, and provide a function that plays random runs on its workers."""
+    with connect_scheduler(address) as scheduler:
+        yield playing_on(scheduler)
+
+
 @dataclass(slots=True)
 class SharedRun(check_run.CheckRun):
     """A run of `check` that shares its work, because of `--scheduler`, `--shard` or `--parts`."""
@@ -184,6 +198,7 @@ class SharedRun(check_run.CheckRun):
         for name, part in own:
             if part is not None:
                 self.split.setdefault(name, []).append(part)
+        self.seeds = self.seeds[self.shard.number - 1 :: self.shard.total]
         names = {name for name, _ in own}
         self.own_records = [each for each in records if each.job.batch in names]
         return tuple(each for each in scopes if each.name in names)
@@ -220,6 +235,10 @@ class SharedRun(check_run.CheckRun):
         """
         if scopes or not self.own_records:
             check_run.CheckRun.require_evidence(self, scopes)
+
+    def remote_playing(self) -> Playing | None:
+        """Return a function that plays random runs on the scheduler's workers, if there is one."""
+        return self.scheduler and playing_on(self.scheduler)
 
     # Whole scopes
 

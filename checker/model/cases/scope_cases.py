@@ -14,7 +14,12 @@ from malachi_model.checker.model.cases.value_paths import expected_text, text_at
 from malachi_model.checker.model.defects.defects import CORRECTED, DEFECTS, defect_named
 from malachi_model.checker.model.defects.seeding import all_checks, judged_by
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
-from malachi_model.checker.model.scopes.naming import is_scripted, model_named, tolerated_findings
+from malachi_model.checker.model.scopes.naming import (
+    is_one_run,
+    is_scripted,
+    model_named,
+    tolerated_findings,
+)
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
 from malachi_model.checker.search.contract import call_model_function
@@ -62,13 +67,13 @@ def case_model(world: Setup, law: str = "") -> CaseModel:
 
     `law` is the invariant that the case expects to break. If the case names a defect or a finding,
     the model checks only `law` and the invariant of that defect or finding. A violation of `law` is
-    reported even if it is a known finding.
+    reported even if it is a known finding, except in a script with `steps`.
     """
     scope = scope_named(world.scope)
     if scope is None:
         raise MalformedError(no_such_scope(world.scope))
     model, own = model_and_target(world, scope)
-    if law and not own and tolerated_findings(scope.name):
+    if law and not own and tolerated_findings(scope.name) and not is_one_run(scope.name):
         strict = {
             each.name: each for each in all_checks(model_named(scope.name)) if each.name == law
         }

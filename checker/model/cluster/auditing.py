@@ -1,10 +1,11 @@
 """The audit that ends a run: faults end, stopped brokers stay down, and all must be served."""
 
+from collections.abc import Iterable
 from itertools import chain, combinations
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act
 from malachi_model.checker.model.cluster.situation import Lines, Situation, about
-from malachi_model.checker.model.cluster.state import TOPIC, Setup, Surroundings
+from malachi_model.checker.model.cluster.state import TOPIC, Setup, Surroundings, Wipe
 from malachi_model.checker.model.promises import facts
 from malachi_model.reference import vnodes
 from malachi_model.reference.vnodes import View
@@ -22,8 +23,10 @@ def demand_service(cluster: Cluster) -> None:
 class Service:
     """The script lines that lead from the end of a run to its reads and writes without excuses."""
 
-    def __init__(self, setup: Setup, control: View, around: Surroundings) -> None:
-        down = around.down
+    def __init__(
+        self, setup: Setup, control: View, around: Surroundings, wipes: Iterable[Wipe] = ()
+    ) -> None:
+        down, self._wipes = around.down, tuple(wipes)
         self.setup, self.down, self.damaged = setup, down, around.damaged
         self._listed = vnodes.merged(control)
         choices = chain.from_iterable(
@@ -41,6 +44,8 @@ class Service:
 
     def _can_serve(self, down: frozenset[Broker]) -> bool:
         """Return whether segments can be placed, and each nonempty one has a sound majority."""
+        if any(2 * len(down.intersection(it.replicas)) >= len(it.replicas) for it in self._wipes):
+            return False  # [REP-24] the name of a deleted topic waits for its head's replicas
         return self._can_place(down) and all(
             2 * self._unusable(each, down) < len({*one.replica_set})
             for each, one in self._listed.segments.items()
@@ -99,17 +104,21 @@ def audit_lines(now: Situation) -> Lines:
     """Yield the script lines that end a run: faults stop, and clients must be served."""
     names, listed = now.setup.frontends, now.listed
     first, last = names[0], names[-1]
-    service, topics = Service(now.setup, now.control, now.around), sorted({TOPIC, *now.topics})
+    topics = sorted({TOPIC, *now.topics})
+    creation = [] if TOPIC in now.topics else [f"{first} creates t"]
+    wipes = [it for each, it in now.wipes.items() if creation and each.range_id.topic == TOPIC]
+    service = Service(now.setup, now.control, now.around, wipes)
     keys = {each: [it.key_start for at, it in now.active if at.topic == each] for each in topics}
-    if TOPIC not in now.topics:
+    if creation:
         keys[TOPIC] = [Position(0)]
     reads = [f"a new consumer reads{about(each, '')} through F" for each in topics]
     goes_on = [f"the consumer reads{about(each, 'in')} through {last}" for each in topics]
     asked = [*now.by_each_frontend(["F is asked"] if listed.committed else ())]
     yield from asked
     yield from _end_lasting_faults(now) if now.is_wide else ()
-    yield from [f"{first} creates t"] if TOPIC not in now.topics else ()
+    yield from () if wipes else creation
     yield from service.before_reads()
+    yield from (*creation, "things settle", "service is due") if wipes else ()
     yield from (*now.by_each_frontend(reads), *goes_on)
     yield from service.before_writes()
     for name, letter in zip(names, "xyz", strict=False):

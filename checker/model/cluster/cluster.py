@@ -238,6 +238,11 @@ class Cluster:
         return Millis(max(0, around.now + around.skews.get(self.name, 0)))
 
     @property
+    def uptime(self) -> Millis:
+        """The time on a monotonic clock, which no jump moves. Malachi times its fences by one."""
+        return self.surroundings.now
+
+    @property
     def incarnation(self) -> int:
         """How often the acting frontend has restarted."""
         return self.surroundings.incarnations.get(self.name, 0)

@@ -1,6 +1,6 @@
 """The script acts of consumers: each way to read a topic, page by page."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import islice, product
 from typing import Any
@@ -17,7 +17,8 @@ from malachi_model.checker.model.cluster.state import TOPIC, range_name, range_n
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Asked, Doubting, Paged, Read, Served
 from malachi_model.reference import ranges, reading
-from malachi_model.reference.controlplane import segments_of
+from malachi_model.reference.controlplane import ranges_of, segments_of
+from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.replies import Failed, MetadataUnavailable, ReadReply, Records, Refusal
 from malachi_model.spec.values import replace
@@ -40,7 +41,7 @@ PAGE = Count(2)
 UNAVAILABLE = Failed("unavailable")
 CONSUMER = "the consumer"
 CONSUMERS = (CONSUMER, "consumer 2")
-WAYS_TO_READ = ("a page of 1", "a page of 2", "in pages of 3")
+WAYS_TO_READ = ("", " a page of 1", " a page of 2", " in pages of 3")
 
 Answers = Iterator[Page | Refusal]
 """The replies that a consumer gets as it reads a range page by page to the end."""
@@ -50,7 +51,7 @@ Paging = Callable[[RangeId, ConsumeCursor], Answers]
 def _consume_lines(now: Situation) -> Lines:
     yield f"{CONSUMER} reads through F"
     for topic, consumer, how in product(now.either((), now.topics), CONSUMERS, WAYS_TO_READ):
-        yield f"{consumer} reads {how}{about(topic, 'in')} through F"
+        yield f"{consumer} reads{how}{about(topic, 'in')} through F"
 
 
 def _for_each_topic(*lines: str, word: str) -> Callable[[Situation], Lines]:
@@ -262,7 +263,7 @@ def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[
     the other ranges.
     """
     found, most, leaders = [], cluster.setup.most_pages, set[str]()
-    for range_id in ranges.active_range_ids(cluster.front, asked.topic):
+    for range_id in _ranges_to_read(cluster.front, asked.topic):
         leader = leader_of(cluster.front, range_id) if cluster.setup.is_today else None
         is_elsewhere = leader not in {None, cluster.name}
         if leader and is_elsewhere:
@@ -292,6 +293,14 @@ def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[
             cluster.say(_describe_pages(found[-1]))
     cluster.report(replace(asked, ranges=tuple(found)))
     return leaders
+
+
+def _ranges_to_read(front: Frontend, topic: TopicName) -> Sequence[RangeId]:
+    """Return the active ranges of a topic; if it is sealed, those that were active last."""
+    if active := ranges.active_range_ids(front, topic):
+        return active
+    listed = ranges_of(metadata_of(front.view, topic), topic)
+    return [each for each, _ in listed if all(each not in one.parents for _, one in listed)]
 
 
 def _has_caught_up(answers: list[Page | Refusal], *, is_once: bool) -> bool:

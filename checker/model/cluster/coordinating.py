@@ -25,13 +25,14 @@ COORDINATOR = "the coordinator"
 Asked = tuple[tuple[SegmentId, Broker, Offset], ...]
 """The copies that a failover still has to fence, each with the start of its segment."""
 Plan = tuple[Command, ...]
+Fenced = tuple[SegmentId, ...]
 Heard = tuple[tuple[SegmentId, FenceAnswer], ...]
 
 
 def _stoppable(now: Situation) -> list[Broker]:
-    """Return the brokers that may stop. The open search stops one primary or one follower."""
+    """Return the brokers that may stop, until a majority is down; in the open search, one."""
     if now.is_wide:
-        return now.live
+        return now.live if 2 * len(now.down) <= now.setup.options.replication_factor else []
     return [] if now.down or now.setup.options.replication_factor == 1 else now.live[:2]
 
 
@@ -95,7 +96,9 @@ def all_come_back(cluster: Cluster) -> None:
 def _damage_lines(now: Situation) -> Lines:
     """Yield the lines that damage a broker's copies, if each segment keeps a sound majority."""
     for broker in now.live if now.disks else ():
-        damaged = now.around.damaged | {(each, broker) for each in now.disks}
+        damaged = now.around.damaged | {
+            (it, broker) for it in now.disks if broker in now.copies(it)
+        }
         if all(
             2 * sum((each, it) in damaged for it in one.replica_set) < len(one.replica_set)
             for each, one in (*now.sealed, *now.heads)
@@ -106,7 +109,7 @@ def _damage_lines(now: Situation) -> Lines:
 @act(r"the copies at (b\d) are damaged", "stop", _damage_lines)
 def damage(cluster: Cluster, broker: Broker) -> None:
     """Damage a broker's copies: they answer as if they were empty, and are reported as failed."""
-    damaged = {(each, broker) for each in cluster.disks}
+    damaged = {(each, broker) for each, copies in cluster.disks.items() if broker in copies}
     cluster.surround(damaged=cluster.surroundings.damaged | damaged)
     cluster.disturb()
 
@@ -186,9 +189,7 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
 
 
 @message
-def send_failover(
-    cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced: tuple[SegmentId, ...]
-) -> None:
+def send_failover(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced: Fenced) -> None:
     """Send a failover's commands, except for segments whose last records too few replicas hold."""
     plan = _without_unsafe_seals(cluster, plan, tails)
     _say_sealed(cluster, plan)
@@ -209,9 +210,10 @@ def _orphan_lines(now: Situation) -> Lines:
 def seal_orphans(cluster: Cluster) -> None:
     """[HEA-14, HEA-15] Seal the head segments whose primary reports that it is fenced."""
     metadata, answers, tails = refreshed_metadata(cluster), [], []
+    shut: Fenced = ()
     for primary, segments in coordinating.orphaned_fence_candidates(metadata, cluster.live):
         for segment_id, _ in segments:
-            _fence_if_shut(cluster, segment_id, metadata.segments[segment_id])
+            shut += _fence_if_shut(cluster, segment_id, metadata.segments[segment_id])
             held = cluster.copies(segment_id).get(primary)
             if probed := cluster.rules.probe(held):
                 answers.append((segment_id, *probed[1:]))
@@ -220,16 +222,16 @@ def seal_orphans(cluster: Cluster) -> None:
                     cluster.put("fence", segment_id, primary, probed[0])
     plan = cluster.rules.orphaned_fence_plan(metadata, answers, cluster.now)
     cluster.happen(Probed(metadata, plan))
-    write_back(cluster, tails, orphans_are_held, plan, tuple(tails))
+    write_back(cluster, tails, orphans_are_held, plan, tuple(tails), shut)
 
 
 @message
-def orphans_are_held(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...]) -> None:
+def orphans_are_held(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], shut: Fenced) -> None:
     """Send the seals of fenced heads, except where too few replicas hold the last records."""
     if plan := _without_unsafe_seals(cluster, plan, tails):
-        cluster.send(send_seals, plan)
+        cluster.send(send_seals, plan, shut)
     else:
-        send_seals(cluster, plan)
+        send_seals(cluster, plan, shut)
 
 
 def _without_unsafe_seals(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...]) -> Plan:
@@ -239,23 +241,27 @@ def _without_unsafe_seals(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...])
 
 
 @message
-def send_seals(cluster: Cluster, plan: Plan) -> None:
+def send_seals(cluster: Cluster, plan: Plan, shut: Fenced) -> None:
     """Send the seals of the heads whose primary has reported that it is fenced."""
     _say_sealed(cluster, plan)
     if plan:
         cluster.front = cluster.rules.apply_heal(cluster.front, plan, cluster.tell)
+    for segment_id in shut:
+        cluster.report(facts.FenceEnded(COORDINATOR, segment_id))
     cluster.happen(Passed(cluster.front.view))
 
 
-def _fence_if_shut(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None:
+def _fence_if_shut(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> Fenced:
     """Fence an active segment's primary if `rules.is_shut` says that the segment must close.
 
     That rule looks at the copies on the brokers that are up, for example for a fenced follower.
+    Returns the segment if it was fenced, and otherwise nothing.
     """
     live = Map(pair for pair in cluster.copies(segment_id).items() if cluster.is_up(pair[0]))
-    if cluster.rules.is_shut(segment.replica_set, live):
-        cluster.close(COORDINATOR, segment_id, segment.replica_set[0], segment.start_offset)
-        cluster.report(facts.FenceEnded(COORDINATOR, segment_id))
+    if not cluster.rules.is_shut(segment.replica_set, live):
+        return ()
+    cluster.close(COORDINATOR, segment_id, segment.replica_set[0], segment.start_offset)
+    return (segment_id,)
 
 
 def refreshed_metadata(cluster: Cluster) -> Metadata:

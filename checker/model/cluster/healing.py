@@ -134,6 +134,7 @@ def copy_arrives(
         if not cluster.setup.is_joined:
             cluster.detail(f"{work.spare} gets a copy of {place(work.segment_id)}")
         cluster.put("copy", work.segment_id, work.spare, copy)
+        cluster.surround(damaged=cluster.surroundings.damaged - {(work.segment_id, work.spare)})
         work = replace(work, holders=(*(each for each in whole if each != work.dead), work.spare))
     cluster.send(name_the_replica, work, seen)
 

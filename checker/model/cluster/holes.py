@@ -173,6 +173,15 @@ def view_is_still_held(it: Replied, _cluster: Cluster) -> bool:
     return is_held_by_migration(metadata_of(it.held, topic), it.command)
 
 
+@detects("partial-view", "fetch-topic")
+def view_lacks_the_topic(it: Replied, _cluster: Cluster) -> bool:
+    """Return whether a binding or a commit succeeded for a topic that its sender's view lacks."""
+    if not isinstance(it.command, commands.BindTopicPolicy | commands.CommitOffset):
+        return False
+    topic = it.command.topic
+    return it.reply == Ok() and topic not in metadata_of(it.came, topic).topics
+
+
 @detects("stale-replay", "no-replay")
 def replay_invents(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh produced metadata for a topic that matches no real state.
@@ -227,7 +236,8 @@ def read_takes_back(it: Installed, cluster: Cluster) -> bool:
 @detects("unread-vnode", "keep-topics")
 def topic_is_lost(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh dropped a topic that the control plane still has."""
-    lost = {*vnodes.merged(it.before).topics} - {*vnodes.merged(it.view).topics}
+    held = vnodes.merged(it.before).topics
+    lost = (each for each in held if each not in metadata_of(it.view, each).topics)
     return any(each in vnodes.merged(cluster.control).topics for each in lost)
 
 
@@ -272,9 +282,9 @@ def counter_falls_back(it: Turned, cluster: Cluster) -> bool:
 
 @detects("moved-head", "listed-replicas")
 def head_moves_alone(it: Turned, cluster: Cluster) -> bool:
-    """Return whether a cached head got new replicas that differ from the control plane's."""
+    """Return whether a cached head got new replicas that no active segment lists."""
     return it.after.heads is not it.before.heads and any(
-        listed.replica_set != head.replica_set
+        listed.replica_set != head.replica_set or listed.length is not None
         for range_id, head in it.after.heads.items()
         if (old := it.before.heads.get(range_id)) and old.id == head.id
         if old.replica_set != head.replica_set
@@ -347,6 +357,15 @@ def missing_head_is_believed(it: Served, cluster: Cluster) -> bool:
         _listed_segment(each, it.segment_id) for each in (cluster.front.view, cluster.control)
     )
     return own is not None and own.length is None and (listed is None or bool(listed.length))
+
+
+@detects("missing-copy", "any-replica")
+def damaged_head_is_believed(it: Served, cluster: Cluster) -> bool:
+    """Return whether a primary answers `eof` for an active segment because its copy is damaged."""
+    listed = _listed_segment(cluster.front.view, it.segment_id)
+    if isinstance(it.reply, Refusal | Records) or listed is None or listed.length is not None:
+        return False
+    return (it.segment_id, *listed.replica_set[:1]) in cluster.surroundings.damaged
 
 
 @detects("dead-replica", "any-replica")
@@ -496,8 +515,8 @@ def tail_is_sealed_in(it: Applied, cluster: Cluster) -> bool:
 
 @detects("forgotten-fence", "keep-latch")
 def deleted_copy_is_begun_again(it: Copied, cluster: Cluster) -> bool:
-    """Return whether a primary creates a new log for a segment that is sealed or not listed."""
-    if it.action != "append" or it.before is not None:
+    """Return whether a batch creates a new log for a segment that is sealed or not listed."""
+    if it.dispatch is None or it.before is not None:
         return False
     listed = _listed_segment(cluster.control, it.segment_id)
     return listed is None or listed.length is not None

@@ -15,7 +15,8 @@ from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.promises.harm import INVARIANTS
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw, Verdicts
-from malachi_model.spec.premises import clause_cited, in_words
+from malachi_model.spec.maps import Map
+from malachi_model.spec.premises import Judgement, clause_cited, in_words
 
 _CACHE_IGNORES = ("search_of",)  # like the general search, it is no part of a model
 
@@ -131,11 +132,12 @@ def cluster_model(
     steps: Sequence[tuple[str, str, Guard]],
     bounds: Mapping[str, str],
     tolerance: Tolerance,
+    others: Mapping[str, Judgement] = Map(),
 ) -> Model:
     """Return a searchable `Model` of the cluster's state space, with the invariants of harm.
 
-    It also has the invariants of the repairs that are on. Each of `steps` is a name, a rule name
-    and a guard.
+    It also has the invariants of the repairs that are on, and `others`, which the space's
+    verdicts may name. Each of `steps` is a name, a rule name and a guard.
     """
     parts = space.names
     rules = {step: JudgedRule(space, at) for at, (step, _, _) in enumerate(steps)}
@@ -153,8 +155,8 @@ def cluster_model(
             partial(judge.speaks, law),
             together=of_each,
         )
-        for law, invariant in (*INVARIANTS.items(), *OF_REPAIRS.items())
-        if law in INVARIANTS or law in monitored
+        for law, invariant in (*INVARIANTS.items(), *OF_REPAIRS.items(), *others.items())
+        if law not in OF_REPAIRS or law in monitored
     )
     initial = dict(zip(parts, space.values_of(space.first), strict=True))
     own = _OwnSearch(space, made, judge)

@@ -95,6 +95,7 @@ class OpenSpace(Space):
 
     def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
         start = tuple(task_of(line, is_whole=True) for line in script.first)
+        start += tuple(Task("", "", (), line) for line in script.steps)
         budget = Budget(script.acts, faults, Used((0,) * script.frontends), start)
         super().__init__(stepper, {"messages": (), "budget": budget})
         self.ended = self.agenda(((), None))

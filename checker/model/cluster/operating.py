@@ -24,7 +24,7 @@ from malachi_model.checker.model.cluster.state import (
 )
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.facts import Setting
-from malachi_model.checker.model.promises.happenings import Applied
+from malachi_model.checker.model.promises.happenings import Applied, Missed
 from malachi_model.reference import hashing, ranges, vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec import commands
@@ -195,12 +195,14 @@ def _delete_lines(now: Situation) -> Lines:
 
 @act(f"F deletes {SEGMENT}", "expire", _delete_lines)
 def delete_segment(cluster: Cluster, *name: str) -> None:
-    """Ask to remove a segment from the control plane."""
+    """Ask to remove a segment from the control plane. No broker is told to delete its copy."""
     segment_id = segment_named(*name)
     records = cluster.records_of(segment_id, cluster.control)
     cluster.front, reply = cluster.rules.delete_segment(cluster.front, segment_id, cluster.tell)
     if not _is_refused_for_good(reply):
         cluster.report(facts.RemovalAsked(records))
+        for broker in sorted(cluster.copies(segment_id)):
+            cluster.happen(Missed(broker))
     cluster.respond(reply)
 
 
@@ -350,7 +352,7 @@ def inspect(cluster: Cluster) -> None:
     rules.metadata(front)
     rules.domain_violations_over(front, cluster.was_read(cluster.control))
     for topic in cluster.setup.topics:
-        rules.range_awaiting_fence(front, topic, cluster.now, cluster.setup.window)
+        rules.range_awaiting_fence(front, topic, cluster.uptime, cluster.setup.window)
         for range_id in rules.active_range_ids(front, topic):
             rules.is_unrecovered(front, range_id)
 

@@ -94,7 +94,7 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
     if isinstance(reply, Sealed) and tried:
         _report_if_sealed(cluster, tried[-1][0].segment_id)
     window = cluster.setup.window
-    is_awaited = rules.range_awaiting_fence(cluster.front, request.topic, cluster.now, window)
+    is_awaited = rules.range_awaiting_fence(cluster.front, request.topic, cluster.uptime, window)
     is_own = isinstance(reply, Sealed) and is_awaited is not None
     if is_own and len(tried) == 1:
         _hold_for_retry(cluster, tried[0][0].segment_id, request)
@@ -240,7 +240,7 @@ def batch_is_answered(
                 _fail_produce(cluster, request, Failed("another offset"))
         case Sealed(end):
             window = cluster.setup.window
-            is_own = calling.is_own_fence(cluster.front, segment_id, cluster.now, window, rules)
+            is_own = calling.is_own_fence(cluster.front, segment_id, cluster.uptime, window, rules)
             cluster.front = rules.forget_sealed(cluster.front, sent.range_id, segment_id, end)
             _report_if_sealed(cluster, segment_id)
             if rules.is_planned_again(is_own, request.is_again):
@@ -276,7 +276,7 @@ def release(cluster: Cluster) -> None:
             continue
         front, window = cluster.front, cluster.setup.window
         is_waiting = rules.is_awaiting_fence(
-            front, segment_id.range_id, segment_id, cluster.now, window
+            front, segment_id.range_id, segment_id, cluster.uptime, window
         )
         is_recorded = is_sealed(front, segment_id)
         if rules.is_released(is_waiting, is_recorded):

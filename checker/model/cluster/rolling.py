@@ -23,7 +23,7 @@ RANGE = r"(r\d+(?: of \w)?)"
 def send_fences(cluster: Cluster) -> None:
     """[ROL-47] Send the fences that are due."""
     before, rules = cluster.front, cluster.rules
-    cluster.front, rolls = rules.fences_to_send(before, cluster.now, cluster.setup.window)
+    cluster.front, rolls = rules.fences_to_send(before, cluster.uptime, cluster.setup.window)
     for roll in rolls:
         cluster.detail(f"the fence of {place(roll.segment_id)} is on its way")
         cluster.report(facts.FenceSent(roll.segment_id))
@@ -37,7 +37,7 @@ def send_fences(cluster: Cluster) -> None:
 @arrival
 def fence_arrives(cluster: Cluster, roll: Roll) -> None:
     """Deliver a roll's fence to the primary, which closes its log, unless a fault prevents it."""
-    if not cluster.is_up(roll.primary) or cluster.goes_wrong("fences", "the fence fails"):
+    if not _can_fence(cluster, roll) or cluster.goes_wrong("fences", "the fence fails"):
         _fail_fence(cluster, roll)
     elif closed := _fence_primary(cluster, cluster.name, roll):
         write_back(cluster, [_tail_of(roll, closed[0])], primary_answers, roll, *closed)
@@ -66,6 +66,12 @@ def _fail_fence(cluster: Cluster, roll: Roll) -> None:
         release(cluster)
 
 
+def _can_fence(cluster: Cluster, roll: Roll) -> bool:
+    """Return whether a roll's primary is up and its copy sound; a failed copy refuses the fence."""
+    is_damaged = (roll.segment_id, roll.primary) in cluster.surroundings.damaged
+    return cluster.is_up(roll.primary) and not is_damaged
+
+
 def _tail_of(roll: Roll, end: Offset) -> Tail:
     return Tail(roll.segment_id, roll.primary, end)
 
@@ -82,7 +88,7 @@ def fence_is_answered(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize)
 
 def _fence_primary(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, ByteSize] | None:
     """Fence a roll's primary, and return its end and size; None if no answer comes."""
-    if not cluster.is_up(roll.primary) or cluster.goes_wrong("fences", "the fence is lost"):
+    if not _can_fence(cluster, roll) or cluster.goes_wrong("fences", "the fence is lost"):
         return None
     closed = cluster.close(who, roll.segment_id, roll.primary, roll.start_offset)
     if cluster.goes_wrong("fences", "the fence gets no answer"):

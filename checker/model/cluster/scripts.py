@@ -18,6 +18,10 @@ LINE = re.compile(r"(?P<act>.+?)(?P<whole> at once)?(?P<wrong> in vain)?(?:, but
 followed by the description of a fault.
 """
 
+STEP = re.compile(r"(?P<act>\d{1,6}): (?P<what>.+?)(?:, but (?P<faults>.+))?")
+"""The regex for a line of `steps`: the number of an act, and a script line or `GOES_ON`."""
+GOES_ON = re.compile(r"goes on(?: with message ([1-9]\d{0,3}))?")
+
 Tasks = tuple[Task, ...]
 
 
@@ -106,7 +110,11 @@ def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
     """Yield each invalid line of a script, with the reason."""
     produced: dict[str, str] = {}
     frontends = script.setup.frontends
-    for line in chain(script.first, *script.together, script.last):
+    acts = (said["what"] for each in script.steps if (said := STEP.fullmatch(each)))
+    for line in (each for each in script.steps if not STEP.fullmatch(each)):
+        yield line, f"{line!r} is no step: write `1: f1 rolls`, and then `1: goes on`"
+    last = [each for each in acts if not GOES_ON.fullmatch(each)] or script.last
+    for line in chain(script.first, *script.together, last):
         try:
             tasks = [task_of(each, is_whole=True) for each in _expand_audit(line, script)]
         except ValueError as error:

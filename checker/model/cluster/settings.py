@@ -1,7 +1,7 @@
 """A script: the settings of a small cluster, and the acts that happen in it."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from malachi_model.checker.model.cluster.state import (
     RECORD_SIZE,
@@ -38,6 +38,8 @@ CHOICES = {
     "messages": ("joined", "apart"),
 }
 """The settings of a script that take one of a few words, each with the allowed words."""
+PAGES_OF_A_RUN = 400
+"""How many pages a consumer may need in a random run, which has more records than a script."""
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
 """The hash ring. The topic `u` is on v1; `t` hashes above both tokens, and wraps round to v2."""
 
@@ -78,6 +80,13 @@ class Script:
     """A new segment's primary: the lowest broker, or with `alternating` b1 and b2 in turn."""
     messages: str = "joined"
     """With `apart`, each message to a follower and each order to a broker is a step of its own."""
+    steps: tuple[str, ...] = ()
+    """One run, with each act and message in its place: see `ordered`. It replaces other acts."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether runs end in the audit of the open search, and may meet any known hole."""
+        return bool(self.acts or self.steps)
 
     @property
     def broker_names(self) -> tuple[Broker, ...]:
@@ -101,7 +110,8 @@ class Script:
         names = tuple(f"f{number}" for number in range(1, self.frontends + 1))
         ring, unreliable = RING[-self.vnodes :], frozenset(self.unreliable)
         is_today, is_joined = self.callers == "today", self.messages == "joined"
-        return Setup(names, options, ring, unreliable, is_today=is_today, is_joined=is_joined)
+        setup = Setup(names, options, ring, unreliable, is_today=is_today, is_joined=is_joined)
+        return replace(setup, most_pages=PAGES_OF_A_RUN) if self.steps else setup
 
     def in_words(self, faults: int) -> Mapping[str, str]:
         """Describe the script's settings and limits, such as its faults, for the search report."""
@@ -111,9 +121,9 @@ class Script:
             "last": "; ".join(self.last) or "none",
         }
         chosen = {"acts": f"at most {self.acts}, of {', '.join(self.anytime) or 'any kind'}"}
+        acts = {"first": "; ".join(self.first) or "none", **(chosen if self.acts else written)}
         return {
-            "first": "; ".join(self.first) or "none",
-            **(chosen if self.acts else written),
+            **({"steps": "; ".join(self.steps)} if self.steps else acts),
             "replicas": f"{self.replicas}, on {', '.join(self.broker_names)}",
             "size roll": size if self.roll_at else "none",
             "faults": f"at most {faults}, of {', '.join(self.unreliable)}" if faults else "none",

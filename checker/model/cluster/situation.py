@@ -10,7 +10,15 @@ from string import ascii_lowercase
 from typing import NamedTuple, TypeVar
 
 from malachi_model.checker.model.calls.rules import Copies
-from malachi_model.checker.model.cluster.state import OTHER, TOPIC, Disks, Setup, Surroundings, Task
+from malachi_model.checker.model.cluster.state import (
+    OTHER,
+    TOPIC,
+    Disks,
+    Setup,
+    Surroundings,
+    Task,
+    Wipe,
+)
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.vnodes import View
@@ -70,10 +78,11 @@ class Situation:
         *,
         is_wide: bool = False,
         is_idle: bool = False,
+        wipes: Map[SegmentId, Wipe] = Map(),
     ) -> None:
         self.setup, self.control, self.disks, self.around = setup, control, disks, around
         self.down, self.used, self.is_wide = around.down, used, is_wide
-        self.is_idle = is_idle
+        self.wipes, self.is_idle = wipes, is_idle
         """Whether it is known that no message is under way."""
 
     def either(self, few: Iterable[Item], many: Iterable[Item]) -> Iterable[Item]:

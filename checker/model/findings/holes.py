@@ -75,3 +75,8 @@ def hole_of(finding: str) -> Hole | None:
 def holes_with_invariants(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Return each known hole named in `holes`, with the invariants that it breaks."""
     return tuple((each.name, each.breaks) for each in CAUSES if each.name in holes)
+
+
+def open_holes(repairs: Collection[str]) -> list[Hole]:
+    """Return the holes that these repairs do not close."""
+    return [it for it in CAUSES if not (it.repairs and {*it.repairs} <= {*repairs})]

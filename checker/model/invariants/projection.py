@@ -11,7 +11,7 @@ from malachi_model.reference.vnodes import View, metadata_of, route, topic_of
 from malachi_model.spec import truth
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import PolicyName, Range, RangeId, TopicName, TopicPolicy
+from malachi_model.spec.vocabulary import PolicyName, Range, RangeId, State, TopicName, TopicPolicy
 
 _CACHE_IGNORES = ("id",)  # it is the key of a memo
 
@@ -104,6 +104,7 @@ def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
 @IdentityCached
 def seen_by(front: Frontend, range_id: RangeId) -> truth.Seen:
     """Return a frontend's state for one range, as the `Seen` value that invariants take."""
+    block = block_in(front.view, range_id)
     return truth.Seen(
         counter=front.offsets.get(range_id),
         sequence=front.sequences.get(range_id),
@@ -114,6 +115,7 @@ def seen_by(front: Frontend, range_id: RangeId) -> truth.Seen:
         journal=tuple(each for each in front.journal or () if _is_about(each, range_id)),
         is_recovered=range_id not in front.unrecovered,
         is_guessed=range_id in front.guessed,
+        is_retired=block is not None and block.state is State.SEALED,
     )
 
 

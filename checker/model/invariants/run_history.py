@@ -1,7 +1,7 @@
 """Tracks what clients were told during a run, and which records each key has, in order."""
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
@@ -34,6 +34,7 @@ from malachi_model.spec.vocabulary import (
     Offset,
     Page,
     PolicyName,
+    Position,
     RangeId,
     Record,
     SegmentId,
@@ -144,6 +145,8 @@ class RunLog:
 
     is_raft: bool
     policies: Mapping[PolicyName, TopicPolicy]
+    position_fun: Callable[[bytes | None, int], Position] = position_of
+    """The frontends' function from a key and the size of a keyspace to the key's position."""
     topics: TopicHistories = field(default_factory=TopicHistories)
     count: int = 0
     """The number of events so far."""

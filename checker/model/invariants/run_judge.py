@@ -93,6 +93,14 @@ def why_not_judged(name: str) -> str | None:
 
 
 @cache
+def invariants_of_rules() -> frozenset[str]:
+    """Return the names of a run's invariants that are about rules, not what clients were told."""
+    bindings = [each for each, _ in _run_invariants("raft", frozenset())]
+    told = {each.invariant.__name__ for each in bindings if not {*TOLD}.isdisjoint(each.keys)}
+    return frozenset(each.invariant.__name__ for each in bindings) - told - {*harm.INVARIANTS}
+
+
+@cache
 def _run_invariants(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], ...]:
     """Return the invariants to check on a run, each with its predicate.
 
@@ -182,8 +190,8 @@ class RunJudge:
         earlier = RunState(self.history, before, event, before, is_made_up=bool(made_up))
         step, found = StepEvents(events, earlier, state), list[RunViolation]()
         for binding, holds in self._asked(state.changed_kinds, *[kind for kind, _ in step.events]):
-            for subject in step[binding.select]:
-                if not holds(subject) and binding.invariant not in self.broken:
+            for subject in () if binding.invariant in self.broken else step[binding.select]:
+                if binding.invariant not in self.broken and not holds(subject):
                     self.broken.add(binding.invariant)
                     name = binding.invariant.__name__
                     found.append(RunViolation(binding.invariant, findings_in(name, subject)))

@@ -37,6 +37,7 @@ from malachi_model.spec.vocabulary import (
     Cursor,
     Group,
     Offset,
+    Position,
     RangeId,
     Record,
     SegmentId,
@@ -69,6 +70,10 @@ class RunState(Queries):
         """
         self.doubled: set[TopicName] = set()
         """The topics that have stored some (key, value) pair more often than it was sent."""
+
+    def position(self, key: bytes | None, keyspace_size: int) -> Position:
+        """Return the position that this run's frontends give a key in the keyspace."""
+        return self.history.position_fun(key, keyspace_size)
 
     @property
     def changed_kinds(self) -> tuple[Need, ...]:

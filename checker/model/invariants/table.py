@@ -34,7 +34,7 @@ from malachi_model.checker.model.invariants.subjects import (
     is_unanswered,
 )
 from malachi_model.reference.frontend import Frontend
-from malachi_model.reference.vnodes import route
+from malachi_model.reference.vnodes import metadata_of, route
 from malachi_model.spec import ideal, replies
 from malachi_model.spec.commands import CommitOffset, SetSegmentReplicas
 from malachi_model.spec.ideal import Queue
@@ -293,9 +293,12 @@ def _topic_data(state: Queries, front: Frontend, it: Subject) -> tuple[Blocks, L
 
 
 def _listed_range(it: Subject) -> Range:
-    """Return the control plane's entry for the checked range, or raise NoValueError."""
-    block = block_in(it.after.plane, it.range_id)
-    if block is None:
+    """Return the control plane's entry for the checked range, or raise NoValueError.
+
+    A sealed topic has none: its heads stay open until they are fenced (RNG-22).
+    """
+    block, topic = block_in(it.after.plane, it.range_id), it.range_id.topic
+    if block is None or metadata_of(it.after.plane, topic).topics[topic].state is Life.SEALED:
         raise NoValueError
     return block
 

@@ -44,6 +44,7 @@ from malachi_model.checker.model.mechanisms.variables import (
     range_of,
 )
 from malachi_model.checker.model.mechanisms.writing import initial_reader_state, writer_steps
+from malachi_model.checker.model.sampling.model import model_of_run
 from malachi_model.checker.model.scopes.scopes_file import error_at
 from malachi_model.checker.search.model import Model, Step
 from malachi_model.reference import refreshing as machine
@@ -79,6 +80,14 @@ BEHAVIOURS = (
 """The functions that yield each behaviour's steps, in the order in which the search tries them."""
 
 
+def tolerance_for(holes: Collection[str], rules: Rules, *, is_today: bool = False) -> Tolerance:
+    """Return what these holes may break in the cluster model, under these rules."""
+    tolerance = Tolerance((holes_open_today if is_today else holes_with_invariants)(holes))
+    return (
+        tolerance.also(REFUSALS) if rules.repairs - (OF_TODAY if is_today else set()) else tolerance
+    )
+
+
 def build_model(
     name: str,
     world: World,
@@ -95,10 +104,9 @@ def build_model(
     if world.script is not None:
         for line, reason in mistakes_in(world.script):
             raise error_at(name, line, reason)
-        breaches = holes_open_today if world.script.callers == "today" else holes_with_invariants
-        tolerance = Tolerance(breaches(findings))
-        if rules.repairs - (OF_TODAY if world.script.callers == "today" else set()):
-            tolerance = tolerance.also(REFUSALS)
+        tolerance = tolerance_for(findings, rules, is_today=world.script.callers == "today")
+        if world.script.steps:
+            return model_of_run(name, world.script, rules, tolerance)
         model = scripted(name, world.script, world.faults, rules, tolerance)
         is_plain = rules.repairs or world.script.acts
         return model if is_plain else with_invariants(model, world, rules, tempting, findings)

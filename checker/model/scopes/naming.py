@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import fields
 from functools import cache, partial
 from itertools import chain
 from typing import Any, NamedTuple
@@ -10,7 +11,7 @@ from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.calls.rules import REFERENCE, Rules, in_raft_mode
 from malachi_model.checker.model.calls.todays_rules import with_todays_behaviour
 from malachi_model.checker.model.cluster.settings import CHOICES, IN_OPEN, KINDS_OF_ACTS, Script
-from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.mechanisms.calling import COMMANDED
 from malachi_model.checker.model.mechanisms.goals import scope_kind
 from malachi_model.checker.model.mechanisms.rule_variants import (
@@ -20,10 +21,17 @@ from malachi_model.checker.model.mechanisms.rule_variants import (
 )
 from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
-from malachi_model.checker.model.scopes.scopes_file import conflicts_in, error_at, read_entries
+from malachi_model.checker.model.scopes.scopes_file import (
+    conflicts_in,
+    error_at,
+    mistakes_in,
+    read_entries,
+)
 from malachi_model.checker.search.model import Model
 from malachi_model.spec.values import replace
 
+RUN = "run"
+"""The world of a scope whose name is a script, as in `run:replicas=1,steps=1: f1 rolls`."""
 MODES = ("raft", "authoritative")
 """The modes, which say how a command updates its sender's view; a scope's name may end in one."""
 STORES: Mapping[str, Rules] = {"remembered": REMEMBERED, "latched": LATCHED}
@@ -226,10 +234,9 @@ def tolerated_findings(name: str) -> tuple[str, ...]:
     if (
         world is not None
         and world.script is not None
-        and (world.script.acts or (parse_name(name).repairs and not has_todays_callers(world)))
+        and (world.script.is_open or (parse_name(name).repairs and not has_todays_callers(world)))
     ):
-        repairs = rules_of(name).repairs
-        return tuple(it.name for it in CAUSES if not (it.repairs and {*it.repairs} <= repairs))
+        return tuple(each.name for each in open_holes(rules_of(name).repairs))
     if "size" in entry or "findings" in entry or world is None:
         return tuple(entry.get("findings", ()))
     alike = (
@@ -248,6 +255,8 @@ def settings_named(name: str) -> World | None:
     frontend, as in `roll:batches=2+1,faults=0`, and `roll:batches=1+1+1` has three frontends.
     """
     stem, stores, mode, settings, repairs = parse_name(name)
+    if stem == RUN and mode == "raft" and not stores:
+        return _world_of_run(settings)
     spellings = (
         f"{stem}-{mode}",
         stem,
@@ -273,6 +282,31 @@ def settings_named(name: str) -> World | None:
     return with_name_settings(
         replace(world, idle=frozenset(entry_of(name).get("idle", world.idle))), name
     )
+
+
+def name_of_run(script: Script, repairs: Collection[str]) -> str:
+    """Return the name of a scope that is one run: it holds the script's settings and `steps`."""
+    said = [f"{key}={value}" for key, value in changed_settings(script).items() if key != "steps"]
+    name = f"{RUN}:{','.join([*said, 'steps='])}{'; '.join(script.steps)}"
+    return with_repairs(name, repairs) if repairs else name
+
+
+def changed_settings(script: Script) -> dict[str, Any]:
+    """Return the fields of a script that do not have their default."""
+    own = ((each, getattr(script, each.name)) for each in fields(Script))
+    return {each.name: value for each, value in own if value != each.default}
+
+
+def _world_of_run(settings: str) -> World | None:
+    """Return the world for the settings of a name that `name_of_run` makes; None if invalid."""
+    before, _, steps = settings[1:].partition("steps=")
+    script: dict[str, Any] = {"steps": [each.strip() for each in steps.split(";")]}
+    for key, _, value in (each.partition("=") for each in before.split(",") if each):
+        is_number = re.fullmatch("[0-9]{1,3}", value)
+        script[key] = int(value) if is_number else {"True": True, "False": False}.get(value, value)
+    if not steps or next(mistakes_in({"world": {"script": script}}), None):
+        return None
+    return World(script=Script(**_lists_to_tuples(script)))
 
 
 def _with_script_settings(world: World, settings: str) -> World | None:
@@ -311,10 +345,16 @@ def is_scripted(name: str) -> bool:
     return world is not None and world.script is not None
 
 
+def is_one_run(name: str) -> bool:
+    """Return whether a name refers to a script with `steps`."""
+    world = settings_named(name)
+    return bool(world and world.script and world.script.steps)
+
+
 def is_fixed_script(name: str) -> bool:
     """Return whether a scope's name refers to a fixed script (not an open one) without repairs."""
     world = settings_named(name)
-    return bool(world and world.script and not (world.script.acts or parse_name(name).repairs))
+    return bool(world and world.script and not (world.script.is_open or parse_name(name).repairs))
 
 
 def with_name_settings(world: World | None, name: str) -> World | None:

@@ -63,14 +63,14 @@ class Searches(ExitStack):
 
     def __init__(self, *, is_cached: bool = True) -> None:
         super().__init__()
-        self._is_cached = is_cached and os.environ.get(SWITCH, "") in {"", "0"}
+        self.is_cached = is_cached and os.environ.get(SWITCH, "") in {"", "0"}
         self._keys: dict[Job, str] = {}
         self._said: set[str] = set()
 
     @cached_property
     def _verdicts(self) -> VerdictCache | None:
         """The cache of search results; None if it is off or, with a warning, unusable."""
-        if not self._is_cached:
+        if not self.is_cached:
             return None
         from malachi_model.checker.model.scopes.building import build_model  # noqa: PLC0415 - slow to import
 

@@ -1,5 +1,6 @@
 """The types that describe a scope: its name, its recorded size and its check level."""
 
+import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -70,7 +71,7 @@ class Scope:
     @property
     def command(self) -> str:
         """The command line that searches this scope."""
-        return " --without ".join((f"malachi-model check {self.name}", *self.without))
+        return " --without ".join((f"malachi-model check {shlex.quote(self.name)}", *self.without))
 
     @property
     def is_small(self) -> bool:

@@ -18,6 +18,7 @@ from malachi_model.checker.model.mechanisms.formatting import (
 )
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes.naming import (
+    RUN,
     entry_of,
     is_scripted,
     mode_of,
@@ -227,10 +228,15 @@ def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
     return with_repairs(scope.name, {*repairs} - {refusing}), refusing
 
 
-def no_such_scope(name: str) -> str:
+def no_such_scope(name: str) -> str:  # noqa: PLR0911 - one case for each kind of name
     """Return the message for an unknown scope, with similar names or the scope's valid settings."""
     base, colon, given = name.partition(":")
     world = parse_name(name).world
+    if world == RUN:
+        return (
+            f"there is no scope {name!r}: write a script's settings and then its steps, as in"
+            " 'run:brokers=3,replicas=3,steps=1: f1 produces a0; 2: b1 stops' (docs/scripts.md)"
+        )
     if parse_name(name).repairs and settings_named(world) and not is_scripted(f"{world}-repaired"):
         return (
             f"{world} cannot be searched with repairs, as its invariants describe the documented"

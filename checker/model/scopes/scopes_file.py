@@ -37,6 +37,7 @@ OF_A_SCRIPT: Table = {
     "last": [""],
     "unreliable": [""],
     "anytime": [""],
+    "steps": [""],
 }
 OF_LEFT: Table = {
     **{each.name: each.default for each in fields(Left)},
@@ -99,6 +100,8 @@ def error_at(scope: str, words: str, reason: str) -> DataFileError:
 
     It is the entry's first line that contains `words`, or else its heading.
     """
+    if "steps=" in scope:  # the name itself is the script
+        return DataFileError(reason)
     text = read_text(_file())
     entry = scope if f'["{scope}"' in text else scope.partition(":")[0]
     heading = re.compile(rf'\["?{re.escape(entry)}[]."]')
@@ -170,8 +173,10 @@ def _script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, 
             yield key, f"`{key}` has to be from 1 to {most}"
     if script.brokers <= script.replicas // 2:
         yield "replicas", f"{script.replicas} replicas never have a majority: set more `brokers`"
+    if script.steps and (script.first or script.acts or script.anytime or script.unreliable):
+        yield "steps", "`steps` is the whole run: take out all other acts, and `unreliable`"
     yield from (
-        _open_script_mistakes(script) if script.acts else _fixed_script_mistakes(script, faults)
+        _open_script_mistakes(script) if script.is_open else _fixed_script_mistakes(script, faults)
     )
 
 

@@ -1,0 +1,161 @@
+"""The random runs of `check` and `simulate`: who plays them, and how their result is told."""
+
+import json
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cases.case_types import Setup
+from malachi_model.checker.model.sampling.campaign import Protocol, Sample, Tally
+from malachi_model.checker.model.scopes.naming import (
+    changed_settings,
+    name_of_run,
+    settings_named,
+    with_repairs,
+)
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import scope_with
+from malachi_model.checker.report.counterexamples import SavedTrace, save_trace
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.fingerprints import UnknownValueError
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.search.verdict_cache import VerdictCache
+from malachi_model.checker.support.errors import InternalError
+from malachi_model.checker.support.output import progress_line, write_file
+from malachi_model.checker.support.processes import map_in_workers
+from malachi_model.checker.support.wording import counted
+
+Playing = Callable[[Sequence[Sample]], Generator[tuple[int, Tally], None, None]]
+"""Plays samples, and yields the index and the tally of each as it ends."""
+SAMPLE = 50
+"""How many seeds are handed to a core at once."""
+
+
+def samples_of(protocol: Protocol, seeds: range, deadline: float | None = None) -> list[Sample]:
+    """Divide seeds into samples."""
+    parts = (seeds[at : at + SAMPLE] for at in range(0, len(seeds), SAMPLE))
+    return [Sample(protocol.repairs, each, deadline) for each in parts]
+
+
+def on_cores(workers: int) -> Playing:
+    """Return a function that plays samples on so many cores of this machine."""
+
+    def play(samples: Sequence[Sample]) -> Generator[tuple[int, Tally], None, None]:
+        yield from map_in_workers(Sample.play, samples, workers)
+
+    return play
+
+
+def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> Tally:
+    """Play samples until all have ended, or all up to the first that fails.
+
+    So the failing seed does not depend on the number of cores. `earlier` runs count as progress.
+    """
+    ended: dict[int, Tally] = {}
+    last = len(samples) - 1
+    with progress_line() as show, closing(playing(samples)) as tallies:
+        for at, tally in tallies:
+            ended[at], last = tally, last if tally.failing is None else min(last, at)
+            if show is not None:
+                show(counted(earlier + sum(it.runs for it in ended.values()), "random run"))
+            if all(each in ended for each in range(last + 1)):
+                break
+    return Tally.sum_of(tally for at, tally in ended.items() if at <= last)
+
+
+def play_unless_cached(protocol: Protocol, seeds: range, playing: Playing) -> Tally:
+    """Return the tally of some seeds; from the cache, if they have passed with this code."""
+    cache, key = None, ""
+    with suppress(UnknownValueError):  # the searches have said why nothing is cached
+        cache = VerdictCache(Sample.play)
+        key = cache.key((tuple(sorted(protocol.repairs)), repr(seeds)))
+    tally: Tally | None = cache.read(key) if cache and key else None
+    if tally is None:
+        tally = play_all(samples_of(protocol, seeds), playing)
+        if cache and key and tally.failing is None and tally.runs == len(seeds):
+            cache.write(key, tally)
+    return tally
+
+
+@dataclass(frozen=True, slots=True)
+class Sampled:
+    """The result of the random runs of one command."""
+
+    protocol: Protocol
+    tally: Tally
+    is_complete: bool
+    """Whether all runs that were asked for have ended."""
+
+    @property
+    def options(self) -> str:
+        """The options of a command that choose this protocol."""
+        repairs = [each for each in REPAIRS if each in self.protocol.repairs]
+        if len(repairs) == len(REPAIRS):
+            return " --repaired"
+        return f" --repairs {','.join(repairs)}" if repairs else ""
+
+    def failure(self) -> Scope | None:
+        """Shrink the failing run, and return the scope that consists of it; None if none failed."""
+        if (seed := self.tally.failing) is None:
+            return None
+        name = name_of_run(self.protocol.shrunk(seed), self.protocol.repairs)
+        return scope_with(name, f"the random run of seed {seed}, shrunk")
+
+    def lines(self) -> Iterator[str]:
+        """Yield what was sampled, and what came of it."""
+        tally, kind = self.tally, {"": "documented", " --repaired": "repaired"}.get(self.options)
+        runs = f"{counted(tally.runs, 'random run')} of the {kind or 'partly repaired'} protocol"
+        if tally.failing is not None:
+            yield f"Sampled: {runs}. That of seed {tally.failing} breaks an invariant."
+            again = f"malachi-model simulate{self.options} --seed {tally.failing} --walks 1"
+            yield f"Play it again: {again}"
+        elif not self.is_complete:
+            yield f"Sampled: {runs}, and not all that were asked for."
+        else:
+            holes = f" outside {counted(len(tally.holes), 'known hole')}" if tally.holes else ""
+            yield f"Sampled, which proves nothing: {runs} broke no invariant{holes}."
+
+    def as_json(self) -> dict[str, object]:
+        """Return the field `sampled` of a JSON report."""
+        tally = self.tally
+        content = {
+            "repairs": [each for each in REPAIRS if each in self.protocol.repairs],
+            "runs": tally.runs,
+            "acts": tally.acts,
+            "is_complete": self.is_complete,
+            "holes": dict(sorted(tally.holes.items())),
+            "failing_seed": tally.failing,
+        }
+        return {"sampled": content}
+
+    def confirm(self, failure: Scope, folder: Path | None) -> Report:
+        """Search the scope of the failing run, and save its counterexample in `folder`, if any."""
+        report = search(model := failure.build())
+        if report.trace is None:
+            raise InternalError(f"no search confirms {failure.sentence}: {failure.command}")
+        if folder is not None:
+            named = f"seed-{self.tally.failing}", failure.sentence, Setup(failure.name)
+            save_trace(folder, SavedTrace(*named, model, failure, report.trace))
+            self._save_script(folder, failure)
+        return report
+
+    def _save_script(self, folder: Path, failure: Scope) -> None:
+        """Write the failing run as entries that can be appended to `scopes.toml`."""
+        world, name = settings_named(failure.name), f"client-seed-{self.tally.failing}"
+        assert world is not None, "a scope has a world"
+        assert world.script is not None, "a run is a script"
+        lines = [f"[{name}.world.script]"]
+        for key, value in changed_settings(world.script).items():
+            lines.append(f"{key} = {json.dumps(value, indent=4 if key == 'steps' else None)}")
+        scope = with_repairs(name, self.protocol.repairs) if self.protocol.repairs else name
+        lines += [
+            "",
+            f"[{json.dumps(scope)}]",
+            f'sentence = "{failure.sentence}"',
+            'level = "quick"',
+        ]
+        write_file(
+            folder / f"seed-{self.tally.failing}.scope.txt", "\n".join(lines) + "\n", parents=True
+        )

@@ -1,0 +1,122 @@
+"""A script with `steps`: one run, in which each act and each message has its place.
+
+    1: f1 produces a0
+    2: f1 rolls at once
+    1: goes on, but the batch is lost
+
+A number names an act. `goes on` delivers its oldest message, and `goes on with message 2` the next.
+After the last step, the remaining messages arrive in the order of their sending, and the open
+search's audit ends the run.
+"""
+
+from collections.abc import Sequence
+from functools import lru_cache, partial
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.cluster.auditing import audit_lines
+from malachi_model.checker.model.cluster.cluster import Cluster, arrival
+from malachi_model.checker.model.cluster.open_search import (
+    MESSAGE,
+    START,
+    Audit,
+    Budget,
+    OpenSpace,
+    Tasks,
+)
+from malachi_model.checker.model.cluster.scripts import GOES_ON, STEP, task_of
+from malachi_model.checker.model.cluster.situation import Situation, Used
+from malachi_model.checker.model.cluster.space import Move, Option, State
+from malachi_model.checker.model.cluster.state import Task
+from malachi_model.checker.model.cluster.stepping import Node, Parts, Sent
+
+
+class RunStep(NamedTuple):
+    """One line of `steps`: an act begins, or one of its messages arrives."""
+
+    act: int
+    line: str = ""
+    """The script line of an act that begins; empty for a message."""
+    message: int = 1
+    """Which of the act's messages under way arrives, counted from the oldest."""
+    faults: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        what = self.line or "goes on" + f" with message {self.message}" * (self.message > 1)
+        return f"{self.act}: {what}" + (f", but {' and '.join(self.faults)}" if self.faults else "")
+
+    def take(self, messages: Tasks) -> tuple[Task, Tasks]:
+        """Return the task that this step runs, and the messages that are still under way then."""
+        if self.line:
+            task = task_of(self.line, is_whole=False)
+        else:
+            own = [at for at, each in enumerate(messages) if each.words == str(RunStep(self.act))]
+            task = Task(nothing_arrives.__name__, "f1", ())
+            for at in own[self.message - 1 : self.message]:
+                task, messages = messages[at], messages[:at] + messages[at + 1 :]
+        return task._replace(words=str(self), fault=" and ".join(self.faults)), messages
+
+    def mark(self, sent: Sequence[Task]) -> Tasks:
+        """Return the messages that this step has sent, marked as those of its act."""
+        words = str(RunStep(self.act))
+        return tuple(each._replace(words=words) for each in sent)
+
+
+@lru_cache(1 << 12)
+def step_of(text: str) -> RunStep:
+    """Parse a line of `steps` in which `scripts.mistakes_in` has found no mistake."""
+    said = STEP.fullmatch(text)
+    assert said is not None, "it is a step"
+    faults = tuple(said["faults"].split(" and ")) if said["faults"] else ()
+    if going := GOES_ON.fullmatch(said["what"]):
+        return RunStep(int(said["act"]), "", int(going[1] or 1), faults)
+    return RunStep(int(said["act"]), said["what"], 1, faults)
+
+
+@arrival
+def nothing_arrives(cluster: Cluster) -> None:
+    """Say that a step asks for a message which the rules have not sent."""
+    cluster.say("it has no such message under way")
+
+
+class OrderedSpace(OpenSpace):
+    """The states of a script with `steps`. Each has one successor."""
+
+    _breaking: State | None = None
+    _also_broken: frozenset[str] = frozenset()
+
+    def add_violations(self, transitions: int, names: frozenset[str]) -> None:
+        """Let the transition after so many others also break these invariants."""
+        self._breaking, self._also_broken = self.first, names
+        for _ in range(transitions if names else 0):
+            self._breaking = super().moves(self._breaking)[0][1]
+
+    def moves(self, state: State, step: int | None = None) -> list[Move]:
+        """Return the transition out of a state, with the violations that were added for it."""
+        found = super().moves(state, step)
+        if state != self._breaking or not (found and self._also_broken and self.ended):
+            return found
+        ((number, (_, node, notes), verdict, option, done),) = found
+        broken, met = verdict.broken | self._also_broken, verdict.met | self._also_broken
+        verdict = self.stepper.verdict(broken, met, notes)
+        return [(number, (self.ended, node, notes), verdict, option, done)]
+
+    def options_of(self, parts: Parts) -> Sequence[Option]:
+        """Return the next step of the script; after the last, the oldest message."""
+        messages, budget = parts
+        if budget is None or not (budget.start or messages):
+            return ()
+        step = step_of((budget.start or messages)[0].words)
+        task, others = step.take(messages)
+        left = partial(_remaining, step, others, budget._replace(start=budget.start[1:]))
+        return [Option(START if budget.start else MESSAGE, self.stepper.work(task), left)]
+
+    def _audit_for_state(self, node: Node) -> Audit:
+        seen: Sequence[Any] = self.stepper.parts_of(node)[-4:]
+        control, disks, around, callers = seen
+        setup, wipes = self.stepper.setup, callers.wipes
+        now = Situation(setup, control, disks, around, Used(()), is_wide=True, wipes=wipes)
+        return self._audit_from_lines(tuple(audit_lines(now)))
+
+
+def _remaining(step: RunStep, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
+    return sent.outdated(messages) + step.mark(sent.following + sent.late), budget

@@ -1,0 +1,6 @@
+"""Random runs of the cluster model: long, from an empty cluster, and with every act.
+
+`drawing` makes a run from a seed, while `player` executes and judges it. `shrinking` shortens a run
+that fails, and `campaign` plays many and counts what they reached. A run is a script with `steps`,
+so a failure is searched, shown and saved like that of any scope.
+"""

@@ -1,0 +1,125 @@
+"""Plays the random runs of many seeds, counts what they reach, and shrinks the first failure."""
+
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from functools import cached_property, partial
+
+from malachi_model.checker.model.calls.repairs import rules_with
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.findings.holes import open_holes
+from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.sampling.drawing import Dice, Drawer, draw_cluster
+from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
+from malachi_model.checker.model.sampling.shrinking import Shrinker, script_of
+from malachi_model.checker.model.scopes.building import tolerance_for
+from malachi_model.checker.search.contract import call_model_function
+from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.support.processes import REQUEST
+
+TRACED = 5
+"""The invariants of the rules are checked in each run whose seed is a multiple of this."""
+
+
+@dataclass(slots=True)
+class Tally:
+    """What some random runs came to."""
+
+    runs: int = 0
+    acts: int = 0
+    steps: int = 0
+    reached: set[str] = field(default_factory=set)
+    """The names of the acts and messages that ran, and the kinds of the faults that hit."""
+    holes: Counter[str] = field(default_factory=Counter)
+    """For each known hole, the number of runs that it has ended."""
+    failing: int | None = None
+    """The lowest seed whose run breaks an invariant that no known hole explains."""
+
+    @staticmethod
+    def sum_of(tallies: Iterable["Tally"]) -> "Tally":
+        """Return the tally of all runs together."""
+        total = Tally()
+        for each in tallies:
+            total.runs, total.acts = total.runs + each.runs, total.acts + each.acts
+            total.steps += each.steps
+            total.reached |= each.reached
+            total.holes += each.holes
+            total.failing = min({total.failing, each.failing} - {None}, default=None)  # type: ignore[type-var]
+        return total
+
+
+@dataclass(frozen=True)
+class Protocol:
+    """The rules that random runs are played on, and how they are judged."""
+
+    repairs: frozenset[str]
+
+    @cached_property
+    def tolerance(self) -> Tolerance:
+        """The holes that the repairs leave open, with what each may break."""
+        return tolerance_for([each.name for each in open_holes(self.repairs)], self.rules)
+
+    @property
+    def rules(self) -> Rules:
+        """The reference's functions, with the repairs."""
+        return rules_with(self.repairs)
+
+    def new_player(self, seed: int, script: Script) -> Player:
+        """Return the player for the run of a seed, in the cluster of `script`."""
+        return (Player if seed % TRACED else TracedPlayer)(script, self.rules)
+
+    def play(self, seed: int) -> Player:
+        """Play the run of a seed. Raises ModelError if a rule raises."""
+        dice = Dice(seed)
+        player = self.new_player(seed, draw_cluster(dice))
+        call_model_function(f"the random run of seed {seed}", Drawer(dice, player).play)
+        return player
+
+    def unexplained(self, player: Player) -> frozenset[str]:
+        """Return the invariants that a run breaks, apart from those that its holes explain."""
+        hole_of, opened = self.tolerance.hole_of, player.history.holes
+        return frozenset(each for each in player.broken if hole_of(each, opened) is None)
+
+    def shrunk(self, seed: int) -> Script:
+        """Return a short script that fails as the run of a seed does."""
+        failed = self.play(seed)
+        broken = self.unexplained(failed)
+        new_player = partial(self.new_player, seed)
+        shrinker = Shrinker(failed, new_player, lambda it: bool(self.unexplained(it) & broken))
+        call_model_function(f"shrinking the run of seed {seed}", shrinker.shrink)
+        return script_of(shrinker.smallest)
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    """A request to play some seeds, which any process can carry out."""
+
+    repairs: frozenset[str]
+    seeds: range
+    deadline: float | None = None
+    """The time since the epoch after which no further run begins."""
+
+    def __str__(self) -> str:
+        return f"the random runs of seeds {self.seeds[0]} to {self.seeds[-1]}"
+
+    def play(self, _show: Callable[[str], None] | None = None) -> Tally:
+        """Play the seeds in order, up to the first failure, an interrupt or the deadline."""
+        protocol, tally = Protocol(self.repairs), Tally()
+        with collector_paused():
+            for seed in self.seeds:
+                if REQUEST.is_made or time.time() > (self.deadline or float("inf")):
+                    break
+                player = protocol.play(seed)
+                tally.runs += 1
+                tally.acts += sum(bool(each.step.line) for each in player.played)
+                tally.steps += len(player.played)
+                tally.reached |= player.reached
+                if protocol.unexplained(player):
+                    tally.failing = seed
+                    break
+                hole_of = partial(protocol.tolerance.hole_of, opened=player.history.holes)
+                tally.holes.update({*filter(None, map(hole_of, player.broken))})
+        return tally

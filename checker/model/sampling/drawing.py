@@ -1,0 +1,184 @@
+"""Draws a run from a seed: its cluster, its few kinds of acts and faults, and then each step.
+
+Each run leaves out most kinds, so that the others meet often (swarm testing). No start is picked
+for a known bug: every run begins with an empty cluster.
+"""
+
+from collections.abc import Sequence
+from random import Random
+from typing import NamedTuple, TypeVar
+
+from malachi_model.checker.model.cluster.cluster import ACTS, Act
+from malachi_model.checker.model.cluster.ordered import RunStep
+from malachi_model.checker.model.cluster.scripts import acts_of, task_of
+from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, UNRELIABLE, Script
+from malachi_model.checker.model.cluster.situation import about
+from malachi_model.checker.model.cluster.state import TOPIC
+from malachi_model.checker.model.sampling.player import Player
+
+Item = TypeVar("Item")
+MOST_ACTS = 30
+USUAL = {"produce": 3, "roll": 2, "refresh": 1}
+"""The kinds of acts that most runs have, with their weights: without them little can be lost."""
+OF_REPLICAS = ("stop", "stop", "failover", "heal", "move")
+"""The kinds of acts that do little without replicas, and are drawn more often with them."""
+DELAYS = (1, 1, 2, 2, 3, 5, 8, MOST_ACTS)
+"""For how many acts a message may wait."""
+TRIES = 8
+"""How often an act is drawn again if it offers no line."""
+
+
+class Dice(Random):
+    """A random generator whose draws are the same in every version of Python."""
+
+    def pick(self, choices: Sequence[Item]) -> Item:
+        """Return one of the choices."""
+        return choices[int(self.random() * len(choices))]
+
+    def happens(self, chance: float) -> bool:
+        """Return True with the given probability."""
+        return self.random() < chance
+
+
+class Mix(NamedTuple):
+    """How often each thing happens in one run."""
+
+    acts: list[Act]
+    """The acts, each as often as its weight says."""
+    troubled: frozenset[str]
+    """The kinds of acts whose messages often meet a fault or wait for later acts."""
+    faults: frozenset[str]
+    fault_rate: float
+    delay_rate: float
+    look_rate: float
+
+
+def draw_cluster(dice: Dice) -> Script:
+    """Draw the settings of a cluster."""
+    replicas = dice.pick((1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 4, 5))
+    brokers = replicas + dice.pick((0, 1, 1, 2))
+    racks = [*"abcde"[:replicas], "a", "b"][:brokers] if dice.happens(0.15) else ()
+    return Script(
+        brokers=brokers,
+        replicas=replicas,
+        frontends=dice.pick((2, 2, 2, 3)),
+        vnodes=dice.pick((1, 2)),
+        roll_at=dice.pick((0, 0, 1, 2, 3)),
+        racks=" ".join(racks),
+        is_hard=not racks or dice.happens(0.7),
+        leaders=dice.pick(("first", "first", "alternating")),
+        messages="apart",
+        unreliable=UNRELIABLE,
+    )
+
+
+def draw_mix(dice: Dice, script: Script) -> Mix:
+    """Draw the kinds of acts and faults of a run, and their rates."""
+    kinds = [kind for kind, weight in USUAL.items() if dice.happens(0.85) for _ in range(weight)]
+    choices = [
+        *KINDS_OF_ACTS,
+        "topic",
+        "commit",
+        "expire",
+        "reshape",
+        *OF_REPLICAS * 2 * (script.replicas > 1),
+    ]
+    own = [dice.pick(choices) for _ in range(dice.pick((1, 2, 2, 3, 3, 5)))]
+    kinds += [kind for kind in own for _ in range(dice.pick((2, 3, 5)))]
+    acts = []
+    for kind in dict.fromkeys(kinds):
+        weighted = [each for each in acts_of(kind) for _ in range(1 + 2 * each.is_searched)]
+        acts += [dice.pick(weighted) for _ in range(2 * kinds.count(kind))]
+    troubled = frozenset(
+        it for it in dict.fromkeys(kinds) if dice.happens(0.7 if it in own else 0.5)
+    )
+    share = dice.pick((0.15, 0.3, 0.5))
+    faults = frozenset(each for each in UNRELIABLE if dice.happens(share))
+    rates = dice.pick((0.15, 0.3, 0.5)), dice.pick((0.05, 0.2, 0.4)), dice.pick((0, 0.1, 0.4))
+    return Mix(acts, troubled, faults, *rates)
+
+
+class Drawer:
+    """Draws the steps of one run, and lets a player run each at once."""
+
+    def __init__(self, dice: Dice, player: Player) -> None:
+        self._dice, self._player, self._mix = dice, player, draw_mix(dice, player.script)
+        self._acts: list[Act] = []
+        """The acts that have begun; a step names one by its number, from 1."""
+        self._time = 0
+        """How many acts have been drawn."""
+        self._due: list[tuple[int, int, bool]] = []
+        """For each message under way: its act, the time of its arrival, and whether it waits."""
+        self._suspects: list[str] = []
+
+    def play(self) -> None:
+        """Play the run to the end of its audit, or to its first violation."""
+        dice, player = self._dice, self._player
+        if dice.happens(0.25):
+            self._begin("f1 creates u at once")
+        for self._time in range(dice.pick((10, 16, 24, MOST_ACTS))):
+            self._begin(self._draw_line())
+            self._deliver()
+        while self._due and not player.broken:
+            self._time = min(time for _, time, _ in self._due)
+            self._deliver()
+        player.finish()
+
+    def _draw_line(self) -> str:
+        """Return a line that one of the run's acts offers now; empty if none is found."""
+        dice, mix, now = self._dice, self._mix, self._player.situation()
+        for _ in range(0 if self._player.broken else TRIES):
+            act = dice.pick(mix.acts if now.disks or dice.happens(0.5) else acts_of("produce"))
+            if self._due and dice.happens(0.25):  # an act races best with its like
+                act = self._acts[dice.pick(self._due)[0] - 1]
+            line = dice.pick([*act.offers(now)] or [""])
+            if line.endswith((" at once", " in vain")):
+                if dice.happens(0.3):
+                    return line
+            elif line:
+                return line + " at once" * (act.kind not in mix.troubled and dice.happens(0.5))
+        return ""
+
+    def _begin(self, line: str) -> None:
+        """Let a random frontend begin the act of a line, unless the run is over."""
+        if line and not self._player.broken:
+            line = line.replace("F", self._dice.pick(self._player.setup.frontends))
+            self._acts.append(ACTS[task_of(line, is_whole=False).name])
+            self._take(RunStep(len(self._acts), line))
+
+    def _deliver(self) -> None:
+        """Deliver the messages that are due in a random order, and then look for harm."""
+        while not self._player.broken and (
+            due := [at for at, (_, time, _) in enumerate(self._due) if time <= self._time]
+        ):
+            at = self._dice.pick(due)
+            act, _, is_late = self._due.pop(at)
+            self._take(RunStep(act, "", 1 + sum(each == act for each, _, _ in self._due[:at])))
+            self._suspects += [self._player.name] * is_late
+        self._look()
+
+    def _look(self) -> None:
+        """Read through frontends, above all those that a fault or a late message has just met.
+
+        The next refresh may hide what a client would see now. These acts are not counted.
+        """
+        dice, player = self._dice, self._player
+        names = [each for each in sorted({*self._suspects}) if dice.happens(0.7)]
+        if dice.happens(self._mix.look_rate):
+            names.append(dice.pick(player.setup.frontends))
+        self._suspects = []
+        for name in dict.fromkeys(names):
+            topic = about(dice.pick(player.situation().topics or [TOPIC]), "in")
+            self._begin(f"the consumer reads{topic} through {name} at once")
+            self._begin(f"{name} is asked at once")
+
+    def _take(self, step: RunStep) -> None:
+        """Run a step, and decide when each message that it has sent arrives."""
+        dice, mix, player = self._dice, self._mix, self._player
+        share = 1 if self._acts[step.act - 1].kind in mix.troubled else 0.1
+        fault_rate, delay_rate = share * mix.fault_rate, share * mix.delay_rate
+        player.play(step, lambda kind: kind in mix.faults and dice.happens(fault_rate))
+        self._suspects += [player.name] * bool(player.played[-1].step.faults)
+        for rate in [delay_rate] * len(player.following) + [0.7] * len(player.late):
+            delay = dice.pick(DELAYS) if dice.happens(rate) else 0
+            self._due.append((step.act, self._time + delay, delay > 0))

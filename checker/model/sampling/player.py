@@ -1,0 +1,102 @@
+"""Executes one run of the cluster step by step, and judges each step.
+
+It gives the verdicts of the search's `Stepper`, but memoises nothing: long runs share few states.
+"""
+
+from collections.abc import Callable, Collection
+from dataclasses import replace
+from typing import NamedTuple
+
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.cluster.auditing import audit_lines
+from malachi_model.checker.model.cluster.cluster import Cluster
+from malachi_model.checker.model.cluster.ordered import RunStep, step_of
+from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.settings import PAGES_OF_A_RUN, Script
+from malachi_model.checker.model.cluster.situation import Situation, Used
+from malachi_model.checker.model.cluster.state import Task
+from malachi_model.checker.model.cluster.stepping import configuration_of, initial_parts
+from malachi_model.checker.model.invariants.of_repairs import repair_verdicts
+from malachi_model.checker.model.promises.harm import broken_invariants
+from malachi_model.checker.model.promises.observer import Observer, editable_copies
+
+
+class Played(NamedTuple):
+    """A step that was run."""
+
+    step: RunStep
+    used: Used
+    """The names that were used before it."""
+
+
+class Player(Cluster):
+    """A cluster in one run. The run is over once `broken` names an invariant."""
+
+    def __init__(self, script: Script, rules: Rules, without: Collection[str] = ()) -> None:
+        setup = replace(script.setup, most_pages=PAGES_OF_A_RUN)
+        *parts, history = initial_parts(setup)
+        super().__init__(setup, rules, parts)
+        self.script, self._without = script, without
+        self.history, self._exposures = editable_copies(history)
+        self._configuration = configuration_of(setup)
+        self.messages: tuple[Task, ...] = ()
+        """The messages under way, oldest first."""
+        self.used = Used((0,) * script.frontends)
+        self.played: list[Played] = []
+        self.broken: frozenset[str] = frozenset()
+        self.is_audited = False
+        self.reached: set[str] = set()
+        """The names of the acts and messages that ran, and the kinds of the faults that hit."""
+        self._is_hit: Callable[[str], bool] | None = None
+        self._drawn: list[str] = []
+
+    def situation(self, used: Used | None = None) -> Situation:
+        """Return the present state, for the acts to offer their lines in."""
+        seen = self.control, self.disks, self.surroundings, used or self.used
+        is_idle, wipes = not self.messages, self.callers.wipes
+        return Situation(self.setup, *seen, is_wide=True, is_idle=is_idle, wipes=wipes)
+
+    def play(self, step: RunStep, is_hit: Callable[[str], bool] | None = None) -> None:
+        """Run one step. `is_hit` decides, by their kind, on faults that the step does not name."""
+        task, self.messages = step.take(self.messages)
+        self._is_hit, self._drawn = None if task.is_whole else is_hit, []
+        self.reached.add(task.name)
+        self.messages += step.mark(self.run_and_judge(task))
+        self.played.append(Played(step._replace(faults=(*step.faults, *self._drawn)), self.used))
+        if step.line:
+            self.used = self.used.after(task, self.setup.frontends)
+
+    def finish(self) -> None:
+        """Deliver the messages that are left, and run the audit."""
+        self._is_hit = None
+        while self.messages and not self.broken:
+            self.play(step_of(self.messages[0].words))
+        self.is_audited = not self.broken
+        for line in tuple(audit_lines(self.situation())) if self.is_audited else ():
+            self.run_and_judge(task_of(line, is_whole=True))
+            if self.broken:
+                return
+
+    def chooses(self, kind: str) -> bool:
+        """Return whether a fault of this kind hits here, and note it for the run's script."""
+        if self._is_hit is None or not self._is_hit(kind):
+            return False
+        self._drawn.append(self.last_fault())
+        self.reached.add(kind)
+        return True
+
+    def run_and_judge(self, task: Task) -> list[Task]:
+        """Run a task, with all its messages if it is atomic; return those that it leaves."""
+        self.is_whole, self.late, self.facts = task.is_whole, [], []
+        self.scripted, pending = task.fault.split(" and ") if task.fault else [], [task]
+        while pending:
+            self.following, self.possible, self.has_failed = [], [], False
+            self.perform(pending.pop())
+            pending += self.following[::-1] if task.is_whole else ()
+        observer = Observer(
+            self._configuration, self.history, self._exposures, is_wrong=task.is_wrong
+        )
+        observer.take(self.facts)
+        broken = broken_invariants(observer.answers) | repair_verdicts(self.facts)[0]
+        self.broken = broken.difference(self._without)
+        return self.following + self.late

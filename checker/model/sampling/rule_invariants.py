@@ -1,0 +1,97 @@
+"""Checks the invariants of the documented rules in a random run, as far as they are in force."""
+
+from collections.abc import Collection, Mapping
+from functools import cache
+
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.cluster.events import Traced
+from malachi_model.checker.model.cluster.ordered import step_of
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.cluster.state import POLICIES, Task
+from malachi_model.checker.model.findings.holes import open_holes
+from malachi_model.checker.model.invariants.bindings import all_invariants
+from malachi_model.checker.model.invariants.run_history import Instant
+from malachi_model.checker.model.invariants.run_judge import RunJudge, invariants_of_rules
+from malachi_model.checker.model.sampling.player import Player
+
+REPLACED: Mapping[str, tuple[str, ...]] = {
+    "fetch-topic": ("a_plan_that_fails_changes_nothing", "a_refused_reshape_changes_nothing"),
+    "no-replay": (
+        "a_refresh_with_nothing_to_replay_holds_what_it_read",
+        "the_journal_takes_what_changed_the_view",
+        "what_the_read_can_take_survives_the_refresh",
+    ),
+    "open-at-edge": (
+        "a_plan_raises_the_counter_by_its_batch",
+        "a_range_stays_writable_while_it_owes_a_roll",
+    ),
+    "read-horizon": (
+        "a_known_end_survives_a_mute_primary",
+        "a_page_with_room_has_read_to_the_known_end",
+        "a_read_answers_the_next_listed_record",
+        "a_recovery_learns_where_the_range_ends",
+    ),
+    "any-replica": ("a_failed_read_fails_the_page", "a_page_asks_primaries_alone"),
+    "keep-edge": (
+        "a_conflict_takes_the_length_on_record",
+        "a_recorded_seal_sets_the_counter_to_the_edge",
+        "a_history_holds_what_is_listed",
+        "a_page_delivers_what_is_stored_between_its_cursors",
+        "a_skip_covers_nothing_that_is_stored",
+        "the_segments_of_a_range_tile_its_offsets",
+    ),
+    "expected-replicas": ("a_heal_sends_every_command",),
+    "enough-fences": ("a_failover_seals_only_what_a_majority_answered",),
+    "keep-latch": ("a_cut_copy_ends_at_the_edge",),
+}
+"""For each repair, the invariants that describe what it changes. Its own take their place."""
+
+
+@cache
+def in_force(repairs: frozenset[str]) -> frozenset[str]:
+    """Return the names of the invariants of the documented rules that these repairs leave."""
+    return invariants_of_rules().difference(*(REPLACED.get(each, ()) for each in repairs))
+
+
+@cache
+def _open_findings(repairs: frozenset[str]) -> frozenset[str]:
+    """Return the findings of the holes that these repairs leave open."""
+    return frozenset(each for hole in open_holes(repairs) for each in hole.variants)
+
+
+class TracedPlayer(Player, Traced):
+    """A player that also judges each call, until a known hole opens. It is half as fast."""
+
+    def __init__(self, script: Script, rules: Rules, without: Collection[str] = ()) -> None:
+        super().__init__(script, rules, without)
+        self._judge = RunJudge("raft", POLICIES, judges_harm=False)
+        self._judge.history.position_fun = self.setup.options.position_fun
+        self._judge.broken |= {
+            it for name, it in all_invariants().items() if name not in in_force(rules.repairs)
+        }
+        self._before = Instant(self.control)
+
+    def run_and_judge(self, task: Task) -> list[Task]:
+        """Run a task, and add the invariants of the rules that its events break to `broken`."""
+        sent, found = super().run_and_judge(task), set[str]()
+        for event, after, also in () if self.history.holes else self.events:
+            for invariant, findings in self._judge.take(event, self._before, after, also):
+                if _open_findings(self.rules.repairs).isdisjoint(findings):
+                    found.add(invariant.__name__)
+            self._before = after
+        self.events.clear()
+        self.broken |= found.difference(self._without)
+        return sent
+
+
+def first_violation(script: Script, rules: Rules) -> tuple[int, frozenset[str]]:
+    """Play a script with `steps`; return the invariants of rules that break, and when.
+
+    The number counts the transitions before the one that breaks them. The audit is one.
+    """
+    player = TracedPlayer(script, rules)
+    for line in script.steps:
+        if not player.broken:
+            player.play(step_of(line))
+    player.finish()
+    return len(player.played) - (not player.is_audited), player.broken & invariants_of_rules()

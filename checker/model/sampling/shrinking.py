@@ -1,0 +1,121 @@
+"""Shrinks a failing random run to few acts, few faults, little overlap and a small cluster."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from malachi_model.checker.model.cluster.cluster import ACTS
+from malachi_model.checker.model.cluster.ordered import RunStep
+from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.sampling.player import Played, Player
+
+Steps = Sequence[Played]
+MOST_TRIALS = 1_500
+SIMPLEST = Script(messages="apart")
+
+
+class Shrinker:
+    """Keeps the smallest run so far that `fails`; `new_player` begins a run in a cluster."""
+
+    def __init__(
+        self,
+        failed: Player,
+        new_player: Callable[[Script], Player],
+        fails: Callable[[Player], bool],
+    ) -> None:
+        self.smallest, self._new_player, self._fails = failed, new_player, fails
+        self._trials = 0
+
+    def shrink(self) -> Player:
+        """Return the player of a failing run from which no single thing can be taken."""
+        before = None
+        while before != (size := _size_of(self.smallest)):
+            before = size
+            for act in sorted({each.step.act for each in self.smallest.played}, reverse=True):
+                self._try([each for each in self.smallest.played if each.step.act != act])
+            while any(self._try(self.smallest.played, it) for it in _simpler(self.smallest.script)):
+                pass
+            for act in sorted({each.step.act for each in self.smallest.played}):
+                while any(map(self._try, _with_plainer_act(self.smallest.played, act))):
+                    pass
+        return self.smallest
+
+    def _try(self, steps: Steps, script: Script | None = None) -> bool:
+        """Play these steps, and keep the run if it is smaller and still fails.
+
+        An act that its state does not offer is left out: it could fail for a reason of its own.
+        """
+        self._trials += 1
+        if self._trials > MOST_TRIALS:
+            return False
+        player = self._new_player(script or self.smallest.script)
+        for step, used in steps:
+            player.used = used._replace(records=(sum(used.records), *[0] * 8))
+            if not player.broken and _is_possible(step, player):
+                player.play(step)
+                if player.scripted:  # a fault that no longer comes about
+                    met = tuple(each for each in step.faults if each not in player.scripted)
+                    player.played[-1] = Played(step._replace(faults=met), used)
+        player.finish()
+        is_kept = self._fails(player) and (script or _size_of(player) < _size_of(self.smallest))
+        self.smallest = player if is_kept else self.smallest
+        return bool(is_kept)
+
+
+def _is_possible(step: RunStep, player: Player) -> bool:
+    """Return whether a step's message is under way, or its act offers the step's line."""
+    if not step.line:
+        return step.take(player.messages)[1] != player.messages
+    offered = ACTS[task_of(step.line, is_whole=False).name].lines(player.situation())
+    return not {step.line, step.line.removesuffix(" at once")}.isdisjoint(offered)
+
+
+def _size_of(player: Player) -> tuple[int, ...]:
+    """Return the numbers of a run's acts, faults, steps, and acts that are not atomic."""
+    steps = [each.step for each in player.played]
+    acts, faults = sum(bool(it.line) for it in steps), sum(len(it.faults) for it in steps)
+    return acts, faults, len(steps), acts - sum(it.line.endswith(" at once") for it in steps)
+
+
+def _simpler(script: Script) -> Iterator[Script]:
+    """Yield the clusters in which one setting is the simplest, or one step nearer to it."""
+    if script.racks:
+        yield replace(script, racks="", is_hard=True)
+    for name in ("frontends", "vnodes", "roll_at", "leaders"):
+        if getattr(script, name) != getattr(SIMPLEST, name):
+            yield replace(script, **{name: getattr(SIMPLEST, name)})
+    for replicas in () if script.racks else range(1, script.replicas + 1):
+        yield from (
+            replace(script, replicas=replicas, brokers=each)
+            for each in range(replicas, script.brokers + (replicas < script.replicas))
+        )
+
+
+def _with_plainer_act(steps: Steps, act: int) -> Iterator[Steps]:
+    """Yield the runs in which one act is atomic, at one of its places, or has one fault fewer."""
+    own = [at for at, each in enumerate(steps) if each.step.act == act]
+    if not own:
+        return
+    first, used = steps[own[0]]
+    if own[1:] and not first.line.endswith((" at once", " in vain")):
+        faults = tuple(fault for at in own for fault in steps[at].step.faults)
+        whole = Played(RunStep(act, f"{first.line} at once", 1, faults), used)
+        for place in dict.fromkeys((own[0], own[-1])):
+            yield [
+                whole if at == place else it
+                for at, it in enumerate(steps)
+                if at == place or at not in own
+            ]
+    for at in own:
+        step, used = steps[at]
+        for fault in step.faults:
+            fewer = step._replace(faults=tuple(each for each in step.faults if each != fault))
+            yield [*steps[:at], Played(fewer, used), *steps[at + 1 :]]
+
+
+def script_of(player: Player) -> Script:
+    """Return the script that repeats a run, with its acts numbered from 1."""
+    steps = [each.step for each in player.played]
+    numbers = {act: at for at, act in enumerate(dict.fromkeys(each.act for each in steps), 1)}
+    lines = tuple(str(each._replace(act=numbers[each.act])) for each in steps)
+    return replace(player.script, steps=lines, unreliable=())
