@@ -23,8 +23,8 @@ import click
 import psutil
 
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
-from malachi_model.checker.conform.parallel import rarely_collecting
-from malachi_model.checker.model.calls.terms import write_line
+from malachi_model.checker.conform.parallel import infrequent_gc
+from malachi_model.checker.model.calls.terms import to_json_line
 from malachi_model.checker.observe.logs.lines import events_from_files
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
 from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
@@ -80,7 +80,7 @@ workers_option = number("--workers", 2)
 def main(context: click.Context) -> None:
     """Measure `malachi-model cluster` and `malachi-model judge`."""
     begun = time.monotonic()
-    context.with_resource(rarely_collecting())
+    context.with_resource(infrequent_gc())
     context.call_on_close(
         lambda: print(f"{time.monotonic() - begun:.0f} s, {sum(os.times()[:4]):.0f} s of CPU")
     )
@@ -273,7 +273,7 @@ def histories(seeds: int, workers: int) -> None:
 def rate_of(paths: Sequence[Path], filling: int) -> float:
     """Events in a CPU second, over logs that are judged one by one, less their first events."""
     seen, seconds = 0, 0.0
-    with rarely_collecting():
+    with infrequent_gc():
         for path in paths:
             report, begun = LogReport(), time.process_time()
             judge, read = EventLogJudge(report), events_from_files([path], report)
@@ -306,7 +306,7 @@ def speed(events: int, rounds: int) -> None:
     with TemporaryDirectory() as folder, ProcessPoolExecutor(1, max_tasks_per_child=1) as fresh:
         for row, (several, _) in enumerate(logs.values()):
             for at, lines in enumerate(several):
-                Path(folder, f"{row}-{at}.jsonl").write_bytes(b"".join(map(write_line, lines)))
+                Path(folder, f"{row}-{at}.jsonl").write_bytes(b"".join(map(to_json_line, lines)))
         for _, (row, name) in product(range(rounds), enumerate(logs)):
             paths = sorted(Path(folder).glob(f"{row}-*"))
             rates[name].append(fresh.submit(rate_of, paths, logs[name][1]).result())
@@ -323,7 +323,7 @@ def memory(events: int) -> None:
     with subprocess.Popen(command, stdin=subprocess.PIPE) as child:
         assert child.stdin is not None
         for seen, line in enumerate(islice(endless_log(20), events + 1)):
-            child.stdin.write(write_line(line))
+            child.stdin.write(to_json_line(line))
             if seen and seen % (events // 10) == 0:
                 used = psutil.Process(child.pid).memory_info().rss >> 20
                 print(f"{seen:>10,} events: {used} MiB", flush=True)

@@ -28,7 +28,7 @@ from malachi_model.checker.conform.channel import (
     InProcess,
 )
 from malachi_model.checker.conform.messages import LEVELS, Level, Limits, Message, Welcome
-from malachi_model.checker.conform.parallel import rarely_collecting
+from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.conform.pipes_and_sockets import start_over_pipes, start_over_tcp
 from malachi_model.checker.conform.scenarios import Scenario, shipped_scenarios
 from malachi_model.checker.conform.serving import reference_adapter
@@ -88,9 +88,9 @@ class Timed:
         """End the conversation."""
         self._channel.close()
 
-    def complaints(self) -> bytes:
+    def stderr_tail(self) -> bytes:
         """The last of its standard error."""
-        return self._channel.complaints()
+        return self._channel.stderr_tail()
 
 
 class Clocked(ExpectedMessage):
@@ -193,7 +193,7 @@ def main() -> None:
     for name, connect, level in subjects():
         # What one subject leaves behind is not for the next to clear away.
         gc.collect()
-        with rarely_collecting():
+        with infrequent_gc():
             print(line(name, measured(connect, level, runs), share(connect, level)), flush=True)
 
 

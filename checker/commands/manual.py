@@ -68,7 +68,7 @@ def _command_contexts(parent: click.Context, name: str) -> Iterator[click.Contex
 
 
 def _command_section(context: click.Context, shared: list[str]) -> Iterator[str]:
-    """Yield the section of a command: its usage, its help without exit codes, and its options."""
+    """Yield a command's usage, help and option rows; rows in `shared` are replaced by a link."""
     command, name = context.command, context.command_path.removeprefix(f"{PROGRAM} ")
     yield f"### {name}\n"
     if " " in name and cli.get_command(context, context.info_name or "") is command:

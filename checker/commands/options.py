@@ -30,7 +30,7 @@ def int_option(
     most: int | None = None,
     metavar: str | None = None,
 ) -> Callable[[Callable[..., Any]], Any]:
-    """Return a click option that takes an integer within bounds."""
+    """Return a click option for an integer from `least` to `most`, with the help text `said`."""
     given: dict[str, Any] = {} if default is None else {"default": default, "show_default": True}
     return click.option(
         *names, type=click.IntRange(least, most), help=said, metavar=metavar, **given
@@ -38,7 +38,7 @@ def int_option(
 
 
 def format_option_for(*forms: str, said: str) -> Callable[[Callable[..., Any]], Any]:
-    """Return the `--format` option; the first of the given formats is the default."""
+    """Return the `--format` option with the help text `said`; the first format is the default."""
     kinds = click.Choice(forms)
     return click.option(
         "--format", "form", type=kinds, default=forms[0], show_default=True, help=said

@@ -133,8 +133,8 @@ def _active_roll_clauses(it: MismatchContext) -> Clauses:
         yield "ROL-23"
 
 
-def _sweep_clauses(it: MismatchContext) -> Clauses:
-    """Yield the clause that explains wrong pending rolls after a retention sweep."""
+def _request_rolls_clauses(it: MismatchContext) -> Clauses:
+    """Yield the clause that explains wrong pending rolls after `request_rolls`."""
     if it.differs_in("state.rolling"):
         is_owed = any(each.range_id in it.before.rolling for _, each in it.args["segments"])
         is_missing = any(each.after is ABSENT for each in it.finding.places)
@@ -242,7 +242,7 @@ BY_CALL: Mapping[str, Callable[[MismatchContext], Clauses]] = {
     "forget_sealed": _forget_clauses,
     "forget_fence": lambda _: iter(["ROL-22"]),
     "active_roll": _active_roll_clauses,
-    "request_rolls": _sweep_clauses,
+    "request_rolls": _request_rolls_clauses,
     "drop_stale_active_segments": _stale_head_clauses,
     "replay_journal": _replay_clauses,
     "seed_unrecovered_range": _unrecovered_clauses,

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Literal, Protocol
 
 from malachi_model.checker.conform.messages import Message
-from malachi_model.checker.model.calls.terms import write_line
+from malachi_model.checker.model.calls.terms import to_json_line
 
 AnswerFun = Callable[[Message], Message]
 """A function that returns the harness's answer when the adapter requests an effect.
@@ -28,7 +28,7 @@ class ExpectedMessage:
 
     def line(self) -> bytes:
         """The message as the harness would encode it."""
-        return write_line(self.message)
+        return to_json_line(self.message)
 
 
 DueFun = Callable[[], ExpectedMessage | None]
@@ -62,7 +62,7 @@ class Channel(Protocol):
     def close(self) -> None:
         """Close the channel and stop any process that was started for it."""
 
-    def complaints(self) -> bytes:
+    def stderr_tail(self) -> bytes:
         """Return the end of what the adapter wrote on standard error."""
 
 
@@ -113,7 +113,7 @@ class InProcess:
     def close(self) -> None:
         """Do nothing: there is no process to stop."""
 
-    def complaints(self) -> bytes:
+    def stderr_tail(self) -> bytes:
         """Return no bytes: an in-process adapter has no standard error of its own."""
         return b""
 
@@ -162,9 +162,9 @@ class RecordingChannel:
         """Close the wrapped channel."""
         self.channel.close()
 
-    def complaints(self) -> bytes:
+    def stderr_tail(self) -> bytes:
         """Return the end of what the adapter wrote on standard error."""
-        return self.channel.complaints()
+        return self.channel.stderr_tail()
 
     def _record_answer(self, answer: AnswerFun, effect: Message) -> Message:
         """Answer a request of the adapter, and record both messages."""
@@ -176,4 +176,4 @@ class RecordingChannel:
 
 def transcript(lines: Iterable[Line]) -> bytes:
     """Return recorded messages as the content of a transcript file."""
-    return b"".join(who.encode() + b" " + write_line(message) for who, message in lines)
+    return b"".join(who.encode() + b" " + to_json_line(message) for who, message in lines)

@@ -32,7 +32,7 @@ Runs = Mapping[CauseKey, tuple[Scenario, tuple[Step, ...]]]
 
 
 def diagnose(results: Iterable[suite_run.ScenarioResult], level: Level) -> Mistakes:
-    """Map each failure cause to a seeded defect that fails in the same way.
+    """Map failure causes to seeded defects that fail alike; only for 2 to `MOST` causes.
 
     The defect that explains the most causes is chosen first. A defect that explains only one cause
     is left out, because it adds no information.

@@ -130,7 +130,7 @@ class ScopeCalls:
 
 @cache
 def collect_calls(scope: str) -> ScopeCalls:
-    """Search a scope, and return every distinct call that its frontends make."""
+    """Search a scope; return the distinct calls of its frontends, except `open` and `journal`."""
     found: dict[Transition, None] = {}
     policies: dict[PolicyName, TopicPolicy] = {}
 

@@ -143,7 +143,7 @@ Outside answers come from the control plane and from the stores.
 def produce_with_defect(
     fault: Function, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Run `produce` and, if it fails, apply the defect to each of its batches."""
+    """Run `produce`; if it answers `Failed`, let `fault` change the frontend for each batch."""
     produced, reply = OPERATIONS["produce"].run(front, args, effects)
     groups = producing.route(front, args["topic"], args["records"])
     if isinstance(reply, replies.Failed) and not isinstance(groups, replies.Refusal):
@@ -234,7 +234,7 @@ def stall_before_empty(call: Run) -> Run:
 
 
 def read_start(front: Frontend, args: Arguments) -> tuple[RangeId, Offset] | None:
-    """Return the range (maybe an ancestor) and the offset at which a read starts, or None."""
+    """Return the range (maybe an ancestor) and offset where a read starts; None past the last."""
     if "offset" in args:
         return args["range"], args["offset"]
     sources, at = reading.sources_of(front, args["range"]), reading.start_position(args["cursor"])
@@ -297,7 +297,7 @@ def broker_with_bug(
     hole: str = "",
     sentence: str = "",
 ) -> FaultyBroker:
-    """Build a defective broker by wrapping each of several calls with the same bug."""
+    """Build a defective broker in which `mistake` wraps each of the calls `ops` with a bug."""
     calls = {op: mistake(OPERATIONS[op].run) for op in ops}
     return FaultyBroker(name, title, calls, hole, sentence)
 

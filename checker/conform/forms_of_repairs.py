@@ -42,7 +42,7 @@ def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: o
 
 
 def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> object:  # noqa: ANN401
-    """[REP-1] Make a call, and keep the view updates of all its commands even if it fails."""
+    """[REP-1] Run `inner`, the call `op`; keep its commands' view updates even if it fails."""
     call, came = CALLS[op], list[tuple[View, Command]]()
     at = len(call.arguments) + [kind for _, kind in call.reached].index("command")
 
@@ -182,7 +182,7 @@ def ignore_refusals(inner: Function, front: Frontend, *given: object) -> object:
 def _produce_in_range(
     produce: Function, front: Frontend, range_id: RangeId, given: tuple[Any, ...], *funs: Function
 ) -> tuple[Frontend, Any]:
-    """Produce the records of one range, after `_reset_to_edge` has set its next offset.
+    """Produce to one range after `_reset_to_edge`. `funs` are the command and policy callbacks.
 
     The call may see an altered view, but its commands are sent with the frontend's real view.
     """
@@ -203,7 +203,7 @@ def _produce_in_range(
 
 
 def _reset_to_edge(front: Frontend, range_id: RangeId) -> Frontend:
-    """Return the frontend with a range's next offset at the end of its last closed segment.
+    """Drop a range's sealed head, and set its next offset to the end of its last closed segment.
 
     A segment counts as closed if it is sealed or has refused a batch. A frontend that can still
     append to a segment keeps its next offset.
@@ -233,7 +233,7 @@ def _reset_to_edge(front: Frontend, range_id: RangeId) -> Frontend:
 
 
 def clamp_durable_ends(op: str, inner: Function, front: Frontend, *given: object) -> object:
-    """Make a call, then cap each range's acknowledged end (`durable`) at its next offset."""
+    """Run `inner`, the call `op`; then cap each range's `durable` end at its next offset."""
     after, reply = CALLS[op].sort(front, inner(front, *given))
     if any(mark > after.offsets.get(each, 0) for each, mark in after.durable.items()):
         marks = {e: min(mark, after.offsets.get(e, Offset(0))) for e, mark in after.durable.items()}

@@ -178,7 +178,7 @@ def word_codec(*words: str) -> Codec[Any]:
     return Codec(lambda value: value, decode, {"enum": list(words)})
 
 
-def set_codec(codec: Codec[str]) -> Codec[Any]:
+def string_set_codec(codec: Codec[str]) -> Codec[Any]:
     """Return a codec for a set of strings, encoded as a plain list in any order."""
 
     def decode(term: Term, path: str) -> frozenset[str]:
@@ -201,7 +201,7 @@ WELCOME: Mapping[str, Codec[Any]] = MappingProxyType(
     {
         "protocol": Codec(lambda value: value, _check_version, {"const": PROTOCOL}),
         "implementation": WORD,
-        "ops": set_codec(WORD),
+        "ops": string_set_codec(WORD),
         "level": word_codec(*LEVELS),
     }
 )
@@ -215,10 +215,10 @@ CAPABILITIES: Mapping[str, Codec[Any]] = MappingProxyType(
         "position": word_codec(*get_args(Choice)),
         "placement": word_codec(*get_args(Choice)),
         "view": word_codec("value", "log"),
-        "opaque": set_codec(word_codec(*sorted(OPAQUE))),
+        "opaque": string_set_codec(word_codec(*sorted(OPAQUE))),
         "brokers": NUMBER,
         "defensive": boolean,
-        "unseen": set_codec(word_codec(*REPAIRS)),
+        "unseen": string_set_codec(word_codec(*REPAIRS)),
     }
 )
 
@@ -229,7 +229,7 @@ def type_of(message: Message) -> str:
 
 
 def check_fields(message: Message, *names: str) -> None:
-    """Raise MalformedError if a message has missing or unknown fields."""
+    """Raise MalformedError unless a message has exactly the fields `type` and `names`."""
     wanted = {"type", *names}
     if message.keys() != wanted:
         missing, unknown = wanted - message.keys(), message.keys() - wanted
@@ -321,7 +321,7 @@ def protocol_schema() -> Schema:
 def message_schema(
     kind: str, optional: Mapping[str, Schema] | None = None, /, **held: Schema
 ) -> Schema:
-    """Return the JSON Schema of one message type."""
+    """Return the JSON Schema of the message type `kind`; `held` gives its required fields."""
     return {
         "type": "object",
         "properties": {"type": {"const": kind}, **held, **(optional or {})},

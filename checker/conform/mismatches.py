@@ -224,9 +224,8 @@ def summarise(finding: CallMismatch) -> str:
         return f"{call}: {cause.rule}, {finding.text}"
     if finding.outcome == "fail/effect" and cause.path == "effect" and finding.places:
         due, came = finding.places[0].before, finding.places[0].after
-        return (
-            f"{call}: it should {phrases.act_in_words(due)}, and not {phrases.act_in_words(came)}"
-        )
+        should, did = phrases.as_verb_phrase(due), phrases.as_verb_phrase(came)
+        return f"{call}: it should {should}, and not {did}"
     where = "" if cause.path in {"", "reply", "effect"} else f" in {cause.path}"
     return f"{call}: {expected}{where}, got {got}"
 

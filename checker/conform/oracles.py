@@ -83,7 +83,7 @@ class Oracles:
         return found
 
     def rank_of(self, segment_id: SegmentId, broker: Broker) -> int:
-        """Return the rank of a broker for a segment according to the implementation."""
+        """Return a broker's rank for a segment as the adapter orders them; higher is preferred."""
         found: int = self._hash_result(segment_id)[broker]
         return found
 
@@ -139,7 +139,7 @@ class OracleAnswers:
         self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
 
     def of(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, ways.Foresee]:
-        """Begin a run on these brokers; return what the reference needs to hash as the adapter.
+        """Begin a run on these brokers; return what makes the reference hash like the adapter.
 
         That is the cache of the adapter's answers, an unopened frontend that uses it, and the
         function that predicts a call.

@@ -24,7 +24,7 @@ ALLOCATIONS = 500_000
 
 
 @contextmanager
-def rarely_collecting() -> Iterator[None]:
+def infrequent_gc() -> Iterator[None]:
     """Run the garbage collector rarely within the block, and freeze all existing objects.
 
     They stay frozen afterwards: scanning them once at the end would take as long as many scenarios.
@@ -129,7 +129,7 @@ def raise_interrupt(_number: int, _frame: FrameType | None) -> None:
 def dispatch_scenarios(
     lines: dict[Connection, int], scenarios: Sequence[Scenario]
 ) -> Iterator[Placed]:
-    """Send each scenario to the next idle worker, and yield the results with their indexes."""
+    """Send scenarios to idle workers over the connections `lines`; yield each index and result."""
     places = iter(range(len(scenarios)))
     busy: dict[Connection, int] = {}
     for line in lines:
@@ -148,7 +148,7 @@ def send_next(
     scenarios: Sequence[Scenario],
     busy: dict[Connection, int],
 ) -> None:
-    """Send the next scenario, if any is left, to a worker, and mark that worker as busy."""
+    """Send the scenario at the next index in `places`, if any, over `line`; note it in `busy`."""
     place = next(places, None)
     if place is not None:
         try:
@@ -180,7 +180,7 @@ def worker_loop(
     set_worker_signals()
     bench = make()
     try:
-        with rarely_collecting():
+        with infrequent_gc():
             while True:
                 line.send(try_scenario(bench, line.recv(), level, shrink=shrink))
     except (EOFError, OSError, KeyboardInterrupt):

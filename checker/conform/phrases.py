@@ -12,7 +12,7 @@ from malachi_model.checker.conform.steps import BrokerCall, Fork, Load, StateChe
 from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.recorded_calls import write_reply
-from malachi_model.checker.model.calls.recording_codecs import form_of
+from malachi_model.checker.model.calls.recording_codecs import codec_for
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.support.differences import as_compound, format_scalar
 from malachi_model.checker.support.wording import counted, in_brief
@@ -107,7 +107,7 @@ def format_for_report(one: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911
                 for e in sorted(one)
             )
         case _:
-            return in_brief(form_of(Command).encode(one) if isinstance(one, Command) else one)
+            return in_brief(codec_for(Command).encode(one) if isinstance(one, Command) else one)
 
 
 def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # of any call
@@ -127,8 +127,8 @@ def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # 
     return "" if reply == Ok() else None
 
 
-def act_in_words(one: object) -> str:
-    """Describe what a broker did in a few words, such as `send seal_segment` or `answer`."""
+def as_verb_phrase(one: object) -> str:
+    """Describe an effect or a reply as what the broker did: `send seal_segment`, or `answer`."""
     match one:
         case environment.CommandEffect(command):
             return f"send {command.tag}"

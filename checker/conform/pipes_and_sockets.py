@@ -18,7 +18,12 @@ from typing import IO
 from malachi_model.checker.conform import channel
 from malachi_model.checker.conform.channel import AnswerFun, ChannelError, DueFun
 from malachi_model.checker.conform.messages import BYE, Limits, Message
-from malachi_model.checker.model.calls.terms import MalformedError, excerpt, read_line, write_line
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    excerpt,
+    parse_json_line,
+    to_json_line,
+)
 
 CHUNK = 2**14
 PIPE_BYTES = 2**20
@@ -56,7 +61,7 @@ class Streams:
         os.set_blocking(write_to, False)
         self._turn_ms = limits.start_ms
 
-    def complaints(self) -> bytes:
+    def stderr_tail(self) -> bytes:
         """Return the end of what the adapter wrote on standard error."""
         return bytes(self._errors)
 
@@ -70,7 +75,7 @@ class Streams:
                 unexpected = excerpt(bytes(self._buffer[:200]))
                 raise ChannelError("error/protocol", f"sent unexpected output: {unexpected}")
             deadline = time.monotonic() + self._turn_ms / MILLIS
-            self._send(write_line(message), deadline)
+            self._send(to_json_line(message), deadline)
             received = self._receive(deadline, None if due is None else due())
             self._turn_ms = self._limits.turn_ms
             if received.get("type") != "effect":
@@ -84,7 +89,7 @@ class Streams:
 
     def notify(self, message: Message) -> None:
         """Send a message that has no reply."""
-        self._send(write_line(message), time.monotonic() + self._turn_ms / MILLIS)
+        self._send(to_json_line(message), time.monotonic() + self._turn_ms / MILLIS)
 
     def _send(self, line: bytes, deadline: float) -> None:
         """Write a whole line to the adapter before the deadline."""
@@ -105,12 +110,12 @@ class Streams:
             poll.register(self._errors_from, select.POLLIN)
         for number, _ in poll.poll(ms_until(deadline)):
             if number == self._errors_from:
-                self._read_errors()
+                self._read_stderr()
         if time.monotonic() >= deadline:
             raise ChannelError("error/timeout", f"did not read its input for {self._turn_ms} ms")
 
     def _receive(self, deadline: float, due: channel.ExpectedMessage | None) -> Message:
-        """Read the adapter's next message before the deadline."""
+        """Read the next message before the deadline; if it matches `due`, return that object."""
         expected = None
         if due is not None:
             # The other end is at work, and so are we.
@@ -139,7 +144,7 @@ class Streams:
         events = self._poll.poll(min(ms_until(deadline), GRACE_MS))
         for number, _ in events:
             if number == self._errors_from:
-                self._read_errors()
+                self._read_stderr()
             elif not self._read_chunk():
                 raise self._exit_error()
         if not events and self._ended() is not None:
@@ -158,7 +163,7 @@ class Streams:
         self._buffer += chunk
         return bool(chunk)
 
-    def _read_errors(self) -> None:
+    def _read_stderr(self) -> None:
         """Read one chunk of the adapter's standard error, and keep only its end."""
         assert self._errors_from is not None
         try:
@@ -173,7 +178,7 @@ class Streams:
         self._errors += chunk
         del self._errors[: -self._limits.stderr_bytes]
 
-    def _drain_errors(self) -> None:
+    def _drain_stderr(self) -> None:
         """Read the standard error that is already available, without waiting.
 
         At most one pipe's capacity is read, because a process may write endlessly.
@@ -185,7 +190,7 @@ class Streams:
             poll.register(self._errors_from, select.POLLIN)
             if not poll.poll(0):
                 return
-            self._read_errors()
+            self._read_stderr()
 
     def _timeout_message(self) -> str:
         """Return the error message for an adapter that did not answer in time."""
@@ -199,7 +204,7 @@ class Streams:
         deadline = time.monotonic() + GRACE_MS / MILLIS
         while (how := self._ended()) is None and time.monotonic() < deadline:
             time.sleep(0.005)
-        self._drain_errors()
+        self._drain_stderr()
         said = how or "closed the connection"
         if self._buffer:
             said += f" in the middle of a line: {excerpt(bytes(self._buffer[:200]))}"
@@ -227,7 +232,7 @@ def parse_expected(line: bytes, due: channel.ExpectedMessage) -> Message:
 def parse_message(line: bytes) -> Message:
     """Parse a line as a message. Raises ChannelError."""
     try:
-        return read_line(line)
+        return parse_json_line(line)
     except MalformedError as error:
         said = f"{NO_MESSAGE}: {error}: {excerpt(line) or 'an empty line'}"
         raise ChannelError("error/protocol", said) from None
@@ -325,9 +330,9 @@ class Program:
             self._farewell_ms = 0
             raise
 
-    def complaints(self) -> bytes:
+    def stderr_tail(self) -> bytes:
         """Return the end of the adapter's standard error, if this process captures it."""
-        return self._streams.complaints()
+        return self._streams.stderr_tail()
 
     def close(self) -> None:
         """Send `bye`, and kill the child process if it does not exit."""

@@ -96,7 +96,7 @@ def _new_vnode_step() -> BrokerCall:
 
 
 def _make_probe(repair: str, *steps: Step, mode: Mode = "raft", hole: str = "") -> RepairProbe:
-    """Return the probe for a repair that consists of these steps."""
+    """Return the probe for a repair: a scenario that creates the topic, then takes `steps`."""
     clause, name = REPAIRS[repair].clause, "-".join(filter(None, ("repair", repair, hole)))
     scenario = Scenario(name, new_backend(mode), (CREATED, *steps), (clause,), sentence_of(clause))
     return RepairProbe(repair, replace(scenario, demanded=frozenset({repair})), hole)
@@ -188,7 +188,7 @@ class ProbeResults:
 
     @property
     def repairs(self) -> frozenset[str]:
-        """The repairs that the broker showed in at least one of the scenarios that test them."""
+        """The repairs that at least one probe showed; `no-replay` counts only with `FETCH`."""
         found = {each.repair for each in probes() if self.of(each) == "repaired"}
         # A broker that replays nothing and fetches nothing just forgets its own commands.
         return frozenset(found if FETCH in found else found - {"no-replay"})

@@ -98,7 +98,7 @@ class Walker:
             self.cursors[step.args["range"]] = cursor
 
     def metadata(self, broker: str | None = None) -> Metadata:
-        """Return a broker's view as metadata, or the control plane's if no broker is named."""
+        """Return a broker's view; by default the control plane's, or in `memory` the first one."""
         if not self.brokers or (broker is None and self.mode != "memory"):
             return merged(self._outside.world.authority)
         return merged(self._fronts[broker or self.brokers[0]].view)

@@ -18,12 +18,12 @@ from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, write_args
 from malachi_model.checker.model.calls.recorded_calls import write_reply as written_reply
-from malachi_model.checker.model.calls.recording_codecs import form_of
+from malachi_model.checker.model.calls.recording_codecs import codec_for
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases.call_cases import begun as case_begun
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
 from malachi_model.checker.model.cases.case_types import CallCase, CallStep, Heading, Plane
-from malachi_model.checker.model.cases.machine import MadeCall, encode_args, options_of
+from malachi_model.checker.model.cases.machine import MadeCall, encode_args, open_options
 from malachi_model.checker.model.cases.recordings import case_of_recording
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
@@ -118,7 +118,7 @@ def steps_of_call(called: MadeCall) -> Iterator[Step]:
     broker, args = called.frontend, called.args
     match called.call:
         case "open":
-            options, keeps_journal = options_of(**args)
+            options, keeps_journal = open_options(**args)
             yield BrokerCall(broker, "open", plain_options(options) | {"view": ViewOf()})
             if keeps_journal and called.shown == "ok":
                 yield BrokerCall(broker, "journal")
@@ -144,7 +144,7 @@ def steps_of_call(called: MadeCall) -> Iterator[Step]:
 def refresh_steps(called: MadeCall) -> Iterator[Step]:
     """Yield the four calls by which a frontend refreshes its view of the control plane."""
     broker, unread = called.frontend, called.args["unreachable"]
-    replayed = form_of(Map[str, tuple[Command, ...]]).decode(called.shown, "reply")
+    replayed = codec_for(Map[str, tuple[Command, ...]]).decode(called.shown, "reply")
     view = ViewOf(called.args["snapshot"], unread)
     yield BrokerCall(broker, "take_journal")
     yield BrokerCall(broker, "put_cache", {"view": view, "unreachable": unread})
@@ -215,7 +215,7 @@ def read_scenarios(paths: Iterable[Path]) -> Iterator[Scenario]:
 
 
 def playable_file(path: Path, *, is_named: bool) -> Path:
-    """Return the recording beside `path` if it should be played instead, or else `path`.
+    """Return the recording beside `path` if `path` is no usable case of calls; else `path`.
 
     `findings --out` writes such a recording beside each case file.
     """

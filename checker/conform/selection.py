@@ -61,7 +61,7 @@ class ConformSettings:
         return OF_FRONTENDS.intersection(self.repairs)
 
     def available(self) -> list[Scenario]:
-        """Return the user's scenarios, or the shipped and random ones. Raises CommandError."""
+        """Return the user's scenarios, or else the shipped ones, random walks and needed probes."""
         profiles = profiles_named(self.profiles)
         try:
             known = list(read_scenarios(self.files))

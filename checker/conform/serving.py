@@ -190,7 +190,7 @@ class ReferenceAdapter:
 
 
 def loaded_frontend(message: Message, hashing: Options) -> Frontend:
-    """Build a frontend from the options, the state and the ring in a `load` message."""
+    """Build a frontend from a `load` message, with the hash functions of the options `hashing`."""
     found: reported_state.State = state.decode(message["state"], "state")
     given = options.decode(message["options"], "options")
     tokens = ring.decode(message["ring"], "ring")
@@ -228,16 +228,16 @@ def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> 
 
     def send(message: Message) -> None:
         """Write one message, and flush it."""
-        outgoing.write(terms.write_line(message))
+        outgoing.write(terms.to_json_line(message))
         outgoing.flush()
 
     def ask(effect: Message) -> Message:
         """Send an effect to the harness, and read its answer."""
         send(effect)
-        return terms.read_line(incoming.readline())
+        return terms.parse_json_line(incoming.readline())
 
     while line := incoming.readline():
-        answer = adapter.handle(terms.read_line(line), ask)
+        answer = adapter.handle(terms.parse_json_line(line), ask)
         if answer is None:
             return
         send(answer)

@@ -128,7 +128,7 @@ class AdapterSession:
         return self._number
 
     def _check_message(self, received: Message, kind: str, *names: str) -> None:
-        """Raise MalformedError unless a message has the expected type, fields and id."""
+        """Raise MalformedError unless a message has type `kind`, the last id and fields `names`."""
         if messages.type_of(received) != kind:
             raise MalformedError(f"said {messages.type_of(received)[:60]} instead of {kind}")
         messages.check_fields(received, "id", *names)
@@ -169,7 +169,7 @@ class AdapterSession:
         return None
 
     def _play_call(self, step: BrokerCall) -> CallMismatch | None:
-        """Make one call of a broker, check all its messages, and return a mismatch or None."""
+        """Make and check one call; return a mismatch or None. Skip a broker of unknown state."""
         operation = self._showing.mask_operation(OPERATIONS[step.op])
         is_open = step.op == "open"
         branches = (PossibleState(self._blank),) if is_open else self._branches.get(step.broker)
@@ -283,7 +283,7 @@ class AdapterSession:
     def _expected_reply(
         self, broker: str, reply: Message, front: Frontend, world: Backend
     ) -> ExpectedMessage | None:
-        """Return the expected reply, including the broker's state if that was requested."""
+        """Return the expected reply, with any requested state; None if that cannot be predicted."""
         if self._level == "L3" and not self._is_shown:
             # The next that is due is the state.
             return ExpectedMessage(reply, partial(encode_state_text, front))

@@ -154,7 +154,7 @@ class Bench:
             channel, welcome = self._ensure_started()
         except ChannelError as error:
             return PlayResult(
-                CallMismatch(error.outcome, 0, "", "", str(error)), 0, self.complaints()
+                CallMismatch(error.outcome, 0, "", "", str(error)), 0, self.stderr_tail()
             )
         recorder = RecordingChannel(channel) if self.keep_lines else None
         session = AdapterSession(
@@ -167,9 +167,9 @@ class Bench:
         lines = tuple(recorder.lines if recorder else ())
         return PlayResult(finding, session.calls, complaints, lines, session.holes)
 
-    def complaints(self) -> bytes:
+    def stderr_tail(self) -> bytes:
         """Return the end of the adapter's standard error, even if the adapter has exited."""
-        return self._left_behind if self._channel is None else self._channel.complaints()
+        return self._left_behind if self._channel is None else self._channel.stderr_tail()
 
     def close(self) -> None:
         """Stop the adapter."""
@@ -203,7 +203,7 @@ class Bench:
         channel, self._channel = self._channel, None
         if channel is None:
             return b""
-        self._left_behind = channel.complaints()
+        self._left_behind = channel.stderr_tail()
         channel.close()
         return self._left_behind
 
@@ -306,7 +306,7 @@ class Trial:
         return first
 
     def _blame_repair(self, finding: CallMismatch, steps: tuple[Step, ...]) -> CallMismatch:
-        """Return the mismatch, citing a required repair's clause if replays show it is missing."""
+        """Return the mismatch, with a repair's clause if it is probed here or proves missing."""
 
         def passes(repairs: Repairs) -> bool:
             """Return whether the steps up to the mismatch pass with these repairs."""
@@ -330,7 +330,7 @@ class Trial:
         level: Level | None = None,
         **more: Any,  # noqa: ANN401 # fields of a result
     ) -> ScenarioResult:
-        """Build the scenario's result from its first run."""
+        """Build the scenario's result from its first run; `more` sets further fields of it."""
         given = {"complaints": first.complaints, "lines": first.lines, **more}
         return ScenarioResult(self.scenario, outcome, level, first.calls, **given)
 
@@ -372,7 +372,7 @@ class Trial:
         return small, frozenset(near)
 
     def _further_failures(self, first: CallMismatch) -> Iterator[ShrunkFailure]:
-        """Yield further failures of a random scenario, found by removing the failing steps.
+        """Yield more failures of a random walk: drop the failing step, up to `BEHIND` times.
 
         Otherwise a broker's first defect would hide all others in most random scenarios.
         """

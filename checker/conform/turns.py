@@ -23,7 +23,7 @@ from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import Kind
 from malachi_model.checker.model.calls.environment import Answer, CommandAnswer, Effect, Installed
 from malachi_model.checker.model.calls.terms import MalformedError, Term, describe, text
-from malachi_model.checker.model.calls.wire_values import INVALID_ARGUMENT, on_the_wire
+from malachi_model.checker.model.calls.wire_values import INVALID_ARGUMENT, as_transmitted
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.freedoms import READS, is_documented
 from malachi_model.spec.replies import Failed, ReadReply, Refusal
@@ -264,7 +264,7 @@ class CallChecker:
                 operation = self._asked.operation
                 observed = operation.reply.decode(message["value"], "reply")
                 # In one process, a codec may return the very value that it encoded last.
-                self.replies = (operation.settle(on_the_wire(observed)),)
+                self.replies = (operation.settle(as_transmitted(observed)),)
                 self._check_reply(*self.replies)
 
     def _check_crash(self, message: messages.Message) -> None:
@@ -295,7 +295,7 @@ class CallChecker:
             )
 
     def _accept_reply(self, observed: object) -> bool:
-        """Return whether this reply is allowed; if so, drop the behaviours with another reply."""
+        """Return whether this reply is allowed now; if so, keep only the behaviours that match."""
         is_any = self._checks_only_reply()
         same = (each for each in self._alive if each.reply == observed)
         found = [each for each in same if is_any or len(each.exchanges) == len(self._seen)]
@@ -318,7 +318,7 @@ class CallChecker:
         return bool(kept)
 
     def _accept_undocumented(self) -> bool:
-        """Return whether any reply is allowed because an argument has an undocumented type.
+        """Return whether an argument has an undocumented type, so that any reply is allowed.
 
         Unless the call is a query, the state of the broker is unknown afterwards.
         """

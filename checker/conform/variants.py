@@ -83,7 +83,7 @@ def missing_repair(repairs: Repairs, op: str, passes: Callable[[Repairs], bool])
 
 
 def _changes_call(name: str, op: str) -> bool:
-    """Return whether a repair changes a call."""
+    """Return whether the repair `name` changes the call `op`."""
     is_sent = name == FETCH and "command" in CALLS[op].effects
     return is_sent or ALIKE.get(op, op) in REPAIRS[name].changes
 

@@ -188,7 +188,7 @@ def draw_faults(walker: Walker, op: str) -> list[Injected]:
 
 
 def command_fault(walker: Walker, at: int) -> Injected:
-    """Draw a fault for a command to the control plane.
+    """Draw a fault for a call's command number `at` (from 0) to the control plane.
 
     The command times out, whether it was applied or not, or its reply refers to state that this
     broker has not seen.
@@ -211,7 +211,7 @@ def command_fault(walker: Walker, at: int) -> Injected:
 
 
 def replicate_fault(walker: Walker, at: int) -> Injected:
-    """Draw a fault for the append of a batch.
+    """Draw a fault for a call's append number `at` (from 0).
 
     The append fails, whether the batch was stored or not; or it lands at another offset; or it
     meets a fence that no broker here knows of.
@@ -228,7 +228,7 @@ def replicate_fault(walker: Walker, at: int) -> Injected:
 
 
 def read_fault(walker: Walker, at: int) -> Injected:
-    """Draw a fault for a read: it fails, or returns no records."""
+    """Draw a fault for a call's read number `at` (from 0): it fails, or returns no records."""
     answers = (replies.Failed("unreachable"), replies.Eof(), replies.Records(()))
     answer = walker.chance.choice(answers)
     return Injected("read", at, answer)

@@ -18,7 +18,7 @@ from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects
 from malachi_model.checker.model.calls.environment import Backend, CommandAnswer, ReadEffect
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.wire_codecs import Memoized
-from malachi_model.checker.model.calls.wire_values import on_the_wire
+from malachi_model.checker.model.calls.wire_values import as_transmitted
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding
 from malachi_model.checker.model.findings.freedoms import alternative_sets, combine
 from malachi_model.reference import refreshing
@@ -77,7 +77,7 @@ class PredictionEffects(environment.Environment):
 
     def way(self, operation: operations.Operation, front: Frontend, reply: object) -> Behaviour:
         """Return the effects, reply and final state of a call that finished in this environment."""
-        reply = operation.settle(on_the_wire(reply))
+        reply = operation.settle(as_transmitted(reply))
         return Behaviour(tuple(self.exchanges), reply, front, brought=self.brought)
 
 
@@ -115,7 +115,7 @@ def predict(asked: CallInput, front: Frontend, world: Backend) -> Behaviour:
 def behaviours_in_other_orders(
     asked: CallInput, front: Frontend, world: Backend, repairs: Repairs = NONE
 ) -> Iterator[Behaviour]:
-    """Yield the behaviours of a produce or a heal that handles its items in another order."""
+    """Yield the behaviours of a produce or a heal in up to `ORDERS` other orders of its items."""
     grouped = asked.operation.grouped
     if grouped is None:
         return
@@ -208,7 +208,7 @@ def remedied_calls() -> Mapping[str, tuple[RemediedCall, ...]]:
 
 
 def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
-    """Yield each call that a finding's remedy changes, with the function that changes it."""
+    """Yield each (remedy function, changed call) of a finding, if a frontend alone can fix it."""
     remedy = finding.remedy
     if remedy is None or unobserved_clauses().keys() >= {*remedy.amends}:
         return
@@ -363,7 +363,7 @@ def with_free_choices(op: str, chosen: tuple[Function, ...]) -> RemediedCall:
 
 
 def is_affected_by_remedy(exchange: environment.RoundTrip) -> bool:
-    """Return whether a remedy for view updates could change the result of this command.
+    """Return whether an exchange is a command whose result a remedy for views could change.
 
     It could if the command was refused, or is a split or merge that the frontend applies to its own
     view.

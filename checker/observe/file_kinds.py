@@ -213,14 +213,14 @@ def kind_of_content(source: HistoryFile, sign: KindHint) -> Kind:
         word = named[1] if (named := NAMED_FORMAT.search(text)) else ""
     if word in NOT_JUDGED:
         raise history_files.HistoryError(f"{source.name} {NOT_JUDGED[word]}")
-    if not sign.is_binary and (kind := BY_FORMAT.get(word) or kind_of_damaged(text)):
+    if not sign.is_binary and (kind := BY_FORMAT.get(word) or guess_damaged_kind(text)):
         return kind
     is_json = text.lstrip().startswith(("{", "["))
     looks = looks or ("JSON" if is_json else formats.guess_text_format(text))
     raise history_files.HistoryError(f"{source.name} looks like {looks}; {TAKEN}")
 
 
-def kind_of_damaged(text: str) -> Kind | None:
+def guess_damaged_kind(text: str) -> Kind | None:
     """Guess the kind of a damaged file that has no header and no complete event, or return None."""
     found = (kind for pattern, kind in HEADERLESS if pattern.search(text))
     return next(found, "events" if contains_event(text) else None)

@@ -24,7 +24,7 @@ class CallbackStream(io.RawIOBase):
         return True
 
     def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
-        """Fill a buffer with the bytes that are available now."""
+        """Read the available bytes into a buffer, and return their number."""
         chunk = self._read(len(buffer))
         buffer[: len(chunk)] = chunk
         return len(chunk)

@@ -29,7 +29,7 @@ def has_assumed_form(old: object, new: object) -> bool:  # noqa: PLR0911 - one f
             return True
         case Frontend():
             assert isinstance(old, Frontend), "a frontend stays one"
-            return _is_valid_frontend(old, new)
+            return _frontend_has_assumed_form(old, new)
         case (View() as view) | variables.Reading(_, View() as view):
             return _view_has_assumed_form(view)
         case variables.Answered(sent, Appended(last)):
@@ -45,14 +45,14 @@ def has_assumed_form(old: object, new: object) -> bool:  # noqa: PLR0911 - one f
 
 
 def _values_to_check(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
-    """Return the values of a map, to be checked.
+    """Return the values of a map, or none if it is a `LazyMap`.
 
     A `LazyMap` gives none: it comes from the start state, so the step has not changed it.
     """
     return () if isinstance(part, LazyMap) else part.values()
 
 
-def _is_valid_frontend(old: Frontend, new: Frontend) -> bool:
+def _frontend_has_assumed_form(old: Frontend, new: Frontend) -> bool:
     """Return whether a step left a frontend in the form that the start states assume."""
     kept = ("options", "journal", "durable", "closed")
     by_range = (each.name for each in fields(Frontend) if each.name not in {*kept, "view"})

@@ -120,7 +120,7 @@ def reading_obligations(rules: Rules, segments: int) -> Mapping[str, Obligation]
 def read_obligation(rules: Rules, segments: int) -> Obligation:
     """Return the proof obligation for one call of `read`, with any offset and record limit."""
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def read_at_any_offset(draw: Draw) -> Iterable[ProofStep]:
         reader = any_reader(draw, segments, UNTROUBLED, is_child=False)
         offset, budget = Offset(draw.integer("at")), Count(draw.integer("budget"))
         reply = rules.read(reader.front, RANGE, offset, budget, reader.store.read)
@@ -132,12 +132,13 @@ def read_obligation(rules: Rules, segments: int) -> Obligation:
             claims += [none_skipped, *primary_read_claims(reader)]
         yield ProofStep("a read", before, before | lazy_answer_text(reply), tuple(claims))
 
-    return stage
+    return read_at_any_offset
 
 
 def _no_record_skipped_claim(
     draw: Draw, reader: AnyReader, offset: Offset, records: tuple[Record, ...]
 ) -> Claim:
+    """Return the claim that a read's `records` skip no stored record, at any one position."""
     behind = Offset((records[-1].offset or 0) + 1) if records else None
     place = any_position(draw, reader.sources)
     came = tuple(records_at(records, place))
@@ -148,12 +149,12 @@ def _no_record_skipped_claim(
 def consume_obligation(
     rules: Rules, segments: int, troubles: Sequence[Trouble], *, is_child: bool = False
 ) -> Obligation:
-    """Return the proof obligation for `read_consume`, with any cursor and record limit.
+    """Return the obligation for `read_consume` with any cursor, limit and one of `troubles`.
 
     With `is_child`, the range has an ancestor whose first segment has expired.
     """
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def consume_any_page(draw: Draw) -> Iterable[ProofStep]:
         reader = (
             reader_of(draw, (any_range_with_loss(draw), AnyRange(CHILD, ())), troubles, only=0)
             if is_child
@@ -173,13 +174,13 @@ def consume_obligation(
             claims += _page_claims(draw, reader, reader.page_read(cursor, budget, answer))
         yield ProofStep("a page", before, before | lazy_answer_text(answer), tuple(claims))
 
-    return stage
+    return consume_any_page
 
 
 def unknown_end_obligation(rules: Rules) -> Obligation:
     """Return the proof obligation for reading a range whose end the frontend does not know."""
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def consume_while_unrecovered(draw: Draw) -> Iterable[ProofStep]:
         reader = any_reader(draw, 1, UNTROUBLED, is_child=False)
         front = replace(reader.front, unrecovered=frozenset({reader.range_id}))
         cursor, budget = any_cursor(draw, 1), Count(draw.integer("budget"))
@@ -195,7 +196,7 @@ def unknown_end_obligation(rules: Rules) -> Obligation:
         )
         yield ProofStep("a page", before, before | lazy_answer_text(answer), claims)
 
-    return stage
+    return consume_while_unrecovered
 
 
 def _page_claims(draw: Draw, reader: AnyReader, asked: PageRead) -> Iterator[Claim]:
@@ -239,7 +240,7 @@ def primary_read_claims(reader: AnyReader) -> Iterator[Claim]:
 def stream_obligation(rules: Rules, *, is_child: bool) -> Obligation:
     """Return the proof obligation for `stream_history`, with any cursor and record limit."""
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def stream_any_history_page(draw: Draw) -> Iterable[ProofStep]:
         reader = any_reader(draw, 1, UNTROUBLED, is_child=is_child)
         cursor: HistoryCursor = DONE
         if not draw.pick("is done", (False, True)):
@@ -260,13 +261,13 @@ def stream_obligation(rules: Rules, *, is_child: bool) -> Obligation:
             "a page of a history", before, before | lazy_answer_text(answer), tuple(claims)
         )
 
-    return stage
+    return stream_any_history_page
 
 
 def history_obligation(*, is_child: bool) -> Obligation:
     """Return the proof obligation for `read_history`, which reads a range and its ancestors."""
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def read_any_history(draw: Draw) -> Iterable[ProofStep]:
         reader = any_reader(draw, 1, UNTROUBLED, is_child=is_child)
         for source in reader.sources:
             draw.assume(lambda source=source: source.end <= MOST_OF_A_HISTORY)  # type: ignore[misc] # mypy takes the default for no source
@@ -278,7 +279,7 @@ def history_obligation(*, is_child: bool) -> Obligation:
             claims = [_history_claim(draw, reader, START, page), *primary_read_claims(reader)]
         yield ProofStep("a history", before, before | lazy_answer_text(answer), tuple(claims))
 
-    return stage
+    return read_any_history
 
 
 def _history_claim(
@@ -378,7 +379,7 @@ def iteration_obligation(segments: int, *, is_child: bool) -> Obligation:
     The iteration reads in the consumer's range, or in an ancestor of that range.
     """
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def run_any_iteration(draw: Draw) -> Iterable[ProofStep]:
         stands_in = draw.pick("the page stands in", (1, 0) if is_child else (0,))
         look = draw.pick("it is looked at", tuple(PageAspect))
         sources = _any_sources(draw, segments, stands_in, is_child=is_child)
@@ -392,7 +393,7 @@ def iteration_obligation(segments: int, *, is_child: bool) -> Obligation:
         claims = tuple(_iteration_claims(reader, sofar, place, answer, is_over=is_over))
         yield ProofStep("a turn of a page", before, before | lazy_answer_text(answer), claims)
 
-    return stage
+    return run_any_iteration
 
 
 def _run_iteration(reader: AnyReader, sofar: Partial) -> tuple[Page | Refusal, bool]:
@@ -418,7 +419,7 @@ def one_iteration(page: Page | None) -> Iterator[None]:
         name: names[name] for name in ("_consume", *ENDS_OF_A_TURN)
     }
 
-    def resume(
+    def consume_from_partial_page(
         front: object, sources: object, block: object, walk: _WalkFields, *others: object
     ) -> object:
         if page is not None:
@@ -426,7 +427,7 @@ def one_iteration(page: Page | None) -> Iterator[None]:
             walk = replace(walk, **held)
         return own["_consume"](front, sources, block, walk, *others)
 
-    names["_consume"] = resume
+    names["_consume"] = consume_from_partial_page
     names |= {name: _stop_after(own[name]) for name in ENDS_OF_A_TURN}
     try:
         yield
@@ -446,11 +447,11 @@ class _WalkFields:
 def _stop_after(function: Callable[..., object]) -> Callable[..., None]:
     """Wrap a function so that it raises IterationDoneError with the page that it has built."""
 
-    def leave(*given: object) -> None:
+    def call_and_stop(*given: object) -> None:
         walk = cast("_WalkFields", function(*given))
         raise IterationDoneError(Page(walk.records, walk.cursor, walk.skips))
 
-    return leave
+    return call_and_stop
 
 
 def _iteration_claims(
@@ -461,6 +462,7 @@ def _iteration_claims(
     *,
     is_over: bool,
 ) -> Iterator[Claim]:
+    """Yield the claims about one iteration's result: at `place`, or else on the whole page."""
     if place is None:
         yield claim(reading.an_empty_budget_is_refused, sofar.budget, answer)
         yield claim(reading.a_failed_read_fails_the_page, reader.store.is_failed, answer)
@@ -487,7 +489,7 @@ def _iteration_claims(
 def _any_sources(
     draw: Draw, segments: int, stands_in: int, *, is_child: bool
 ) -> tuple[AnyRange, ...]:
-    """Return the symbolic ranges that a page is read from.
+    """Return the symbolic ranges of a page; its cursor is in the one at index `stands_in`.
 
     The range that the page's cursor is in has segments. With `is_child` there is a second range,
     its ancestor or its child, which has none.
@@ -573,6 +575,7 @@ def _content_at(
 def _make_skip(
     sources: tuple[AnyRange, ...], source: int, begins: Offset, count: Count | None
 ) -> Skip:
+    """Return a skip of `count` offsets (None if unknown) from `begins`, in `sources[source]`."""
     names = [each.range_id for each in sources]
     kind = SourceOf.SELF if names[source] == names[-1] else SourceOf.ANCESTOR
     return Skip(names[-1], names[source], begins, count, Origin.CURSOR, kind)

@@ -189,17 +189,17 @@ class Number:
     def __float__(self) -> float:
         return self._raise_not_symbolic("its value, as a float")
 
-    def _refuse_bits(self, other: object) -> int:
+    def _refuse_bitwise(self, other: object) -> int:
         return self._raise_not_symbolic(f"its bits, beside {other}")
 
-    __and__ = __rand__ = __or__ = __ror__ = __xor__ = __rxor__ = _refuse_bits
-    __lshift__ = __rlshift__ = __rshift__ = __rrshift__ = _refuse_bits
+    __and__ = __rand__ = __or__ = __ror__ = __xor__ = __rxor__ = _refuse_bitwise
+    __lshift__ = __rlshift__ = __rshift__ = __rrshift__ = _refuse_bitwise
 
-    def _refuse_ratio(self, other: object) -> int:
+    def _refuse_nonlinear(self, other: object) -> int:
         return self._raise_not_symbolic(f"how it divides, beside {other}")
 
-    __mod__ = __rmod__ = __rfloordiv__ = __truediv__ = __rtruediv__ = _refuse_ratio
-    __pow__ = __rpow__ = __divmod__ = __rdivmod__ = _refuse_ratio
+    __mod__ = __rmod__ = __rfloordiv__ = __truediv__ = __rtruediv__ = _refuse_nonlinear
+    __pow__ = __rpow__ = __divmod__ = __rdivmod__ = _refuse_nonlinear
 
     def _raise_not_symbolic(self, what: str) -> NoReturn:
         raise NotSymbolicError(f"{self} is a symbolic integer, but the code needs {what}")
@@ -240,6 +240,7 @@ def atom_of(number: int, kind: Kind) -> Atom | bool:
 
 @lru_cache(maxsize=1 << 16)
 def _normal_atom(parts: Parts, bound: int, kind: Kind) -> Atom | bool:
+    """Return `sum(parts) <= bound` or `== bound` as a normalised `Atom`; False if impossible."""
     divisor = gcd(*(times for _, times in parts))
     if kind == "==" and bound % divisor:
         return False
@@ -257,6 +258,7 @@ def _divide_coefficients(parts: Parts, divisor: int) -> Parts:
 
 
 def _compare_with_zero(number: int, kind: Kind) -> bool:
+    """Return whether `number <= 0` or `number == 0` (by `kind`) on this execution path."""
     atom = atom_of(number, kind)
     if isinstance(atom, bool):
         return atom

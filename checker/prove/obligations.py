@@ -83,18 +83,18 @@ def obligations(
     """
     model = model_for(rules, segments)
 
-    def cast(draw: Draw) -> start_states.StateDrawer:
+    def new_drawer(draw: Draw) -> start_states.StateDrawer:
         return start_states.StateDrawer(draw, segments, without)
 
-    found = {step.name: obligation_of(model, step, cast) for step in steps_to_prove(model)}
+    found = {step.name: obligation_of(model, step, new_drawer) for step in steps_to_prove(model)}
     found |= {
         "initially": initial_obligation(rules, segments),
-        "growth": growth_obligation(cast),
-        "overlap": overlap_obligation(cast),
-        "pacing": timeout_obligation(rules, cast),
+        "growth": growth_obligation(new_drawer),
+        "overlap": overlap_obligation(new_drawer),
+        "pacing": timeout_obligation(rules, new_drawer),
         "three copies take a batch": replicas.quorum_obligation(rules),
         "three copies fail over": replicas.failover_obligation(rules),
-        "f1 refreshes with a journal": replay_obligation(rules, cast),
+        "f1 refreshes with a journal": replay_obligation(rules, new_drawer),
         **exact_pages.reading_obligations(rules, segments),
         "read_consume goes on": exact_pages.iteration_obligation(
             min(segments, exact_pages.MOST), is_child=segments > 1
@@ -116,7 +116,7 @@ def initial_obligation(rules: Rules, segments: int) -> Obligation:
     """Return the obligation that the initial state satisfies the invariants."""
     model = model_for(rules, segments)
 
-    def stage(_draw: Draw) -> Iterable[ProofStep]:
+    def claim_initial_state(_draw: Draw) -> Iterable[ProofStep]:
         parts = model.initial
         listed = topic_listing(cast("View", parts["control"]))
         claims = [claim(law, listed) for law in LISTING_LAWS]
@@ -124,7 +124,7 @@ def initial_obligation(rules: Rules, segments: int) -> Obligation:
         claims.append(shape_claim((None, parts["control"])))
         yield ProofStep("nothing has happened", parts, parts, tuple(claims))
 
-    return stage
+    return claim_initial_state
 
 
 def growth_obligation(drawer_of: Drawers) -> Obligation:
@@ -134,7 +134,7 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
     unchanged. Their invariants must still hold.
     """
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def grow_any_listing(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         before = drawer.control()
         entries = start_states.listed_segments(before)
@@ -163,7 +163,7 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
             parts[name] = copies
         yield ProofStep("the listing grows", parts, parts | {"control": grown}, tuple(claims))
 
-    return stage
+    return grow_any_listing
 
 
 def _copies_claims(
@@ -210,7 +210,7 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
     plane does not.
     """
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def install_with_any_journal(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         view = drawer.control()
         entries = start_states.listed_segments(view)
@@ -225,7 +225,7 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
         claims = tuple(call_claims(calls, law))
         yield ProofStep("f1 installs what it read", before, before | {"f1": after}, claims)
 
-    return stage
+    return install_with_any_journal
 
 
 def _any_command(draw: Draw, name: str, entries: start_states.Entries) -> Command:
@@ -244,7 +244,7 @@ def _any_command(draw: Draw, name: str, entries: start_states.Entries) -> Comman
 def overlap_obligation(drawer_of: Drawers) -> Obligation:
     """Return the obligation that acknowledged batches do not overlap or exceed a sealed end."""
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def claim_no_overlap(draw: Draw) -> Iterable[ProofStep]:
         drawer = drawer_of(draw)
         view = drawer.control()
         entries, listed = start_states.listed_segments(view), topic_listing(view)
@@ -263,7 +263,7 @@ def overlap_obligation(drawer_of: Drawers) -> Obligation:
             claims.append(claim(supporting.no_offset_is_acknowledged_twice, *batches))
         yield ProofStep("nothing happens", parts, parts, tuple(claims))
 
-    return stage
+    return claim_no_overlap
 
 
 def _any_acknowledged(
@@ -295,7 +295,7 @@ def timeout_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
     It covers any current time and any length of timeout.
     """
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def send_fences_at_any_time(draw: Draw) -> Iterable[ProofStep]:
         drawer = replace(drawer_of(draw), segments=1)
         entries = start_states.listed_segments(drawer.control())
         front = drawer.front("f1", entries, floors=False)
@@ -314,7 +314,7 @@ def timeout_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
         shape = shape_claim((front, after), *((None, roll) for roll in sent))
         yield ProofStep("time passes", {"f1": front}, {"f1": after}, (*claims, shape))
 
-    return stage
+    return send_fences_at_any_time
 
 
 LAWS: tuple[Judgement, ...] = (

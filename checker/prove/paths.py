@@ -217,7 +217,7 @@ class Explorer(Draw):
                     DECIDERS.pop()
                     DRAWS.pop()
                 if not is_left_out:
-                    yield self._finished_path(outcome)
+                    yield self._as_code_path(outcome)
                 is_open = self._backtrack()
         finally:
             self._drop_decisions(0)
@@ -361,7 +361,7 @@ class Explorer(Draw):
     def _is_replaying(self) -> bool:
         return self._sofar.position < len(self._turns)
 
-    def _finished_path(self, outcome: Result) -> CodePath[Result]:
+    def _as_code_path(self, outcome: Result) -> CodePath[Result]:
         sofar = self._sofar
         return CodePath(
             dict(sofar.picks),

@@ -105,7 +105,7 @@ def run_obligation(name: str, asked: ProofSetup, rules: Rules = REFERENCE) -> Pl
 
 
 def result_json(stage: Obligation, worked: ObligationResult) -> Plain:
-    """Convert the result of an obligation to a dict that can be written as JSON."""
+    """Convert a result to a dict for JSON, replaying its counterexamples on `stage`."""
     return {
         "step": worked.name,
         "shapes": worked.shapes,
@@ -255,7 +255,7 @@ class ProverThread(Thread):
             process.communicate()
 
     def prove_one(self, name: str) -> Plain:
-        """Send one obligation's name to the process, and wait for its result."""
+        """Have the process prove one obligation; the result is `unknown` if the process fails."""
         try:
             process = self.ensure_process()
         except OSError as error:

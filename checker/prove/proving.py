@@ -212,6 +212,7 @@ def _deferred_step_check(
 
 
 def _variable_claims(value: object, listed: Listing) -> Iterator[Claim]:
+    """Yield the claims about a state variable that holds a frontend, a message or a read view."""
     match value:
         case Frontend():
             yield from frontend_claims(value, listed)
@@ -256,6 +257,7 @@ def view_subset_claim(view: View, listed: Listing) -> Claim:
 
 
 def _copies_claims(place: int, copies: Copies, listed: Listing) -> Iterator[Claim]:
+    """Yield the claims about the start, sealed length and latches of segment `place`'s copies."""
     stored, segment_id = stored_in(copies), segment_of(place)
     yield claim(supporting.a_copy_begins_where_its_segment_is_listed, segment_id, stored, listed)
     yield claim(rolling.a_sealed_length_is_what_closing_answered, listed, segment_id, stored)
@@ -413,9 +415,9 @@ def steps_to_prove(model: Model) -> tuple[Step, ...]:
 
 
 def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
-    """Return the proof obligation for one step: that it preserves the invariants."""
+    """Return the obligation that a step keeps the invariants; `cast` makes the `StateDrawer`."""
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def step_from_any_state(draw: Draw) -> Iterable[ProofStep]:
         state = start_states.StepState(cast(draw), step)
         try:
             start_states.STATES_BEFORE[step.rule_name](state)
@@ -436,7 +438,7 @@ def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
             )
             yield ProofStep(outcome.label, before, after, claims)
 
-    return stage
+    return step_from_any_state
 
 
 def _state_after(before: Parts, step: Step, outcome: Outcome) -> Parts:
@@ -453,7 +455,7 @@ def prove_obligation(
     timeout: float = 300.0,
     hear: Hearer | None = None,
 ) -> ObligationResult:
-    """Try to prove an obligation: check the selected invariants on all its execution paths."""
+    """Check the invariants that `is_about` selects by name on all paths of obligation `stage`."""
     worked = ObligationResult(name)
     explorer = Explorer(Solver(timeout, hear))
     started = time.perf_counter()

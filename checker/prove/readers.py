@@ -213,6 +213,7 @@ def any_open_range(draw: Draw, range_id: RangeId) -> AnyRange:
 def _any_segment(
     draw: Draw, range_id: RangeId, seq: int, start: int, form: str | None, *, is_ancestor: bool
 ) -> StoredSegment:
+    """Return a symbolic segment whose `form` is open, sealed or expired; None: not open."""
     name = f"r{range_id.seq}.s{seq}"
     form = form or draw.pick(f"{name} is", ("sealed", "expired"))
     stretches: tuple[RecordGroup, ...] = (
@@ -411,7 +412,7 @@ class AnyReader:
         return PageRead(self.front, self.sources, cursor, budget, page)
 
     def shown(self, **others: Callable[[], str]) -> dict[str, LazyText]:
-        """Return descriptions of the ranges, counters and store fault, for a counterexample."""
+        """Return lazy texts of the ranges, counters, store fault and `others`, by name."""
         told = {f"r{each.range_id.seq}": _lazy_range_text(each) for each in self.sources}
         told["counters"] = lambda: ", ".join(
             f"r{each.seq} {counter}" for each, counter in sorted(self.front.offsets.items())
@@ -424,7 +425,7 @@ class AnyReader:
 def any_reader(
     draw: Draw, segments: int, troubles: Sequence[Trouble], *, is_child: bool
 ) -> AnyReader:
-    """Return a symbolic frontend that reads one range, with one ancestor range if `is_child`."""
+    """Return a symbolic frontend that reads a range, or with `is_child` that range's child."""
     sources: tuple[AnyRange, ...] = (any_range(draw, RANGE, segments, is_ancestor=is_child),)
     if is_child:
         sources = (*sources, any_open_range(draw, CHILD))
@@ -501,10 +502,10 @@ def _view_with_segments(sources: Sequence[AnyRange], view: View) -> View:
 
 
 def _lazy_range_text(source: AnyRange) -> Callable[[], str]:
-    def words() -> str:
+    def describe_segments() -> str:
         return "; ".join(map(_describe_segment, source.stored)) or "no segment"
 
-    return words
+    return describe_segments
 
 
 def _describe_segment(held: StoredSegment) -> str:

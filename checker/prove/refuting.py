@@ -131,7 +131,7 @@ class _ViolationSearch:
         self.worlds: list[tuple[str, int]] = []
 
     def search_concrete(self, name: str, bounds: World, most: int) -> None:
-        """Search a model with small batches for a violation of each remaining invariant."""
+        """Search scope `name`, up to `most` states, for a violation of each invariant left."""
         states = 0
         for group in (self.left - OF_JOURNALS, self.left & OF_JOURNALS):
             while group:
@@ -168,7 +168,7 @@ class _ViolationSearch:
 def search_violating_runs(
     rules: Rules, laws: Collection[str], segments: int, most: int = MOST_STATES
 ) -> Reach:
-    """Search for a run that breaks each of these invariants."""
+    """Search several scopes for a run that breaks each of `laws`; `most` states per search."""
     reaching = _ViolationSearch(rules, laws)
     worlds = tuple(scopes_to_search(segments))
     for name, bounds in worlds:
@@ -221,6 +221,8 @@ def _without_journal(value: Hashable) -> Hashable:
 
 
 def _state_invariant(name: str, parts: tuple[str, ...]) -> Law:
+    """Wrap the prover's named state invariant as a `Law` that reads the variables `parts`."""
+
     def holds(*values: Hashable) -> bool:
         return proving.holds_in_state(name, dict(zip(parts, values, strict=True)))
 
@@ -228,18 +230,19 @@ def _state_invariant(name: str, parts: tuple[str, ...]) -> Law:
 
 
 def _step_invariant(name: str) -> StepLaw:
+    """Wrap the prover's named step invariant as a `StepLaw` of the plan and seal steps."""
     rules = {"plan", "open", "record", "record unheard", "fail over"}
     holds = partial(_holds_in_step, name)
     return StepLaw(name, invariant_clause(name), in_words(name), frozenset(rules), holds)
 
 
 def _holds_in_step(law: str, step: Step, before: Parts, after: Parts) -> bool:
-    claims = [*proving.number_claims(step, before, after, _batch_size(step, after))]
+    claims = [*proving.number_claims(step, before, after, _sent_batch_bytes(step, after))]
     if "control" in step.writes:
         claims += proving.state_claims(step, before, after)
     return all(each.holds() for each in claims if each.law == law)
 
 
-def _batch_size(step: Step, after: Parts) -> ByteSize:
+def _sent_batch_bytes(step: Step, after: Parts) -> ByteSize:
     sent = [value for name in step.writes if isinstance(value := after[name], Sent)]
     return ByteSize(sum(encoded_size(each) for each in sent[0].dispatch.records) if sent else 0)

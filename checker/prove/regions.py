@@ -48,7 +48,7 @@ class Regions:
         """
         found = self._narrowed.get((region, atom))
         if found is None:
-            found = self._narrowed[region, atom] = self._narrow(region, atom)
+            found = self._narrowed[region, atom] = self._narrow_uncached(region, atom)
         return found
 
     def intersect(self, one: int, other: int) -> int:
@@ -105,7 +105,7 @@ class Regions:
             self._solver.pop()
         return left is None
 
-    def _narrow(self, region: int, atom: Atom) -> int:
+    def _narrow_uncached(self, region: int, atom: Atom) -> int:
         atoms, witness = self.atoms[region], self.witnesses[region]
         is_met = atom.is_true(witness)
         inside = witness if is_met else self._solver.satisfying_values(*atoms, atom)
@@ -192,6 +192,7 @@ class PathFinder:
                 self._turns[-1] = False
 
     def _run_catching(self, run: Callable[[], Result]) -> Result | Raised:
+        """Return the result of `run`, or its exception as `Raised`; NotSymbolicError escapes."""
         try:
             return run()
         except NotSymbolicError:

@@ -63,6 +63,7 @@ def _as_two_logs(copies: Map[Broker, Log]) -> Copies:
 
 
 def _as_one_run(records: object) -> tuple[Any, ...]:
+    """Return a tuple of one `AnyRun` that represents as many records as `records` has."""
     count = symbolic_len(records)
     return (run_of(count, RECORD_OVERHEAD * count, RECORD_OVERHEAD),)
 
@@ -73,7 +74,7 @@ def quorum_obligation(rules: Rules) -> Obligation:
     It must be stored at the primary and at an unfenced follower.
     """
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def append_to_any_copies(draw: Draw) -> Iterable[ProofStep]:
         start = Offset(draw.integer("start", 0))
         before, count = _any_copies(draw, start), draw.integer("batch.count", 1)
         batch: Any = RunList(record_run(0, count, None))
@@ -91,13 +92,13 @@ def quorum_obligation(rules: Rules) -> Obligation:
             claims = (claim(law, placed, stored_in(two)),)
             yield ProofStep("a batch is acknowledged", {"s0": _as_two_logs(before)}, parts, claims)
 
-    return stage
+    return append_to_any_copies
 
 
 def failover_obligation(rules: Rules) -> Obligation:
     """Return the obligation that a failover's seal covers all records that a majority holds."""
 
-    def stage(draw: Draw) -> Iterable[ProofStep]:
+    def fail_over_any_copies(draw: Draw) -> Iterable[ProofStep]:
         start, now = Offset(draw.integer("start", 0)), Millis(draw.integer("now"))
         copies = _any_copies(draw, start)
         last = Offset(start + draw.integer("acknowledged.place", 0))
@@ -116,4 +117,4 @@ def failover_obligation(rules: Rules) -> Obligation:
         )
         yield ProofStep("a failover seals s0", parts, parts | {"control": view}, claims)
 
-    return stage
+    return fail_over_any_copies

@@ -114,23 +114,23 @@ class LazyTuple(Generic[Value]):
         self.name = name
         self.options = options
 
-    def _tuple(self) -> tuple[Value, ...]:
+    def _materialised(self) -> tuple[Value, ...]:
         return active_draw().once(self.name, lambda draw: draw.pick(self.name, self.options))
 
     def __getitem__(self, place: int) -> Value:
-        return self._tuple()[place]
+        return self._materialised()[place]
 
     def __iter__(self) -> Iterator[Value]:
-        return iter(self._tuple())
+        return iter(self._materialised())
 
     def __len__(self) -> int:
-        return len(self._tuple())
+        return len(self._materialised())
 
     def __eq__(self, other: object) -> bool:
         return self is other or (isinstance(other, LazyTuple | tuple) and (*self,) == (*other,))
 
     def __hash__(self) -> int:
-        return hash(self._tuple())
+        return hash(self._materialised())
 
 
 def lazy_tuple(name: str, options: tuple[tuple[Value, ...], ...]) -> tuple[Value, ...]:
@@ -456,6 +456,7 @@ def with_concrete_integers(value: object, values: Mapping[str, int]) -> object:
 def _concretise_tuple(
     value: tuple[object, ...] | list[object], values: Mapping[str, int]
 ) -> object:
+    """Return a tuple or list of the same type, with `values` in place of its unknowns."""
     row = [with_concrete_integers(each, values) for each in value]
     if all(one is other for one, other in zip(row, value, strict=True)):
         return value

@@ -134,7 +134,7 @@ class StateDrawer:
         return known if self.keeps(law) else Offset(active_draw().integer(name))
 
     def control(self) -> View:
-        """Return an arbitrary control plane, in which all segments but the last are sealed."""
+        """Return an arbitrary control plane in which only the last segment may be unsealed."""
         shapes = [(0, False)]
         shapes += [(n, is_open) for n in range(1, self.segments + 1) for is_open in (True, False)]
         count, is_open = self.draw.pick("listing", shapes)
@@ -197,7 +197,7 @@ class StateDrawer:
         return replace(entry, length=Count(active_draw().integer(f"{name} lists s{seq}.length", 0)))
 
     def front(self, name: str, entries: Entries, *, floors: bool) -> Frontend:
-        """Return a symbolic frontend that knows only segments that the control plane lists.
+        """Return a symbolic frontend that knows only `entries`; see `_FrontendFields.floors`.
 
         It has the correct start offset for each.
         """
@@ -222,7 +222,7 @@ class StateDrawer:
     def copies(
         self, name: str, start: Offset, forms: ManyOf[tuple[bool, bool] | None]
     ) -> Copies | None:
-        """Return symbolic replicas of a segment, each fenced or not; None if never written."""
+        """Return a segment's symbolic copies in one of `forms` (see `FORMS`), or None."""
         form = self.draw.pick(f"{name} is", forms)
         if form is None:
             return None
@@ -347,6 +347,7 @@ class _FrontendFields:
         return self.cast.offset(f"{self.name}.{what}.start", known, law)
 
     def _pick_segment(self, draw: Draw, verb: str) -> SegmentId | None:
+        """Pick any listed segment's id, or None; `verb` names the choice."""
         seq = draw.pick(f"{self.name} {verb}", (None, *range(len(self.entries))))
         return None if seq is None else segment_of(seq)
 
@@ -445,7 +446,7 @@ class StepState:
         return "f1"
 
     def front(self, *, floors: bool = False) -> None:
-        """Add a symbolic frontend to the start state."""
+        """Add a symbolic frontend; with `floors`, its next segment number is concrete."""
         self.parts[self.name] = self.cast.front(self.name, self.entries, floors=floors)
 
     def place(self) -> int:
@@ -469,7 +470,7 @@ class StepState:
         self.parts[f"f1/s{place}"] = self.cast.fence("f1", segment_of(place), self.entries, closed)
 
     def copies(self, place: int, forms: object = FORMS) -> Copies | None:
-        """Add symbolic replicas of the segment numbered `place` to the state, and return them."""
+        """Add symbolic copies of segment `place`, in one of `forms`, and return them or None."""
         known = cast("tuple[tuple[bool, bool] | None, ...]", forms)
         entry, name = self.entries[place], f"s{place}"
         law = rolling.a_sealed_length_is_what_closing_answered
@@ -484,7 +485,7 @@ class StepState:
         return copies
 
     def add_other_message(self, place: int, copies: Copies | None) -> None:
-        """Add to the state another frontend's batch or fence for the same segment, or nothing.
+        """Add another frontend's batch, refusal or fence for segment `place`, or nothing.
 
         The proof then checks that the step leaves that message valid.
         """
@@ -513,7 +514,7 @@ class StepState:
             )
 
 
-def _before_plan(state: StepState) -> None:
+def _draw_before_plan(state: StepState) -> None:
     """Build the symbolic state before a new batch is planned.
 
     This also covers the retry of a batch that waited for a seal. The same function plans a retry,
@@ -523,38 +524,38 @@ def _before_plan(state: StepState) -> None:
     state.parts["f1.1"] = None
 
 
-def _before_batch_reply(state: StepState) -> None:
+def _draw_before_batch_reply(state: StepState) -> None:
     state.parts["f1.1"] = state.cast.answered("f1.1", state.some_segment(), state.entries)
     state.front()
 
 
-def _before_batch_loss(state: StepState) -> None:
+def _draw_before_batch_loss(state: StepState) -> None:
     state.parts["f1.1"] = state.cast.sent("f1.1", state.some_segment(), state.entries)
     state.front()
 
 
-def _before_append(state: StepState) -> None:
+def _draw_before_append(state: StepState) -> None:
     place = state.place()
     state.parts["f1.1"] = state.cast.sent("f1.1", segment_of(place), state.entries)
     state.add_other_message(place, state.copies(place))
 
 
-def _before_fence_arrives(state: StepState) -> None:
+def _draw_before_fence_arrives(state: StepState) -> None:
     state.fence(state.place())
     state.add_other_message(state.place(), state.copies(state.place()))
 
 
-def _before_fence_sent(state: StepState) -> None:
+def _draw_before_fence_sent(state: StepState) -> None:
     state.front()
     state.parts[f"f1/s{state.place()}"] = None
 
 
-def _before_fence_trouble(state: StepState) -> None:
+def _draw_before_fence_fault(state: StepState) -> None:
     state.front()
     state.fence(state.place())
 
 
-def _before_seal(state: StepState) -> None:
+def _draw_before_seal(state: StepState) -> None:
     copies = state.copies(state.place(), CLOSED_AT_THE_PRIMARY)
     assert copies is not None, "who has answered a fence is there"
     assert copies.primary.latch is not None, "and is closed"
@@ -562,11 +563,11 @@ def _before_seal(state: StepState) -> None:
     state.front()
 
 
-def _before_sweep(state: StepState) -> None:
+def _draw_before_sweep(state: StepState) -> None:
     state.front()
 
 
-def _before_failover(state: StepState) -> None:
+def _draw_before_failover(state: StepState) -> None:
     """Build the symbolic state before a failover, which seals a segment at its followers' end.
 
     The offsets that a batch was given must be below that end.
@@ -574,16 +575,16 @@ def _before_failover(state: StepState) -> None:
     state.add_other_message(state.place(), state.copies(state.place()))
 
 
-def _before_view_read(state: StepState) -> None:
+def _draw_before_view_read(state: StepState) -> None:
     state.parts["f1.read"] = Reading(1)
 
 
-def _before_view_install(state: StepState) -> None:
+def _draw_before_view_install(state: StepState) -> None:
     state.front()
     state.parts["f1.read"] = Reading(0, state.cast.earlier_view("f1.read", state.entries))
 
 
-def _before_recovery(state: StepState) -> None:
+def _draw_before_recovery(state: StepState) -> None:
     state.front()
     state.parts["f1.read"] = Reading(0, is_recovering=True)
     front = cast("Frontend", state.parts["f1"])
@@ -597,27 +598,27 @@ def _before_recovery(state: StepState) -> None:
 
 
 STATES_BEFORE: Mapping[str, Callable[[StepState], None]] = {
-    "plan": _before_plan,
-    "open": _before_plan,
-    "open unheard": _before_plan,
-    "hear": _before_batch_reply,
-    "lose": _before_batch_loss,
-    "append": _before_append,
-    "append short": _before_append,
-    "fence": _before_fence_sent,
-    "close": _before_fence_arrives,
-    "record": _before_seal,
-    "record unheard": _before_seal,
-    "settle": _before_seal,
-    "fail fence": _before_fence_trouble,
-    "wait": _before_fence_sent,
-    "delay": _before_fence_trouble,
-    "sweep": _before_sweep,
-    "fail over": _before_failover,
-    "read": _before_view_read,
-    "install": _before_view_install,
-    "recover": _before_recovery,
-    "recover mute": _before_recovery,
+    "plan": _draw_before_plan,
+    "open": _draw_before_plan,
+    "open unheard": _draw_before_plan,
+    "hear": _draw_before_batch_reply,
+    "lose": _draw_before_batch_loss,
+    "append": _draw_before_append,
+    "append short": _draw_before_append,
+    "fence": _draw_before_fence_sent,
+    "close": _draw_before_fence_arrives,
+    "record": _draw_before_seal,
+    "record unheard": _draw_before_seal,
+    "settle": _draw_before_seal,
+    "fail fence": _draw_before_fence_fault,
+    "wait": _draw_before_fence_sent,
+    "delay": _draw_before_fence_fault,
+    "sweep": _draw_before_sweep,
+    "fail over": _draw_before_failover,
+    "read": _draw_before_view_read,
+    "install": _draw_before_view_install,
+    "recover": _draw_before_recovery,
+    "recover mute": _draw_before_recovery,
 }
 """For each rule of the model, the function that builds the symbolic state before its step."""
 IDLE: Mapping[str, str] = {

@@ -75,7 +75,7 @@ class RegionTables(tables.Tables):
         return tables.Successors(self.step_reads, self.step_writes, self.explore_step)
 
     def explore_step(self, index: int, ids: tables.Row) -> StepResults | None:
-        """Run a step's rule on new input values along every path, and return all results."""
+        """Run a step on the values `ids` along every path; return the results, or None if none."""
         step = self.model.steps[index]
         arguments = self.values_of(self.step_reads[index], ids)
         given = dict(zip(step.reads, arguments, strict=True))
@@ -124,6 +124,7 @@ class RegionTables(tables.Tables):
         number: int,
         written: tables.Row,
     ) -> Iterator[RegionViolation]:
+        """Yield the regions in which outcome `number` of step `index` breaks a step invariant."""
         step = self.model.steps[index]
         values = self.values_of(self.step_writes[index], written)
         after = {**before, **dict(zip(step.writes, values, strict=True))}
@@ -171,6 +172,7 @@ class Predicate:
         return None
 
     def _matching_regions(self, key: tables.Key) -> list[int]:
+        """Return the regions in which the predicate gives `wanted` for the value ids `key`."""
         values = self.tables.values_of(self.positions, tables.ids_of(key, len(self.positions)))
         return self.tables.regions_where(lambda: self.holds(*values), answer=self.wanted)
 
@@ -229,7 +231,7 @@ class RegionSearch(breadth_first.Search):
         self.known.clear()
 
     def is_broken(self) -> bool:
-        """Record violations and goals in the deepest states; return whether any is violated."""
+        """Record violations and goals in the deepest states; return whether an invariant broke."""
         start = self.layers[-1]
         layer, inside = self.rows[start:], self.inside[start:]
         broken = [
@@ -358,6 +360,7 @@ def moves_of(search: RegionSearch, found: Witness) -> Iterator[tables.Choice]:
 
 
 def _move_between(search: RegionSearch, before: int, after: int) -> tables.Choice:
+    """Return the step and outcome number that lead from state `before` to state `after`."""
     row, inside = search.rows[before], search.inside[before]
     entries: Entries = search.successors.entries(row, *search.successors.nothing)
     for entry in filter(None, entries):
@@ -368,7 +371,7 @@ def _move_between(search: RegionSearch, before: int, after: int) -> tables.Choic
             if met == NOWHERE or met != search.inside[after]:
                 continue
             change = tables.Update(search.tables.step_writes[entry.step], ids)
-            if tables.apply_change(row, change) == search.rows[after]:
+            if tables.apply_update(row, change) == search.rows[after]:
                 return entry.step, number
     raise InternalError(
         f"{search.tables.model.name}: no step leads to state {after} from its parent"

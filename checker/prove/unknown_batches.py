@@ -74,6 +74,7 @@ class SliceableRecords(tuple[Record, ...]):
 
 
 def _partial_batch(record: Record, count: int) -> Record:
+    """Return an `AnyRun` for `count` of the records of the batch `record`."""
     part = BatchBytes(count)
     part.name = f"a part of {cast('BatchBytes', record.value).name}"
     return AnyRun(None, part, count=Count(count))
@@ -154,6 +155,7 @@ def collapse_batches(value: object) -> object:
 
 
 def _batch_summaries(records: Iterable[Record]) -> Iterator[Record]:
+    """Yield for each batch one record whose value gives the batch's name and record count."""
     groups: dict[str, int] = {}
     for record in records:
         name = _batch_name(record)
@@ -308,6 +310,8 @@ def symbolic_batches() -> Iterator[None]:
 def _sliceable_append(
     longer: Callable[[Log, tuple[Record, ...]], Log],
 ) -> Callable[[Log, tuple[Record, ...]], Log]:
+    """Wrap the append function `longer`, so that the log's records are `SliceableRecords`."""
+
     def append_past_latch(log: Log, records: tuple[Record, ...]) -> Log:
         stored = longer(log, records)
         return replace(stored, records=SliceableRecords(stored.records))
@@ -316,6 +320,8 @@ def _sliceable_append(
 
 
 def _sliceable_copy(shown: Callable[[Log], Copy]) -> Callable[[Log], Copy]:
+    """Wrap the projection `shown`, so that the copy's records are `SliceableRecords`."""
+
     def copy_of(log: Log) -> Copy:
         copy = shown(log)
         return replace(copy, records=SliceableRecords(copy.records))

@@ -66,7 +66,7 @@ def require_checkout(what: str, root: Path = ROOT) -> None:
 
 @cache
 def implementers(clause: str) -> tuple[SourcePlace, ...]:
-    """Return the functions that implement a clause.
+    """Return the source locations of the functions that implement a clause.
 
     These are the functions of the reference or, if there are none, those in `SCOPED`.
     """

@@ -109,7 +109,7 @@ def save_trace(folder: Path, kept: SavedTrace) -> None:
 
 
 def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defect: bool) -> None:
-    """Write a counterexample's states to a file, and its frontend calls too if possible.
+    """Write a counterexample's states, and if possible its case and its calls, to files.
 
     Warn if replaying the calls leads to other states than the trace has. The calls are made without
     any seeded defect, so they show the replies of a correct broker.

@@ -93,7 +93,7 @@ def life_cycle(models: Iterator[Model], projection: Projection, most: int = MOST
 
 
 def transitions(model: Model, most: int) -> Iterator[tuple[str, Parts, Parts]]:
-    """Yield the transitions of a model's first states, as (rule name, before, after)."""
+    """Yield the transitions from a model's first `most` states, as (rule name, before, after)."""
     initial = dict(model.initial)
     seen: set[Hashable] = {state_key(initial)}
     waiting = deque([initial])
@@ -247,7 +247,7 @@ def quoted(text: str) -> str:
 def draw_arrows(
     name: str, title: str, arrows: dict[tuple[str, str], str], start: str = ""
 ) -> GraphDrawing:
-    """Return a drawing of labelled arrows, with a description that lists each arrow."""
+    """Draw `arrows`, which maps (from, to) to a label; the node `start` gets a double border."""
     made = empty_graph(quoted(name))
     for node in dict.fromkeys(end for ends in sorted(arrows) for end in ends):
         made.add_node(pydot.Node(quoted(node), peripheries="2" if node == start else "1"))

@@ -136,7 +136,7 @@ class RecordResult:
         )
 
     def as_json(self, *, has_trace: bool = True) -> dict[str, object]:
-        """Return the JSON fields of this result that are the same in every kind of report."""
+        """Return this result's common JSON fields; the trace only if `has_trace` is set."""
         record, trace = self.record, self.trace if has_trace else None
         return {
             "name": record.name,

@@ -37,7 +37,7 @@ def overview_bullets(heading: str) -> list[str]:
 
 
 @cache
-def words() -> Definitions:
+def word_definitions() -> Definitions:
     """Return the definition of each word in the Concepts guide and the protocol's overview."""
     found = {
         word: (("it means", strip_markdown(item)), ("defined in", OVERVIEW))

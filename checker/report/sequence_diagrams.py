@@ -114,7 +114,7 @@ class Participants:
             yield from self.reply_event(message, after)
 
     def script_event(self, task: Task, text: str, moved: list[str]) -> DiagramEvent:
-        """Return the diagram event for a step of a script.
+        """Return the diagram event for a script's step, which changed the components `moved`.
 
         The acting participant is taken from the script's action `task`, because such a step reads
         every component of the state.
@@ -137,7 +137,7 @@ class Participants:
         before: Parts,
         after: Parts,
     ) -> Iterator[DiagramEvent]:
-        """Yield a step's events other than the client's, and record where its message is."""
+        """Yield a step's non-client events, and note which participant now holds `message`."""
         actor, target = self.actor(step, message, moved), self.target(step, moved)
         is_lost = self.is_lost(step, text, moved, before, after)
         if actor is None:
@@ -179,7 +179,7 @@ class Participants:
         return roles.get("frontend") or roles.get(COORDINATOR)
 
     def target(self, step: Step, moved: list[str]) -> str | None:
-        """Return the store or control plane that a step changes, or else only queries."""
+        """Return the store or control plane that a step changes, or else reads; None if none."""
         for role in ("store", "plane"):
             changed = [name for name in moved if self.roles[name] == role]
             if changed:

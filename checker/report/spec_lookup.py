@@ -99,7 +99,7 @@ def find_all(wanted: Sequence[str]) -> tuple[LookupResult, ...]:
 
 
 def search_words(plain: Sequence[str]) -> LookupResult:
-    """Return the clauses that contain most of the given words, the most relevant first."""
+    """Return the clauses with the most of these words, best first. Raises UnknownNameError."""
     found = {word: dict(relevance_scores(word, with_reasons=True)) for word in plain}
     for word, where in found.items():
         if not where:
@@ -188,7 +188,7 @@ def properties() -> dict[str, str]:
 
 
 def spellings(name: str) -> Iterator[str]:
-    """Yield a name without Elixir's `?` and `/5` suffixes, and then with the prefix `is_`."""
+    """Yield a name in lower case without `?`, `()` or `/5`, and then with the prefix `is_`."""
     plain = _ARITY.sub("", name.lower()).removesuffix("()").removesuffix("?")
     yield plain
     if not plain.startswith("is_"):

@@ -463,6 +463,6 @@ def story_of(found: Explanation, trace: Trace) -> Story:
 
 
 def search_behind(found: Explanation) -> ExpectedSearch:
-    """Return the search of the defect or finding that gives an explanation's counterexample."""
+    """Return the `ExpectedSearch` whose counterexample an explanation shows."""
     assert found.shown_by is not None, f"{found.name} shows itself"
     return record_of(found.shown_by)

@@ -143,6 +143,7 @@ class CallAuditor:
             )
 
     def _try_call(self, who: str, ask: Ask, arguments: Sequence[object]) -> Answer | None:
+        """Return `ask(*arguments)`; on a ModelError, record it against `who` and return None."""
         try:
             return ask(*arguments)
         except ModelError as error:
@@ -165,6 +166,7 @@ class CallAuditor:
     def _check_same_result(
         self, who: str, first: Answer, second: Answer | None, kind: Kind
     ) -> None:
+        """Record an error of this `kind` if two results differ in value or in nested types."""
         if second is None or (
             first == second and contract.nested_types(first) == contract.nested_types(second)
         ):
@@ -238,6 +240,7 @@ def _reachable_functions(rule: object) -> list[object]:
 
 
 def _referenced_objects(each: object) -> Iterator[tuple[str, object]]:
+    """Yield (name, object) for all that a callable binds, captures or names as a global."""
     if isinstance(each, partial):
         yield getattr(each.func, "__name__", "function"), each.func
         yield from ((f"argument {place}", value) for place, value in enumerate(each.args))
@@ -278,7 +281,7 @@ def _is_function_or_module(value: object) -> bool:
 
 
 def _is_cache(value: object) -> bool:
-    """Tell whether a value caches a function as `functools.cache` does; repeated calls test it."""
+    """Return whether a value is a function with a cache, as `functools.cache` makes."""
     return hasattr(value, "__wrapped__") and hasattr(value, "cache_clear")
 
 
@@ -330,6 +333,7 @@ def _audit_states(model: Model, complaints: AuditErrors, max_states: int, seed: 
 def _check_and_snapshot(
     model: Model, complaints: AuditErrors
 ) -> list[tuple[str, HeldObject, bytes]]:
+    """Report assignments to outer variables; return snapshots of reachable mutable objects."""
     found = []
     for who, function in _model_functions(model):
         for name in assigned_outer_names(function):
@@ -349,6 +353,7 @@ def _model_functions(model: Model) -> Iterator[tuple[str, object]]:
 
 
 def _predicates(model: Model) -> Iterator[tuple[str, Callable[..., bool], Sequence[str]]]:
+    """Yield (description, function, variables read) for each predicate on a model's states."""
     yield from ((f"the invariant {law.name}", law.holds, law.reads) for law in model.laws)
     yield from ((f"the goal {goal.name}", goal.reached, goal.reads) for goal in model.goals)
     yield from ((f"the limit of {each.bound}", each.is_hit, each.reads) for each in model.limits)
@@ -380,6 +385,7 @@ class _AuditWalk:
         self._outcomes: dict[tuple[str, Numbers], list[Numbers]] = {}
 
     def run(self, max_states: int) -> None:
+        """Audit every step and predicate in the first `max_states` states, breadth first."""
         initial = tuple(self._model.initial.values())
         found = self._value_ids("the initial state", self._names, initial)
         if found is None:
@@ -387,7 +393,7 @@ class _AuditWalk:
         known, queue = {found}, [found]
         for state in queue:
             numbers = dict(zip(self._names, state, strict=True))
-            for after in self._successors(numbers):
+            for after in self._audited_successors(numbers):
                 if after not in known and len(known) < max_states:
                     known.add(after)
                     queue.append(after)
@@ -395,7 +401,7 @@ class _AuditWalk:
                 read = tuple(numbers[name] for name in reads)
                 self.questions.evaluate(who, read, ask, reads, self._values_of(reads, read))
 
-    def _successors(self, numbers: dict[str, int]) -> Iterator[Numbers]:
+    def _audited_successors(self, numbers: dict[str, int]) -> Iterator[Numbers]:
         for step, laws in self._step_laws:
             read = tuple(numbers[name] for name in step.reads)
             outcomes = self._outcomes.get((step.name, read))
@@ -493,6 +499,8 @@ def _outcomes_of(step: Step, *values: Hashable) -> Sequence[Outcome]:
 
 
 def _checked_predicate(who: str, function: Callable[..., bool]) -> Ask:
+    """Wrap a predicate to raise ModelError if it fails or does not return a bool."""
+
     def ask(*values: Hashable) -> bool:
         return tables.require_bool(who, contract.call_model_function(who, function, *values))
 
@@ -500,6 +508,8 @@ def _checked_predicate(who: str, function: Callable[..., bool]) -> Ask:
 
 
 def _step_invariant_caller(law: StepLaw, step: Step) -> Ask:
+    """Return a step invariant as a function of the values read and then those written."""
+
     def ask(*values: Hashable) -> bool:
         before = dict(zip(step.reads, values, strict=False))
         after = before | dict(zip(step.writes, values[len(before) :], strict=True))

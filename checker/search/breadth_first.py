@@ -90,6 +90,7 @@ class Search:
         return len(self.layers) - 1 - (self.layers[-1] == len(self.rows))
 
     def _expand_layer(self, layer_end: int) -> bool:
+        """Expand the deepest states; return False if a limit stopped the search first."""
         origins, self._origins = self._origins, []
         for start in range(self.layers[-1], layer_end, STATES_BETWEEN_LOOKS):
             self.stopped_by = self.limits.passed(len(self.rows))
@@ -125,7 +126,7 @@ class Search:
                     self._origins.append((entries, step))
 
     def _report_progress(self, layer_end: int) -> None:
-        self.limits.speak(
+        self.limits.report_progress(
             lambda seconds: Progress(
                 model=self.tables.model.name,
                 layer=self.depth,
@@ -156,6 +157,7 @@ class Search:
         return trace_through(self.tables, self.path_to(found[0]), model.laws[found[1]], None)
 
     def _incoming_move(self, ordinal: int) -> tuple[int, tuple[int, int]]:
+        """Return a state's parent, and the first (step, outcome) that leads from there to it."""
         source = self.parents[ordinal]
         return source, first_move(self.tables, self.rows[source], self.rows[ordinal])
 

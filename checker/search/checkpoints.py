@@ -176,7 +176,7 @@ class Keeper:
         self._state = state
 
     def keep(self, place: Frontier, rows: RowBytes, calls: "array[int]") -> None:
-        """Write a checkpoint. Raises OSError if the disk is full; the last one then stays valid."""
+        """Write a checkpoint at `place`. Raises OSError on failure; the last one stays valid."""
         self.folder.mkdir(parents=True, exist_ok=True)
         old = self._state
         if old is None:
@@ -225,7 +225,7 @@ def rows_file(folder: Path, generation: int, partition: int) -> Path:
 
 
 def append_durably(path: Path, start: int, data: memoryview, check: int) -> int:
-    """Replace a file's bytes from offset `start` on, fsync it, and return its new checksum."""
+    """Replace a file's bytes from `start` on, and fsync; return the CRC `check`, extended."""
     with path.open("r+b" if path.exists() else "w+b") as file:
         file.seek(start)
         file.truncate()
@@ -299,6 +299,7 @@ def read_calls(folder: Path, state: Checkpoint) -> "array[int]":
 
 
 def _read_verified(path: Path, size: int, check: int) -> bytes:
+    """Return a file's first `size` bytes; raise CheckpointError unless their CRC is `check`."""
     try:
         with path.open("rb") as file:
             data = file.read(size)

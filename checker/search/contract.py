@@ -67,7 +67,7 @@ def flaws_of(model: Model) -> Iterator[ModelFlaw]:
 def call_model_function(
     who: str, function: Callable[..., object], *arguments: object, on: str = ""
 ) -> object:
-    """Call a function of a model; if it raises, raise a ModelError that names `who`.
+    """Call a model's function; turn its errors into a ModelError naming `who` and the step `on`.
 
     KeyboardInterrupt and MemoryError pass through, since the model is not to blame for them.
     """
@@ -104,6 +104,7 @@ def _duplicate_name_errors(model: Model) -> Iterator[ModelFlaw]:
 
 
 def _declared_reads(model: Model) -> Iterator[tuple[str, Sequence[str]]]:
+    """Yield a label for each step, invariant, goal and limit, with the variables that it reads."""
     yield from ((f"step {step.name}", step.reads) for step in model.steps)
     yield from ((f"invariant {law.name}", law.reads) for law in model.laws)
     yield from ((f"goal {goal.name}", goal.reads) for goal in model.goals)
@@ -261,7 +262,7 @@ def _is_module_level(value: object) -> bool:
 
 
 def _hashes_by_content(kind: type) -> bool:
-    """Return whether a mapping class hashes by content, which implies that it is immutable."""
+    """Return whether a class defines its own hash, which is taken as a sign of immutability."""
     return cast("object", kind.__hash__) not in {None, object.__hash__}
 
 
@@ -357,10 +358,10 @@ def _rerun_on_copies(
             copies[part, id(value)] = clone(value)
         return copies[part, id(value)]
 
-    def answer() -> tuple[Outcome, ...]:
+    def run_on_copies() -> tuple[Outcome, ...]:
         return tuple(step.rule(*map(copy_of, step.reads, arguments)))
 
-    outcomes = call_model_function(f"step {step.name} answers once and then", answer)
+    outcomes = call_model_function(f"step {step.name} answers once and then", run_on_copies)
     return cast("tuple[Outcome, ...]", outcomes)
 
 

@@ -188,7 +188,7 @@ class Evaluation:
         )
 
     def check_states(self, rows: Sequence[Row], start: int) -> bool:
-        """Record what the states from `start` on break or reach; return whether any is broken."""
+        """Check the states from `start` on, and return whether any invariant is broken."""
         layer = rows[start:]
         for place, law in zip(self.law_places, self.laws, strict=True):
             bad = {ids for ids, holds in law.answer(layer) if not holds}
@@ -252,8 +252,12 @@ def report_of(
         depth=tally.depth,
         seconds=seconds,
         laws=(
-            *_law_reports(tables, judges, whole=whole),
-            *(tuple(each.law for each in findings) if whole else _unfinished_goal_reports(model)),
+            *_invariant_reports(tables, judges, whole=whole),
+            *(
+                tuple(each.law for each in findings)
+                if whole
+                else _unfinished_progress_reports(model)
+            ),
         ),
         goals=tuple(
             GoalReport(goal.name, place in judges.reached, *judges.goal_count(place))
@@ -272,7 +276,7 @@ def report_of(
     return with_verdict(report)
 
 
-def _unfinished_goal_reports(model: Model) -> tuple[LawReport, ...]:
+def _unfinished_progress_reports(model: Model) -> tuple[LawReport, ...]:
     return tuple(
         LawReport(name, goal.clause, goal.sentence, "unfinished")
         for name, goal in progress_goals(model)
@@ -313,15 +317,15 @@ def _bound_reports(model: Model, judges: Evaluation, *, whole: bool) -> tuple[Bo
     return tuple(BoundReport(name, text, hit_status(name)) for name, text in model.bounds.items())
 
 
-def _law_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tuple[LawReport, ...]:
+def _invariant_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tuple[LawReport, ...]:
     model = tables.model
     broken_steps = {breach.law for breach in tables.breaches}
     laws = [
-        _law_report(law, judges.cases(place), broken=place in judges.violations, whole=whole)
+        _invariant_report(law, judges.cases(place), broken=place in judges.violations, whole=whole)
         for place, law in enumerate(model.laws)
     ]
     laws += [
-        _law_report(law, tables.check_count[place], broken=place in broken_steps, whole=whole)
+        _invariant_report(law, tables.check_count[place], broken=place in broken_steps, whole=whole)
         for place, law in enumerate(model.step_laws)
     ]
     occurred = sorted(tables.occurred)
@@ -339,6 +343,8 @@ def _law_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tuple[La
     )
 
 
-def _law_report(law: Law | StepLaw, cases: int | None, *, broken: bool, whole: bool) -> LawReport:
+def _invariant_report(
+    law: Law | StepLaw, cases: int | None, *, broken: bool, whole: bool
+) -> LawReport:
     verdict: Verdict = "broken" if broken else "holds" if whole else "unfinished"
     return LawReport(law.name, law.clause, law.sentence, verdict, cases)

@@ -169,6 +169,7 @@ def _read_checkpoint(model: Model, options: Options) -> Checkpoint | None:
 
 
 def _other_rules_text(model: Model, options: Options) -> str:
+    """Return the error message for a checkpoint that was written under different rules."""
     return (
         f"{_subfolder(model, options)} is a checkpoint for other rules than {model.name} has now; "
         "remove it to start again"
@@ -178,6 +179,7 @@ def _other_rules_text(model: Model, options: Options) -> str:
 def _run_compiled(
     run: "Compiled", begun: Search, options: Options, most: int, state: Checkpoint | None
 ) -> Report:
+    """Run the compiled search to its end, resuming from `state` if given; return its report."""
     from malachi_model.checker.search.compiled.search import trace_of  # noqa: PLC0415 - large worlds only
 
     try:
@@ -229,7 +231,7 @@ def _new_compiled_search(begun: Search, options: Options) -> "Compiled":
 
 
 def _resume(run: "Compiled", options: Options, most: int, state: Checkpoint | None) -> None:
-    """If checkpoints are on, restore the search from `state`, if any, and write new ones."""
+    """If checkpoints are on, restore the search from `state`, if any, and enable new ones."""
     model = run.tables.model
     folder = _subfolder(model, options)
     if folder is None:

@@ -176,7 +176,7 @@ class Fingerprints:
         except UnknownValueError:
             raise
         except Exception as error:
-            raise self._unknown_error(f"a value that raises {type(error).__name__}") from error
+            raise self._unhashable_error(f"a value that raises {type(error).__name__}") from error
 
     def changed_global(self) -> str | None:
         """Return the name of a global that has changed since it was fingerprinted, if any."""
@@ -189,6 +189,7 @@ class Fingerprints:
         return None
 
     def _hash_reachable(self, root: object) -> str:
+        """Hash `root` and all queued globals; the code of watched functions goes into `bodies`."""
         lines = [self._describe(root)]
         while self._waiting:
             namespace, name = self._waiting.pop()
@@ -219,6 +220,7 @@ class Fingerprints:
             self._held[id(value)] = place or self._place, value, before
 
     def _describe(self, value: Any) -> str:  # noqa: ANN401 - any value
+        """Return a string that identifies a value, and queue the globals that it refers to."""
         if type(value) in ATOMS:
             return repr(value)
         known = self._known.get(id(value))
@@ -263,7 +265,7 @@ class Fingerprints:
             return gc.get_referents(value)
         match value:
             case CodeType():
-                return _describe_parameters(value), _describe_bytecode(value), *value.co_consts
+                return _describe_signature(value), _describe_bytecode(value), *value.co_consts
             case FunctionType():
                 return self._function_members(value)
             case type() if value.__module__.startswith(PROJECT):
@@ -271,7 +273,7 @@ class Fingerprints:
                 attributes = _flat_items(_class_attributes(namespace))
                 return value.__qualname__, kind, *value.__bases__, "", *attributes
             case type():
-                return (self._pure_library_name(value.__module__, value.__qualname__),)
+                return (self._require_pure_library(value.__module__, value.__qualname__),)
             case MemberDescriptorType() | GetSetDescriptorType():
                 return (repr(value),)
             case Field():
@@ -282,9 +284,9 @@ class Fingerprints:
                     self._queue_global(vars(value), name)
                 return (value.__name__,)
             case ModuleType():
-                return (self._pure_library_name(value.__name__),)
+                return (self._require_pure_library(value.__name__),)
             case BuiltinFunctionType() if isinstance(value.__self__, ModuleType):
-                return (self._pure_library_name(value.__self__.__name__, value.__name__),)
+                return (self._require_pure_library(value.__self__.__name__, value.__name__),)
             case BuiltinFunctionType():
                 return value.__qualname__, value.__self__
             case _ if isinstance(value, GenericAlias | UnionType) or kind.__module__ in TYPING:
@@ -298,7 +300,7 @@ class Fingerprints:
             case classmethod() | staticmethod():
                 return (value.__func__,)
             case _ if hasattr(kind, "cache_clear"):
-                return self._memo_members(value)
+                return self._cached_function_members(value)
             case _:
                 members = tuple(self._object_members(value))
                 self._snapshot(value)
@@ -316,7 +318,7 @@ class Fingerprints:
             case re.Pattern():
                 return value.pattern, value.flags
             case Iterator() | bytearray():
-                raise self._unknown_error(f"a {kind.__name__}")
+                raise self._unhashable_error(f"a {kind.__name__}")
             case Mapping() if kind.__hash__ is not None:
                 with suppress(TypeError):
                     hash(value)  # a map may remember its hash, which is no change
@@ -329,7 +331,7 @@ class Fingerprints:
                 parts = (tuple(each) if isinstance(each, Iterator) else each for each in made)
                 return kind, getattr(value, "__dict__", None), *parts
 
-    def _memo_members(self, memo: Any) -> Iterable[object]:  # noqa: ANN401 - whatever has `cache_clear`
+    def _cached_function_members(self, memo: Any) -> Iterable[object]:  # noqa: ANN401 - whatever has `cache_clear`
         function = memo.__wrapped__
         if _has_no_parameters(function) and memo.cache_info().maxsize != 0:
             return "returns", memo()
@@ -347,9 +349,9 @@ class Fingerprints:
                 for name in sorted(function.__globals__.keys() & re.findall(r"\w+", quoted)):
                     self._queue_global(function.__globals__, name)
         elif not home.startswith("namedtuple_"):
-            self._pure_library_name(home, code.co_qualname)
+            self._require_pure_library(home, code.co_qualname)
         self._snapshot(vars(function))
-        yield _describe_parameters(code) if function in self.bodies else code
+        yield _describe_signature(code) if function in self.bodies else code
         yield f"{home} {function.__name__} {[*annotations]} {function.__doc__}"
         yield from (*annotations.values(), function.__defaults__, function.__kwdefaults__)
         # From Python 3.14 on, annotations hold the namespace of their class a second time.
@@ -361,13 +363,13 @@ class Fingerprints:
     def _follow_names(self, code: CodeType, namespace: Namespace) -> None:
         """Add to the fingerprint the globals that code may use, and its run-time imports."""
         if not REFLECTION.isdisjoint(code.co_names):
-            raise self._unknown_error(min(REFLECTION.intersection(code.co_names)))
+            raise self._unhashable_error(min(REFLECTION.intersection(code.co_names)))
         allowed = ("hash",) if code.co_name == "__hash__" else namespace.get("_CACHE_IGNORES", ())
         for name in _global_names(code):
             if name in namespace:
                 self._queue_global(namespace, name)
             elif name in IMPURE_BUILTINS and name not in allowed:
-                raise self._unknown_error(name)
+                raise self._unhashable_error(name)
         for inner in code.co_consts:
             if type(inner) is CodeType:
                 self._follow_names(inner, namespace)
@@ -379,20 +381,21 @@ class Fingerprints:
 
     def _follow_import(self, module: str, name: str) -> None:
         if not module.startswith(PROJECT):
-            self._pure_library_name(module, name)
+            self._require_pure_library(module, name)
         elif module in sys.modules and name in vars(sys.modules[module]):
             self._queue_global(vars(sys.modules[module]), name)
         else:
-            raise self._unknown_error(f"an import of {module} inside a function")
+            raise self._unhashable_error(f"an import of {module} inside a function")
 
-    def _pure_library_name(self, module: str, name: str = "") -> str:
+    def _require_pure_library(self, module: str, name: str = "") -> str:
+        """Return `module.name`; raise UnknownValueError unless it is a pure library or builtin."""
         whole = f"{module}.{name}".removesuffix(".")
         is_builtin = module == "builtins" and name and name not in IMPURE_BUILTINS
         if not (is_builtin or whole in PURE or module.partition(".")[0].lstrip("_") in PURE):
-            raise self._unknown_error(whole)
+            raise self._unhashable_error(whole)
         return whole
 
-    def _unknown_error(self, what: str) -> UnknownValueError:
+    def _unhashable_error(self, what: str) -> UnknownValueError:
         return UnknownValueError(f"{self._place} depends on {what}, which the cache cannot follow")
 
 
@@ -442,7 +445,7 @@ def _global_names(code: CodeType) -> Iterable[str]:
     return [names[argument >> 1] for operation, argument in steps if operation == LOAD_GLOBAL]
 
 
-def _describe_parameters(code: CodeType) -> str:
+def _describe_signature(code: CodeType) -> str:
     names = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
     return repr((names, code.co_posonlyargcount, code.co_argcount, code.co_flags))
 

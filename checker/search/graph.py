@@ -174,7 +174,7 @@ class _EdgeLabels:
         self._said: dict[tuple[int, tuple[int, ...]], tuple[str, ...]] = {}
 
     def label(self, number: int) -> str:
-        """Return the label of an edge."""
+        """Return the label of the edge with this number."""
         tables, edge = self._recorded.tables, self._recorded.edge(number)
         row, reads = self._recorded.rows[edge.source], tables.step_reads[edge.step]
         key = edge.step, tuple(row[part] for part in reads)

@@ -274,13 +274,13 @@ class FairRuns:
                     edge.step == step or step not in self._enabled_fair_steps(edge.target)
                 )
                 if is_chance or edge.target == goal:
-                    return [*self._trace_back(state, came), number]
+                    return [*self._path_from_parents(state, came), number]
                 if edge.target not in came:
                     came[edge.target] = number
                     queue.append(edge.target)
         return []
 
-    def _trace_back(self, state: int, came: dict[int, int]) -> list[int]:
+    def _path_from_parents(self, state: int, came: dict[int, int]) -> list[int]:
         way: list[int] = []
         while came[state] >= 0:
             way.append(came[state])
@@ -350,6 +350,7 @@ def _dead_end_trace(graph: StateGraph, accepting: Accepting, law: LawReport) -> 
 def _unreachable_trace(
     graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, law: LawReport
 ) -> Trace | None:
+    """Return a trace to a state that must be able to reach the goal but cannot, or None."""
     can = EdgeArrays(graph.starts, graph.targets).can_reach(_goal_flags(graph, goal))
     for state, is_possible in enumerate(can):
         if not is_possible and (owed is None or owed[state]):
@@ -362,6 +363,7 @@ def _unreachable_trace(
 def _lasso_trace(
     graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, law: LawReport
 ) -> Trace | None:
+    """Return a trace of a fair run that avoids the goal for ever where it is required, or None."""
     avoiding = bytearray(not reached for reached in _goal_flags(graph, goal))
     lasso = FairRuns(graph).find_lasso(avoiding, owed)
     if lasso is None:

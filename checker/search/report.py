@@ -243,8 +243,8 @@ class Limits:
             return "memory"
         return None
 
-    def speak(self, say: Callable[[float], Progress]) -> None:
-        """Call the progress callback, at most once every `SECONDS_BETWEEN_REPORTS`."""
+    def report_progress(self, say: Callable[[float], Progress]) -> None:
+        """Pass `say(seconds)` to the progress callback, at most once per reporting interval."""
         seconds = self.seconds()
         if self.progress is not None and seconds - self.said >= SECONDS_BETWEEN_REPORTS:
             self.said = seconds

@@ -20,7 +20,7 @@ from malachi_model.checker.search.tables import (
     StateTest,
     Tables,
     Update,
-    apply_change,
+    apply_update,
 )
 from malachi_model.checker.search.traces import confirm_dead_end, confirm_violation, trace_of_moves
 
@@ -41,7 +41,7 @@ def is_terminal(row: Row, entries: Entries) -> bool:
 
 def state_after(row: Row, entries: Entries, choice: Choice) -> Row:
     """Return the state that results from the chosen step and outcome."""
-    return apply_change(row, step_outcomes(entries, choice[0])[choice[1]])
+    return apply_update(row, step_outcomes(entries, choice[0])[choice[1]])
 
 
 def step_outcomes(entries: Entries, step: int) -> tuple[Update, ...]:
@@ -142,6 +142,7 @@ class WalkShrinker:
         return best
 
     def _remove_moves(self, run: list[Choice], size: int) -> list[Choice] | None:
+        """Return a shorter failing run, made by cutting out `size` consecutive moves, or None."""
         for start in range(0, len(run), size):
             shorter = self._replay([*run[:start], *run[start + size :]])
             if shorter is not None and len(shorter) < len(run):
@@ -337,6 +338,7 @@ class _RandomWalker:
     def _violation_at(
         self, row: Row, entries: Entries, step: int | None, run: list[Choice]
     ) -> FailingWalk | None:
+        """Return the violation in or right after the state `row`, which `run` leads to, or None."""
         law = self.monitor.state_violation(row, step)
         if law is not None:
             return FailingWalk(law, run)

@@ -64,7 +64,7 @@ class StateGraph:
         return way[::-1]
 
     def flags(self, who: str, question: Callable[..., bool], reads: Sequence[str]) -> bytearray:
-        """Evaluate a predicate on every state, and return 0 or 1 for each.
+        """Return 0 or 1 for each state: whether `question` holds. Its errors name `who`.
 
         `reads` names the state variables that the predicate takes.
         """
@@ -92,6 +92,7 @@ def graph_from_tables(tables: Tables) -> StateGraph:
 
 
 def _build(recorder: "_Builder", max_states: int | None, max_depth: int | None) -> StateGraph:
+    """Expand the graph layer by layer, until it is complete or a limit is reached; return it."""
     graph = recorder.graph
     with collector_paused():
         while recorder.frontier:

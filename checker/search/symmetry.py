@@ -16,7 +16,7 @@ from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.evaluation import Evaluation, Property
 from malachi_model.checker.search.model import Guard, Model, Outcome, Symmetry
 from malachi_model.checker.search.report import Limits, Trace
-from malachi_model.checker.search.tables import Entries, Row, Tables, Update, apply_change
+from malachi_model.checker.search.tables import Entries, Row, Tables, Update, apply_update
 from malachi_model.checker.search.traces import PathLayers, first_counterexample
 from malachi_model.checker.support.errors import ModelError
 
@@ -214,16 +214,16 @@ class ClosedTables(Tables):
         exchanges, made_of, products = self.group
         exchanges[0].known[part].append(own)
 
-        def after(first: int, then: int) -> int:
+        def id_after_both(first: int, then: int) -> int:
             before = exchanges[first]
             known = self._declared[then][0].exchange.known[before.parts[part]]
             return known[before.known[part][own]]
 
         for exchange, (first, then) in zip(exchanges[1:], made_of[1:], strict=True):
-            exchange.known[part].append(after(first, then))
+            exchange.known[part].append(id_after_both(first, then))
         for first, both in enumerate(products):
             for then, product in enumerate(both):
-                if exchanges[product].known[part][own] != after(first, then):
+                if exchanges[product].known[part][own] != id_after_both(first, then):
                     raise _inconsistency_error(self._declared[then][0].symmetry, self.names[part])
 
     def is_disabled(self, index: int, read_ids: Row) -> bool:
@@ -245,6 +245,7 @@ class ClosedTables(Tables):
         return self._run_symmetric(index, read_ids, is_open=is_open) if ahead is None else ahead
 
     def _run_symmetric(self, index: int, read_ids: Row, *, is_open: bool) -> tuple[Update, ...]:
+        """Run a step and its symmetric steps, compare them, and keep their outcomes for later."""
         first = index, read_ids
         found = {first: super().run_step(index, read_ids, is_open=is_open)}
         waiting, held = [first], set[Reading]()
@@ -267,6 +268,7 @@ class ClosedTables(Tables):
     def _check_counterpart(
         self, by: GroupGenerator, step: int, mine: tuple[Update, ...], its: tuple[Update, ...]
     ) -> None:
+        """Raise ModelError unless a step's outcomes `mine`, renamed, match its counterpart's."""
         if not mine and not its:
             return
         carrying = by.writes[step]
@@ -329,12 +331,14 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
             )
     pairs = tuple(enumerate(exchange.steps))
 
-    def carrying(parts: list[tuple[int, ...]]) -> tuple[tuple[tuple[int, list[int]], ...], ...]:
+    def renaming_plans(
+        parts: list[tuple[int, ...]],
+    ) -> tuple[tuple[tuple[int, list[int]], ...], ...]:
         return tuple(exchange.plan_for(parts[step], parts[other]) for step, other in pairs)
 
     renamed = tuple(names.index(symmetry.names.get(name, name)) for name in names)
-    reads = carrying(tables.step_reads)
-    writes = carrying(tables.step_writes)
+    reads = renaming_plans(tables.step_reads)
+    writes = renaming_plans(tables.step_writes)
     return GroupGenerator(symmetry, exchange, reads, writes, renamed)
 
 
@@ -432,7 +436,7 @@ class SymmetricSearch(Search):
         for step, changes in filter(None, entries):
             self.transitions += len(changes)
             for change in changes:
-                after = apply_change(row, change)
+                after = apply_update(row, change)
                 if after in seen or after in standing:
                     continue
                 least = self.tables.canonical_state(after)
@@ -488,12 +492,13 @@ class SymmetricSearch(Search):
         for look in self.successors.looks:
             entry = look.table.get(look.getter(row))
             for change in entry[1] if entry else ():
-                after = apply_change(row, change)
+                after = apply_update(row, change)
                 if self._standing.get(after, after) in targets:
                     return True
         return False
 
     def _has_step_inputs(self, row: Row, readings: frozenset[Reading]) -> bool:
+        """Return whether, in the state `row`, a step in `readings` reads the ids listed with it."""
         reads = self.tables.step_reads
         steps = {step for step, _ in readings}
         return any((step, tuple(row[part] for part in reads[step])) in readings for step in steps)

@@ -58,7 +58,7 @@ Choice = tuple[int, int]
 """A step and the number of one of its outcomes."""
 
 
-def apply_change(row: Row, change: Update) -> Row:
+def apply_update(row: Row, change: Update) -> Row:
     """Return the state that results from applying a step's outcome to the state `row`."""
     after = list(row)
     for position, value in zip(change.positions, change.ids, strict=True):
@@ -302,7 +302,7 @@ class Tables:
         return not is_open
 
     def run_step(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Update, ...]:
-        """Run a rule on new values, check the step invariants, and return the outcomes.
+        """Run a step on these value ids, check the step invariants, and return the outcomes.
 
         `is_open` says that the guard has already been evaluated.
         """
@@ -401,6 +401,7 @@ class Tables:
         return tuple(sorted(self._rule_names(fired=True) & self.model.expected_dead))
 
     def _rule_names(self, *, fired: bool) -> set[str]:
+        """Return the names of the rules that have fired, or else of those that never did."""
         alive = {
             step.rule_name for step, seen in zip(self.model.steps, self.fired, strict=True) if seen
         }
@@ -518,6 +519,7 @@ class Tables:
         return counts
 
     def _count_precondition(self, law: Law | StepLaw, speaks: bool, *, said: bool) -> None:
+        """Count a met precondition (`speaks`); raise if it is unmet yet the invariant failed."""
         if speaks:
             self.met[law.name] += self.met[law.name] < MOST_MET
         elif not said:

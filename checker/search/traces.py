@@ -58,7 +58,7 @@ def trace_of_moves(
     loop: int | None = None,
     remark: str = "",
 ) -> Trace:
-    """Build a trace from moves, each given as a step and the number of its outcome."""
+    """Build a trace from the initial state; each move is a step's index and an outcome's index."""
     state, told = model.initial, []
     for place, number in moves:
         step = model.steps[place]
@@ -176,14 +176,14 @@ class BadPath:
 
 def first_counterexample(tables: Tables, marks: PathLayers) -> Trace:
     """Return the shortest counterexample. Ties are broken by the order of the steps."""
-    for way in _bad_paths(tables, marks, (tables.initial,)):
+    for way in _violating_paths(tables, marks, (tables.initial,)):
         return trace_through(tables, way.rows, way.law, way.last)
     raise InternalError(
         f"{tables.model.name}: an invariant is broken, but no path to the violation was found"
     )
 
 
-def _bad_paths(tables: Tables, marks: PathLayers, rows: tuple[Row, ...]) -> Iterator[BadPath]:
+def _violating_paths(tables: Tables, marks: PathLayers, rows: tuple[Row, ...]) -> Iterator[BadPath]:
     """Yield each shortest path to the violation that begins with the states `rows`."""
     if len(rows) == len(marks.layers):
         law = _broken_invariant(tables, rows[-1])
@@ -198,7 +198,7 @@ def _bad_paths(tables: Tables, marks: PathLayers, rows: tuple[Row, ...]) -> Iter
             if (breach.step, breach.outcome, breach.read_ids) == (*move, read):
                 yield BadPath(rows, tables.model.step_laws[breach.law], move)
         if tables.canonical_state(row) in following and (len(rows), row) not in marks.blind:
-            ways = _bad_paths(tables, marks, (*rows, row))
+            ways = _violating_paths(tables, marks, (*rows, row))
             first = next(ways, None)
             if first is None:
                 marks.blind.add((len(rows), row))
@@ -234,7 +234,7 @@ def confirm_dead_end(model: Model, trace: Trace, accepting: Accepting) -> None:
 
 
 def confirm_unreachable(model: Model, trace: Trace, goal: ProgressGoal) -> None:
-    """Check, on a limited number of states, that a trace leaves a progress goal unreachable.
+    """Check, on a limited number of states, that the goal is unreachable after the trace.
 
     Raises InternalError if the goal is not required in the trace's last state, or can be reached
     from there.
@@ -377,6 +377,7 @@ def _edges_into(graph: StateGraph, depth: int, ends: set[int]) -> dict[int, list
 
 
 def _edges_to_violation(graph: StateGraph, depth: int, last: dict[int, list[int]]) -> Ways:
+    """Extend the violating edges `last` backwards to the initial state; return them by source."""
     ways, ends = dict(last), set(last)
     for layer in range(depth - 2, -1, -1):
         before = _edges_into(graph, layer, ends)

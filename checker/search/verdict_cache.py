@@ -107,7 +107,7 @@ class VerdictCache:
 
 
 def _environment_key(sources: list[str]) -> str:
-    """Return a string that identifies the checker's source, Python and `LIBRARIES`."""
+    """Return a string that identifies the checker's source, Python, its flags and `LIBRARIES`."""
     found = sha256()
     try:
         for path in sources:
@@ -124,6 +124,7 @@ def _environment_key(sources: list[str]) -> str:
 
 
 def _call_stub(*values: object, **named: object) -> object:
+    """Provide the code that `track_call` copies into a function, to intercept its first call."""
     first_call: Any = "replaced by watch"
     return first_call(*values, **named)
 
@@ -153,6 +154,7 @@ def track_call(function: FunctionType, body: str, ran: set[str]) -> Callable[[],
 
 
 def _stored_versions(key: str) -> list[tuple[frozenset[str], bytes]]:
+    """Return the results cached under `key`, pickled, each with the hashes of the code it ran."""
     check, _, content = (read_file(f"{FOLDER}/{key}") or "").partition("\n")
     if check != fingerprints.digest(key + content):
         return []
@@ -184,7 +186,7 @@ def write_verdict(key: str, ran: frozenset[str], result: object) -> None:
 
 
 def remove_oldest() -> None:
-    """If there are over `MOST_FILES` cached verdicts, keep only the most recently used."""
+    """If there are over `MOST_FILES` cache files, delete the least recently used, down to half."""
     with suppress(OSError):
         paths = list((cache_folder() / FOLDER).iterdir())
         if len(paths) > MOST_FILES:

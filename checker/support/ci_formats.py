@@ -27,7 +27,7 @@ def case_of(name: str, group: str, *results: Result, seconds: float | None = 0) 
 def junit_xml(
     suites: Mapping[str, list[TestCase]], *properties: tuple[str, str], is_strict: bool = False
 ) -> str:
-    """Return JUnit XML. With `is_strict` it is indented and has no totals, to suit Jenkins."""
+    """Return JUnit XML with `properties` in each suite; `is_strict` indents it and omits totals."""
     xml, written = JUnitXml(), BytesIO()
     for name, cases in suites.items():
         suite = TestSuite(name)

@@ -59,7 +59,7 @@ class CommandError(Exception):
 
 
 def unknown_name(kind: str, name: str, known: Iterable[str], listing: str) -> CommandError:
-    """Return a CommandError for an unknown name, which suggests the closest known names."""
+    """Return a CommandError for an unknown name. `listing` is the command that lists the names."""
     return CommandError(unknown(kind, name, known, listing))
 
 

@@ -92,7 +92,7 @@ def rereadable(path: Path) -> Iterator[Path]:
 
 
 def read_text(path: Path, longest: int = FILE_BYTES) -> str:
-    """Return a file's text, with line ends normalised to line feeds. Raises UnreadableError."""
+    """Return a file's text with LF line ends. Raises UnreadableError, also over `longest` bytes."""
     try:
         with path.open("rb") as file:
             found = file.read(longest + 1)
@@ -114,7 +114,7 @@ def decode_text(found: bytes) -> str:
 
 
 def encoding_of(begin: bytes) -> str:
-    """Detect the encoding of a file from its first bytes."""
+    """Return `utf-8`, `utf-16-be` or `utf-16-le`, judging by a file's first bytes."""
     if not UTF_16.match(begin):
         return "utf-8"
     return "utf-16-be" if begin[0] in {0xFE, 0} else "utf-16-le"
@@ -230,7 +230,7 @@ def read_toml(path: Path) -> dict[str, Any]:
 
 
 def parse_toml(text: str) -> dict[str, Any]:
-    """Parse a TOML string. Raises UnreadableError, which names the line."""
+    """Parse a TOML string. Raises UnreadableError if it is invalid or nested too deep."""
     try:
         content = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:

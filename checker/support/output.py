@@ -81,7 +81,7 @@ def is_terminal() -> bool:
 
 
 def flush_streams() -> OSError | None:
-    """Flush both output streams; return the first error in writing standard output, or None.
+    """Flush both output streams; return and clear the first error on standard output, if any.
 
     Nothing is left for the interpreter to flush at exit, where it would fail again.
     """

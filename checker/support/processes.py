@@ -26,7 +26,7 @@ SIGNALS = tuple(
 
 
 def handle_signal(_number: int, _frame: FrameType | None) -> None:
-    """Handle a signal: ask the running search to stop, or else raise KeyboardInterrupt.
+    """Set the stop flag, and raise KeyboardInterrupt if no search is polling that flag.
 
     A second signal is ignored, because the command is then busy writing what it found.
     """
@@ -107,7 +107,7 @@ class _Worker(Generic[Task, Answer]):
         """The number of results that the worker has not sent yet."""
 
     def answers(self) -> Iterator[tuple[int, Answer]]:
-        """Read one result and yield it as (index, result), or raise the task's exception.
+        """Yield the next (index, result), or nothing at the end; re-raise a task's exception.
 
         Raises WorkerDiedError if it exited before it sent all its results.
         """
@@ -138,7 +138,7 @@ def _run_worker(
     pipe: int,
     mask: Iterable[int],
 ) -> None:
-    """Run one worker's tasks, then exit without running the parent's cleanup handlers."""
+    """Run the tasks, write each (index, result) to `pipe`, and exit without cleanup handlers."""
     with suppress(BaseException), os.fdopen(pipe, "wb") as stream:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         for index, task in zip(places, tasks, strict=True):

@@ -21,7 +21,7 @@ class DataFileError(Exception):
 
 
 def suggestions(name: str, words: Sequence[str]) -> list[str]:
-    """Return suggestions for a misspelt name: words that begin with it, then similar words.
+    """Return up to three words for a misspelt name: those that begin with it, then similar ones.
 
     Case is ignored.
     """
@@ -31,7 +31,7 @@ def suggestions(name: str, words: Sequence[str]) -> list[str]:
     return [known[word] for word in near][:MOST]
 
 
-def same_but_for_zeros(name: str, known: Iterable[str]) -> list[str]:
+def matches_ignoring_zeros(name: str, known: Iterable[str]) -> list[str]:
     """Return the known names that equal `name` if leading zeros and letter case are ignored."""
 
     def normalise(word: str) -> str:
@@ -41,13 +41,15 @@ def same_but_for_zeros(name: str, known: Iterable[str]) -> list[str]:
 
 
 def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = None) -> str:
-    """Return the error message for an unknown name, with suggestions.
+    """Return the error message for an unknown name. `listing` is a command that lists all names.
 
     It suggests similar names. If there are none, it lists all known names, provided that they are
     few.
     """
     words = list(known)
-    near = [it for it in same_but_for_zeros(name, words) if it != name] or suggestions(name, words)
+    near = [it for it in matches_ignoring_zeros(name, words) if it != name] or suggestions(
+        name, words
+    )
     said = f"{name[:LONGEST]}..." if len(name) > LONGEST else name
     if near:
         return f"there is no {kind} {said!r}: did you mean {' or '.join(near)}?"

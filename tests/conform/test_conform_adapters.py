@@ -23,7 +23,7 @@ from malachi_model.checker.conform.suite_run import (
 )
 from malachi_model.checker.conform.walks import walks
 from malachi_model.checker.model.calls.calls import Profile
-from malachi_model.checker.model.calls.terms import write_line
+from malachi_model.checker.model.calls.terms import to_json_line
 from malachi_model.checker.support.exits import Exit
 from tests.support.conformance import claim, run_all
 
@@ -168,9 +168,9 @@ def test_a_skeleton_hears_and_says_any_text(language: str, text: str, tmp_path: 
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
     with subprocess.Popen(skeleton.program, cwd=tmp_path, **pipes) as adapter:
         # As in a real run, text comes after a first answer: OTP 27 decodes what it reads earlier.
-        adapter.stdin.write(write_line(lines[0]))
+        adapter.stdin.write(to_json_line(lines[0]))
         adapter.stdout.readline()
-        said, _ = adapter.communicate(b"".join(map(write_line, lines[1:])), timeout=300)
+        said, _ = adapter.communicate(b"".join(map(to_json_line, lines[1:])), timeout=300)
 
     assert adapter.returncode == 0
     effect, answer = map(json.loads, said.split(b"\n")[:-1])

@@ -137,7 +137,7 @@ def test_what_an_adapter_wrote_on_standard_error_is_kept_up_to_a_size() -> None:
     channel = start_over_pipes([sys.executable, str(HOSTILE), "chatter"], LIMITS)
     try:
         AdapterSession(channel, greet(channel, LIMITS), new_backend("memory")).run((opened(),))
-        kept = channel.complaints()
+        kept = channel.stderr_tail()
     finally:
         channel.close()
 

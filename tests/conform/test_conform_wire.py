@@ -18,7 +18,12 @@ from malachi_model.checker.model.calls import calls
 from malachi_model.checker.model.calls.calls import PROFILES
 from malachi_model.checker.model.calls.environment import Environment, new_backend
 from malachi_model.checker.model.calls.operations import OPERATIONS, operation_of
-from malachi_model.checker.model.calls.terms import MalformedError, Term, read_line, write_line
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    Term,
+    parse_json_line,
+    to_json_line,
+)
 from malachi_model.checker.model.calls.wire_codecs import (
     Codec,
     blob,
@@ -127,7 +132,7 @@ def test_a_term_of_another_shape_is_refused_with_its_path(
 )
 def test_a_line_that_is_no_message_is_refused(line: bytes, golden) -> None:
     with pytest.raises(MalformedError) as raised:
-        read_line(line)
+        parse_json_line(line)
 
     golden("conform run", raised.value)
 
@@ -135,10 +140,10 @@ def test_a_line_that_is_no_message_is_refused(line: bytes, golden) -> None:
 def test_a_line_is_written_without_spaces_and_read_back() -> None:
     message: Message = {"type": "ready", "id": 1, "note": "ä"}
 
-    line = write_line(message)
+    line = to_json_line(message)
 
     assert line == '{"type":"ready","id":1,"note":"ä"}\n'.encode()
-    assert read_line(line) == message
+    assert parse_json_line(line) == message
 
 
 @pytest.mark.parametrize(

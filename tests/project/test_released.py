@@ -23,7 +23,7 @@ import yaml
 from malachi_model.checker.commands.core.spec import schema_text
 from malachi_model.checker.commands.main import cli, run
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, UNRELIABLE, Script
 from malachi_model.checker.model.findings.today import HOLES
 from malachi_model.checker.observe.live.fault_commands import read_plan
@@ -236,7 +236,7 @@ def test_every_released_hole_repair_setting_and_input_keeps_its_name():
 def test_every_line_of_a_released_script_is_the_same_act():
     acts = released(THIRD, "acts")
 
-    tasks = {line: task_of(line, is_whole=False) for line in acts}
+    tasks = {line: parse_task(line, is_whole=False) for line in acts}
 
     assert {line: [it.front, *it.given] for line, it in tasks.items()} == acts
 

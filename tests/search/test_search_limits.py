@@ -152,7 +152,7 @@ def test_the_own_search_of_a_release_can_use_the_limits_that_it_is_given() -> No
     said = []
 
     def own_search(_model, limits):
-        limits.speak(lambda _: None)
+        limits.report_progress(lambda _: None)
         said.append(limits.passed(2))
 
     search(replace(bounded(LEFT), own_search=own_search), max_states=1)

@@ -9,7 +9,7 @@ from math import inf
 from pathlib import Path
 from random import Random
 
-from malachi_model.checker.model.calls.terms import write_line
+from malachi_model.checker.model.calls.terms import to_json_line
 from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.histories.history_judge import judge as judge_history
 from malachi_model.checker.observe.logs.lines import events_in
@@ -77,7 +77,7 @@ def stored(name):
 def judged(lines):
     """The report on a log, whose lines are objects."""
     report = LogReport()
-    judge_events(events_in(map(write_line, lines), report), EventLogJudge(report))
+    judge_events(events_in(map(to_json_line, lines), report), EventLogJudge(report))
     return report
 
 
@@ -231,7 +231,7 @@ def first_alarming_cut(lines):
     """
     report = LogReport()
     judge = EventLogJudge(report)
-    for event in events_in(map(write_line, lines), report):
+    for event in events_in(map(to_json_line, lines), report):
         judge.take(event)
         if report.impossible or report.harm or has_verdict(judge.segments, report.margin):
             cut = judged(lines[: event.place.line])

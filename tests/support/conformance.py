@@ -49,7 +49,7 @@ class Wired:
         for file in self._files:
             file.close()
 
-    def complaints(self) -> bytes:
+    def stderr_tail(self) -> bytes:
         """It has no standard error of its own."""
         return b""
 

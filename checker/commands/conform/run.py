@@ -60,8 +60,8 @@ class ReportPaths:
         """Whether a requested report needs the messages exchanged with the adapter."""
         return self.html_path is not None or self.transcript_path is not None
 
-    def refuse_shared(self, known_path: Path | None) -> None:
-        """Raise CommandError if two reports name one file, or one would overwrite `--known`.
+    def refuse_same_file(self, known_path: Path | None) -> None:
+        """Raise CommandError if two paths name one file, except `--known` and `--write-known`.
 
         One would overwrite the other. A terminal, a pipe or another special file may be shared.
         """
@@ -199,7 +199,7 @@ OUT = click.Path(path_type=Path, dir_okay=False)
 
 
 def limit_option(option: str, default: int, said: str) -> Callable[[Callable[..., int]], Any]:
-    """Return a click option that takes an integer within its `configuration.BOUNDS`."""
+    """Return an integer click option, limited by `configuration.BOUNDS`, with the help `said`."""
     name = f"--{option.replace('_', '-')}"
     return click.option(
         name, type=configuration.bounded_type(option), default=default, show_default=True, help=said
@@ -308,7 +308,7 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
     if asked.config is not None:
         say(f"configuration: {printable(str(asked.config))}")
         flush_stdout()
-    asked.reports.refuse_shared(asked.known_path)
+    asked.reports.refuse_same_file(asked.known_path)
     if asked.jobs < 1 or (asked.jobs > 1 and asked.adapter.address is not None):
         raise CommandError("-j must be 1 or more, and exactly 1 with --connect")
     refuse_unknown_scopes(asked.scopes)
@@ -319,7 +319,7 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
     make = partial(asked.adapter.bench, asked.limits, keep_lines=asked.reports.need_messages)
     bench = make()
     try:
-        with parallel.rarely_collecting():
+        with parallel.infrequent_gc():
             found = play_selected(asked, bench, make, every, known_failures.index_entries(known))
     except StartError as error:
         nothing = empty_results(asked, error, len(asked.chosen(every)))
@@ -432,7 +432,7 @@ def play_selected(
     available: list[Scenario],
     known: known_failures.KnownFailures,
 ) -> RunResults:
-    """Play the selected scenarios and return their results."""
+    """Play the selected scenarios, probe for repairs and wrong hashes, and return the results."""
     welcome = read_welcome(asked.adapter, bench)
     level = asked.level or welcome.level
     if level == "L3" and welcome.capabilities.opaque:
@@ -534,7 +534,7 @@ def adapter_error(error: ChannelError, adapter: AdapterSpec, bench: Bench) -> Co
     said = f"{error.outcome}: the adapter {error}"
     if NO_MESSAGE in said and adapter.argv and not adapter.tcp:
         said += "; standard output is for messages alone: write logs to standard error"
-    return CommandError(said, Exit.BROKEN, last_lines(bench.complaints()))
+    return CommandError(said, Exit.BROKEN, last_lines(bench.stderr_tail()))
 
 
 def start_error(error: StartError, summary: Summary | None = None) -> CommandError:
@@ -549,7 +549,7 @@ def start_error(error: StartError, summary: Summary | None = None) -> CommandErr
 def play_scenarios(
     asked: RunOptions, bench: Bench, make: MakeBench, scenarios: list[Scenario], level: Level
 ) -> Iterator[Placed]:
-    """Play the scenarios in this process or in workers, and yield each result with its index."""
+    """Yield each scenario's index and result, played on `bench` or on workers that call `make`."""
     shrink = not asked.no_shrink
     if asked.jobs == 1:
         for place, scenario in enumerate(scenarios):

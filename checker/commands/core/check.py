@@ -185,7 +185,7 @@ def check(
 
 
 def refuse_nonsymbolic_options(asked: dict[str, object], given: dict[str, Any]) -> None:
-    """Raise a usage error for options that cannot be combined with `--data symbolic`."""
+    """For `--data symbolic`, reject any option set in `asked`, and search options like --spill."""
     names = ("spill", "checkpoint", "symmetry", "reduction", "resume")
     for option, value in {**asked, **{f"--{name}": given[name] for name in names}}.items():
         if value:

@@ -75,7 +75,7 @@ def verdict_of(report: Report) -> str:
 
 
 def with_milder_verdict(scope: Scope, report: Report) -> Report:
-    """Return the report, as `holds` if the scope has no recorded size and no invariant broke.
+    """Return the report of an ad hoc scope as `holds`, not `broken`, if no invariant broke.
 
     Such a scope has no recorded size, and may be too small to reach each goal state and to fire
     each rule. Those misses are still shown, but only a broken invariant fails the search.
@@ -87,7 +87,7 @@ def with_milder_verdict(scope: Scope, report: Report) -> Report:
 
 
 def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield a report line for each invariant, each reachability goal, and any other failure."""
+    """Yield a line per invariant, known hole and goal, and per rule not firing as declared."""
     for law in report.laws:
         word = with_findings(law.verdict, law.but_for)
         yield (
@@ -136,7 +136,7 @@ def states_phrase(goal: GoalReport) -> str:
 
 
 def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield a count of held invariants and reached goals, then a line for each exception."""
+    """Yield how many invariants hold and goals are reached, then a line per problem or hole."""
     held = sum(law.verdict == "holds" for law in report.laws)
     reached = sum(goal.reached for goal in report.goals)
     hit = [bound.name for bound in report.bounds if bound.felt == "hit"]

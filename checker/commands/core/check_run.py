@@ -97,7 +97,7 @@ def with_repairs(
     """
     names = []
     for scope in scopes:
-        if are_named or (is_scripted(scope.name) and _accepts_repairs(repairs, scope)):
+        if are_named or (is_scripted(scope.name) and _has_no_other_repairs(repairs, scope)):
             name, refusing = repaired_scope(scope, repairs)
             names.append(name)
             if refusing:
@@ -105,14 +105,14 @@ def with_repairs(
     return scopes_named(names)
 
 
-def _accepts_repairs(repairs: Collection[str], scope: Scope) -> bool:
+def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
     """Return whether all repairs that a scope already has are among the requested repairs."""
     return naming.parse_name(scope.name).repairs <= {*repairs}
 
 
 def without_invariants(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
     """Return the scopes with the named invariants removed from their checks."""
-    from malachi_model.checker.model.defects.seeding import build_without, names_of  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.defects.seeding import build_without_laws, names_of  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
 
     known = set(all_invariants())
@@ -122,7 +122,7 @@ def without_invariants(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[
         if law not in known:
             raise unknown_name("invariant", law, sorted(known), "malachi-model check SCOPE -v")
     return tuple(
-        replace(scope, build=partial(build_without, scope.build, laws), without=laws)
+        replace(scope, build=partial(build_without_laws, scope.build, laws), without=laws)
         for scope in scopes
     )
 
@@ -138,7 +138,7 @@ def job_of(scope: Scope) -> Job:
 
 
 def search_kinds(scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]") -> list[str]:
-    """Return for each search whether it is of a scope, a defect or a finding."""
+    """Return "scope", "defect" or "finding" for each search: the scopes first, then `records`."""
     return ["scope"] * len(scopes) + [record.kind for record in records]
 
 
@@ -207,7 +207,7 @@ class CheckRun:
         return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
 
     def unsearched(self, scopes: Sequence[Scope]) -> dict[str, list[str]]:
-        """Return the names of the scopes, defects and findings that this run has no result for."""
+        """Return, by kind, the names of the scopes, defects and findings that have no result."""
         done = {scope.name for scope, _ in self.reports}
         found = {"scopes": [each.name for each in scopes if each.name not in done]}
         for kind in ("defect", "finding"):
@@ -224,7 +224,7 @@ class CheckRun:
         return tuple(scopes)
 
     def parallel_scopes(self, scopes: Sequence[Scope]) -> list[Scope]:
-        """Return the scopes that are small enough to be searched in parallel, one per core."""
+        """Return the small scopes to search in parallel; none unless several can use the cache."""
         moderate = [each for each in scopes if each.is_moderate and self.can_use_cache]
         return moderate if len(moderate) > 1 else []
 
@@ -311,7 +311,7 @@ class CheckRun:
         self.seen[scope.name] = replace(self.seen[scope.name], difference=found)
 
     def search_in_parallel(self, scopes: Sequence[Scope]) -> "DefectsAndFindings | None":
-        """Search scopes into `ahead`, then defects and findings; return the latter's results."""
+        """Store the scopes' reports in `ahead`; return any results of defects and findings."""
         if not scopes and not self.has_records:
             return None
         from malachi_model.checker.report.expectations import split_results  # noqa: PLC0415 - slow to import
@@ -331,7 +331,7 @@ class CheckRun:
         return split_results(records, ends) if is_reached else None
 
     def check_scope(self, scope: Scope) -> bool:
-        """Search a scope, store and maybe print its result; return whether to continue."""
+        """Search a scope; store its result, and record or print it if asked. False means stop."""
         if REQUEST.is_made and scope.name not in self.ahead:
             complain(f"interrupted before {scope.name}")
             self.exits.append(Exit.UNFINISHED)

@@ -8,7 +8,7 @@ import click
 
 from malachi_model.checker.commands.options import Format, format_option, out_option
 from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
-from malachi_model.checker.model.defects.harms import harm_of, why_harmless
+from malachi_model.checker.model.defects.harms import find_harm, why_harmless
 from malachi_model.checker.report import expectations
 from malachi_model.checker.report.expectations import RecordResult, record_of, select_named
 from malachi_model.checker.support.exits import Exit, worst
@@ -115,7 +115,7 @@ def defects(  # noqa: C901 - one case for each option
 def search_for_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
     """Search for a run in which each defect harms clients; print and optionally save them."""
     chosen = select_named("defect", names, DEFECTS, defect_named)
-    found = dict(map_in_workers(harm_of, chosen, cores()))
+    found = dict(map_in_workers(find_harm, chosen, cores()))
     caught: list[RecordResult] = []
     harmless: dict[str, str] = {}
     for place, defect in enumerate(chosen):

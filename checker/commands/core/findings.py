@@ -134,7 +134,7 @@ def search_with_todays_callers(statuses: Sequence[Status]) -> dict[str, HarmfulR
 
 
 def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
-    """Search the findings and write their ExUnit tests; raise rather than replace an edit."""
+    """Search the findings and write their ExUnit tests; raise if an existing file differs."""
     tested = [each for each in statuses if each.promise]
     if not tested:
         having = ", ".join(name for name, each in STATUSES.items() if each.promise)
@@ -217,7 +217,7 @@ def _try_remedy_task(task: tuple[Finding, str]) -> RemedyResult | None:
 
 
 def remedy_lines(tried: Sequence[tuple[Finding, RemedyResult]]) -> Iterator[str]:
-    """Yield a line for each remedy in each scope, and the cost of each remedy."""
+    """Yield each remedy, the invariants that fail with it, and its result in each scope."""
     told: set[str] = set()
     yield "These rules are tried alone, and conflict. Adopt the repairs: malachi-model spec repairs"
     for finding, closed in tried:

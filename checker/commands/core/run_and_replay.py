@@ -77,7 +77,7 @@ class CaseRunner:
         self.empty: list[str] = []
 
     def run_case(self, path: Path, content: Path) -> None:
-        """Run the case in the file `content`, and store its result or error under `path`."""
+        """Run the case in `content`, store its result or error under `path`, and save if asked."""
         written = ""
         try:
             written = read(content)
@@ -126,7 +126,7 @@ class CaseRunner:
 
 
 def checked_phrase(results: Sequence[CaseResult]) -> str:
-    """Return a phrase with the number of steps, and other counts, that these runs checked."""
+    """Return a phrase with the runs' numbers of steps, expectations and successful writes."""
     steps = counted(sum(len(each.taken) for each in results), "step")
     said = f"{steps}, {counted(sum(each.expectations for each in results), 'expectation')}"
     outcomes = [each.outcome for each in results if each.outcome and each.outcome.writes]
@@ -182,10 +182,10 @@ def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool)
         yield from indented(departure.text())
     if len(result.departures) > SHOWN:
         yield f"  and {len(result.departures) - SHOWN} more places (--format json)"
-    if is_told or not result.is_broken_as_said:
+    if is_told or not result.breaks_as_expected:
         for broken in result.broken:
             yield from indented(broken.text())
-    if result.breaks is not None and not result.is_broken_as_said:
+    if result.breaks is not None and not result.breaks_as_expected:
         yield f"  expected step {result.breaks.step} to break {result.breaks.law}"
     yield from (f"  note: {note}" for note in (result.outcome.notes if result.outcome else ()))
     if result.verdict == "undecided":
@@ -260,7 +260,7 @@ def replay_recordings(
 
 
 def with_file_names(result: ReplayResult, names: Mapping[str, str]) -> ReplayResult:
-    """Return the result of a replay, with the file names in `names` replaced for the report."""
+    """Return the result of a replay, with each file name that is a key of `names` replaced."""
     rows: dict[str, Any] = {
         row: tuple(replace(one, file=names.get(one.file, one.file)) for one in getattr(result, row))
         for row in ("differences", *ROWS)

@@ -140,7 +140,7 @@ def save_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
 
 
 def print_walk_report(scope: Scope, report: WalkReport, again: str) -> None:
-    """Print the text report of the random walks."""
+    """Print the text report of the random walks. `again` is the command that repeats them."""
     say(
         f"{scope.name}: {report.verdict}, {counted(report.walks, 'walk')}, "
         f"{counted(report.steps, 'step')}, seed {report.seed}, {report.seconds:.1f} s"

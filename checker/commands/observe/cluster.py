@@ -23,7 +23,7 @@ from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.configuration import AdapterSpec
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.parallel import rarely_collecting
+from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.selection import load_known_failures
@@ -31,7 +31,7 @@ from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.model.calls.environment import Mode
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, with_dependencies
-from malachi_model.checker.model.calls.terms import MalformedError, write_line
+from malachi_model.checker.model.calls.terms import MalformedError, to_json_line
 from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.observe.logs.log_format import KINDS, MODES
@@ -146,7 +146,7 @@ class ClusterOptions:
             said = f"{self.shard} has no seeds: give more --runs or --parts, or use fewer shards"
             raise CommandError(said, Exit.NOTHING)
 
-    def check_files(self) -> None:
+    def prepare_output(self) -> None:
         """Create the `--out` folder; raise CommandError if the output options conflict."""
         if self.events is None and (self.kinds is not None or self.skew_ms):
             raise CommandError(
@@ -253,10 +253,10 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
     if asked.repairs and asked.mode != "raft":
         raise CommandError("the repairs are for the mode raft: leave out --mode")
     asked.check_sharing()
-    asked.check_files()
+    asked.prepare_output()
     adapter, limits = adapter_and_limits(asked)
     known = known_mismatches(load_known_failures(known_path_of(asked)), today())
-    with ExitStack() as stack, rarely_collecting():
+    with ExitStack() as stack, infrequent_gc():
         remotes = start_adapters(asked, adapter, limits, stack)
         repairs = cluster_repairs(asked, remotes)
         shape = Shape(len(asked.names), asked.actions, asked.mode, faults, repairs=repairs)
@@ -270,7 +270,7 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
         except (ChannelError, MalformedError) as error:
             outcome = error.outcome if isinstance(error, ChannelError) else "error/protocol"
             said = ChannelError(outcome, f"{error} (seed {campaign.seed})")
-            bench = max((each.bench() for each in remotes), key=lambda one: len(one.complaints()))
+            bench = max((each.bench() for each in remotes), key=lambda one: len(one.stderr_tail()))
             raise adapter_error(said, adapter, bench) from None
     if asked.form == "json":
         output.write_json("cluster", report)
@@ -282,7 +282,7 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
 
 
 def parse_names(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ...]:
-    """Parse a comma-separated list of known names; return all names if `text` is None."""
+    """Parse a comma-separated list of `known` names. None gives all names, and "none" no name."""
     names = known if text is None else [each.strip() for each in text.split(",") if each != "none"]
     for name in names:
         if name not in known:
@@ -379,7 +379,7 @@ def start_adapter(
 
 
 def play_seeds(asked: ClusterOptions, campaign: Campaign, kinds: Collection[str]) -> Exit:
-    """Play the seeds, and return an exit code. An interrupt keeps the results so far."""
+    """Play the seeds into `campaign`; return UNFINISHED if they were cut short, or else OK."""
     try:
         with output.progress_line() as show:
             if asked.address is None:
@@ -436,7 +436,7 @@ class SeedJob:
         """Play the seeds and return the results. The frontend implementations are not included."""
         first, runs = self.seeds
         asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
-        with rarely_collecting():
+        with infrequent_gc():
             members = list(cluster_members(asked.names, (), asked.repairs))
             campaign = Campaign(members, self.shape)
             play_locally(asked, campaign, (), lambda said: show(f"from seed {first}: {said}"))
@@ -478,13 +478,13 @@ def play_on_workers(
 def write_json_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None:
     """Write JSON lines to a file, if a path is given."""
     if path is not None:
-        output.write_file(path, b"".join(map(write_line, lines)).decode())
+        output.write_file(path, b"".join(map(to_json_line, lines)).decode())
 
 
 def build_report(
     asked: ClusterOptions, campaign: Campaign, show: Show | None, *, is_hurried: bool
 ) -> dict[str, Any]:
-    """Return the report on all seeds as a dict; shrink and save the failures shown in full."""
+    """Return the report on all seeds; unless `is_hurried`, shrink and save those shown in full."""
     coverage = campaign.coverage
     wrong = sorted(campaign.departures.values(), key=lambda each: -each.damage)
     is_brief = is_hurried or asked.actions > Shape().actions * 10
@@ -630,7 +630,7 @@ def report_lines(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
 
 
 def failure_lines(failure: dict[str, Any], command: str) -> Iterator[str]:
-    """Yield the steps of a failure, its harm to clients, and the command to reproduce it."""
+    """Yield a failure's steps, harm and rerun command. `command` is what plays its saved case."""
     yield from (f"  {line}" for line in failure["story"])
     if harm := failure["harm"]:
         clause = harm["clause"] and f" [{harm['clause']}]"

@@ -7,7 +7,7 @@ import click
 
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.commands.options import Format, format_option
-from malachi_model.checker.conform.parallel import rarely_collecting
+from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.histories.formats import judge_files
 from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
@@ -49,7 +49,7 @@ def judge_histories(
     (`history`, `kafka` or `jepsen`), which is otherwise detected.
     """
     try:
-        with open_sources(paths, copies) as sources, rarely_collecting():
+        with open_sources(paths, copies) as sources, infrequent_gc():
             verdict = judge_files(sources, is_complete=is_complete, tool=tool)
     except HistoryError as error:
         raise CommandError(str(error)) from None

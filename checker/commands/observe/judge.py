@@ -252,7 +252,7 @@ def refuse_unused_options(options: Mapping[str, object], groups: Sequence[FileGr
 
 
 def judge_or_refuse(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
-    """Judge a group of files; if the logs of a run are refused, name them all in the error."""
+    """Judge a group of files; if the logs of one run cannot be judged, the error names them all."""
     try:
         return judge_group(group, options)
     except CommandError as error:

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
-from malachi_model.checker.conform.parallel import rarely_collecting
+from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.formats import judge_native
 from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
@@ -52,7 +52,7 @@ def judge_logs(
         report.warn = warn_of_damage
     is_interrupted = False
     try:
-        with rarely_collecting():
+        with infrequent_gc():
             watched = tracer.watch(events) if anomalies else events
             judge_events(watched, judging, None if is_all or anomalies else beyond)
     except (KeyboardInterrupt, CommandError) as error:
@@ -75,7 +75,7 @@ def judge_logs(
 
 
 def print_violation(word: str, found: LogViolation, *, is_all: bool) -> None:
-    """Print a violation as soon as it is found, if judging goes on after it.
+    """Print a violation at once if judging goes on after it: with `is_all`, or if it is a harm.
 
     The final report may come much later: a pipe can stay open for months.
     """
@@ -84,7 +84,7 @@ def print_violation(word: str, found: LogViolation, *, is_all: bool) -> None:
 
 
 def warn_of_damage(sort: str, text: str) -> None:
-    """Warn at once that a log is damaged, unless the final report is about to say so.
+    """Print the warning `text` about a damaged log, unless its kind, `sort`, is in `AT_THE_END`.
 
     On an open pipe, a damaged log would otherwise look like a healthy cluster.
     """
@@ -118,7 +118,7 @@ def judge_client_history(path: Path | None, report: LogReport) -> list[Anomaly]:
 def anomaly_lines(
     path: Path | None, traced: list[TracedAnomaly], total: int, *, is_judged: bool
 ) -> Iterator[str]:
-    """Yield the lines that describe each anomaly and its cause."""
+    """Yield each traced anomaly with its cause, then how many of the `total` were not traced."""
     for anomaly, cause, text in traced:
         yield f"{path}:{anomaly.line}: {anomaly.kind}: {anomaly.text}"
         yield f"  cause: {cause or 'unknown'}: {text}"

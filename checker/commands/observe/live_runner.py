@@ -126,7 +126,7 @@ class LiveOptions:
         for advertised, _, reached in (each.partition("=") for each in self.maps):
             mapped[parse_address(advertised, "--map")] = parse_address(reached, "--map")
         tls = client_tls(self.ca, self.cert, self.key) if self.tls else None
-        password = "" if self.user is None else password_of_user()
+        password = "" if self.user is None else password_from_env()
         limits = self.timeout, self.logins
         return Access(self.user, password, tls, self.server_name, mapped, *limits, self.cert)
 
@@ -140,8 +140,8 @@ def parse_address(text: str, where: str = "an address") -> Address:
     return Address(found[1] or found[2], int(found[3]))
 
 
-def password_of_user() -> str:
-    """Return the password that goes with --user. Raises CommandError."""
+def password_from_env() -> str:
+    """Return the password for --user from the environment; raise CommandError if it is unset."""
     if not os.environ.get(PASSWORD):
         raise CommandError(f"--user needs the password in the environment variable {PASSWORD}")
     return os.environ[PASSWORD]
@@ -224,7 +224,7 @@ def _signals_as_interrupts() -> Iterator[None]:
 
 
 def _run_and_record(run: Run, history: Path) -> RunFacts:
-    """Perform a run and write its history to a file; remove the file if it stays empty."""
+    """Call `run` with the opened `history` file and a watcher; remove the file if it is empty."""
 
     async def run_with_progress(file: BinaryIO) -> RunFacts:
         """Perform the run, and show its progress line."""
@@ -296,7 +296,7 @@ def serve_demo(
     """Serve a simulated cluster, and print its addresses; return when it is interrupted."""
     if key and not cert:
         raise CommandError("--key needs --cert")
-    login = None if user is None else (user, password_of_user())
+    login = None if user is None else (user, password_from_env())
     tls = server_tls(cert, key) if cert else None
     wanted = servers.DemoSettings(
         (generation or "G3").upper(), wrong, login, tls, port, roll_ms=ROLL_MS

@@ -65,7 +65,7 @@ def covered_functions(results: Iterable[Mapping[str, Any]]) -> dict[str, list[st
 
 
 def print_theorem(verdict: str, repairs: Sequence[str], segments: int, defect: str | None) -> None:
-    """Print the theorem in one sentence, and then what the proof covers and assumes."""
+    """Print whether the theorem is proved with these repairs, and what it covers and assumes."""
     missing = [each for each in REPAIRS if each not in repairs]
     protocol = f"the protocol with {', '.join(repairs)}" if repairs else "the documented protocol"
     if len(missing) < len(repairs):

@@ -265,7 +265,7 @@ def print_refutation(step: str, law: Mapping[str, Any], reach: Reach) -> None:
 
 
 def print_counterexample(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
-    """Print a run from the initial state, with the invariants that it breaks."""
+    """Print `trace`, whose steps are `labels`, and the invariants in `reach` that it breaks."""
     traces = sorted(reach.traces.items())
     broken = [law for law, other in traces if tuple(move.label for move in other.moves) == labels]
     numbers = reach.numbers.get(trace.law.name)
@@ -393,7 +393,7 @@ def prove(
             )
         kept = repairs_without(repairs, without)
         changed = None if defect is None else exact_defect_name(defect)
-        asked = ProofSetup(segments, timeout, scripts=claim_smtlib_folder(scripts), repairs=kept)
+        asked = ProofSetup(segments, timeout, scripts=prepare_smtlib_folder(scripts), repairs=kept)
         is_fresh = fresh or scripts is not None
         results = prove_all(asked, changed, jobs or min(2, cores()), is_fresh=is_fresh)
         return report_durability(results, asked, changed, form, is_verbose=is_verbose)
@@ -404,7 +404,7 @@ def prove(
     for name in sorted({*names} & {*without}):
         raise CommandError(f"{name} is asked for, and left out by --without: drop one of the two")
     excluded = excluded_invariants(without)
-    asked = ProofSetup(segments, timeout, without=excluded, scripts=claim_smtlib_folder(scripts))
+    asked = ProofSetup(segments, timeout, without=excluded, scripts=prepare_smtlib_folder(scripts))
     changed = None if defect is None else covered_defect_name(defect)
     results = prove_all(
         asked, changed, jobs or min(2, cores()), is_fresh=fresh or scripts is not None
@@ -473,7 +473,7 @@ def excluded_invariants(names: Sequence[str]) -> frozenset[str]:
     return frozenset(names)
 
 
-def claim_smtlib_folder(path: Path | None) -> str | None:
+def prepare_smtlib_folder(path: Path | None) -> str | None:
     """Prepare and return the folder for SMT-LIB scripts, if given; refuse one with other files."""
     return None if path is None else str(output.claim_folder(path, "smtlib"))
 

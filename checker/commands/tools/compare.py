@@ -109,7 +109,7 @@ def compare(
 
 
 def save_cases(result: Comparison, folder: Path) -> None:
-    """Write a case file for each difference, replacing those of an earlier comparison."""
+    """Save the old and the new run of each difference as cases, and remove earlier such files."""
     for stale in folder.glob("difference-*.toml"):
         if SAVED.fullmatch(stale.name):
             stale.unlink()

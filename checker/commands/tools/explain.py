@@ -17,7 +17,7 @@ from malachi_model.checker.report.explanations import Explanation
 from malachi_model.checker.report.stories import DisplayedRun
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import is_terminal, say, write_json
-from malachi_model.checker.support.wording import same_but_for_zeros, unknown
+from malachi_model.checker.support.wording import matches_ignoring_zeros, unknown
 from malachi_model.checker.tools.explain import by_name
 
 if TYPE_CHECKING:
@@ -125,7 +125,7 @@ def look_up_fallback(wanted: str) -> tuple[Explanation | None, list["IdEntry"]]:
         raise CommandError(no_such_scope(wanted.lower()))
     listed = (name for each in (*CLAUSES, *OTHERS, PROOF) for name in each.names())
     known = dict.fromkeys([*listed, *spelled.values()])
-    if (same := same_but_for_zeros(wanted, known)) and same[0].lower() != wanted.lower():
+    if (same := matches_ignoring_zeros(wanted, known)) and same[0].lower() != wanted.lower():
         return look_up(same[0])
     said = unknown("id", wanted, known)
     hint = "" if "did you mean" in said else ": `malachi-model spec WORD...` searches for words"

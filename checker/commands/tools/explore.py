@@ -130,7 +130,7 @@ def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
             f" try `{PROGRAM} explore {OPEN} --repaired`"
         )
     if subject.recorded or link.steps:
-        return replace(link, beside=subjects.rule_of_repairs(repairs))
+        return replace(link, beside=subjects.rule_set_name(repairs))
     return links.Link(repaired_scope(subjects.require_scope(subject.scope), repairs)[0])
 
 
@@ -148,7 +148,7 @@ def is_event_log(path: Path) -> bool:
 def link_to_log(paths: list[Path], mapping: str | None = None) -> links.Link:
     """Judge an event log, and return an explorer link that holds an excerpt of the log."""
     # Loading the judge would slow the start of everything else.
-    from malachi_model.checker.conform.parallel import rarely_collecting  # noqa: PLC0415
+    from malachi_model.checker.conform.parallel import infrequent_gc  # noqa: PLC0415
     from malachi_model.checker.observe.logs.lines import events_from_files  # noqa: PLC0415
     from malachi_model.checker.observe.logs.mapping import read_mapping  # noqa: PLC0415
     from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of  # noqa: PLC0415
@@ -162,7 +162,7 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> links.Link:
             )
     rules = read_mapping(mapping) if mapping else None
     name = paths[0].name + f" and {len(paths) - 1} more" * (len(paths) > 1)
-    with rarely_collecting(), progress_line() as show:
+    with infrequent_gc(), progress_line() as show:
         excerpt = excerpt_of(
             name, lambda report: with_progress(events_from_files(paths, report, rules), show)
         )

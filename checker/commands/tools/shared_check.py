@@ -313,7 +313,7 @@ class SharedRun(check_run.CheckRun):
     def search_parts(
         self, scope: Scope, parts: Sequence[Part], show: Show | None
     ) -> dict[Part, Report | None]:
-        """Search the parts of a split search, and return the report of each.
+        """Search the parts of a split search; return their reports, None for one cut at a depth.
 
         Once one part finds a counterexample, the unfinished parts are restarted with its length as
         their depth limit.

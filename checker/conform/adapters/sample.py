@@ -57,7 +57,7 @@ def maybe(value: object) -> Some | None:
     return None if value is None else Some(value)
 
 
-def meaning(term: Message) -> Any:  # noqa: ANN401 # any value of the protocol
+def decode_object(term: Message) -> Any:  # noqa: ANN401 # any value of the protocol
     """Convert a JSON object of the protocol to a plain Python value."""
     if len(term) == 1:
         ((sign, inside),) = term.items()
@@ -78,7 +78,7 @@ READERS: Mapping[str, Callable[[Any], Any]] = {
     "#set": frozenset,
     "#bigint": int,
 }
-DECODER = json.JSONDecoder(object_hook=meaning)
+DECODER = json.JSONDecoder(object_hook=decode_object)
 
 
 def read(line: bytes) -> Any:  # noqa: ANN401 # any value of the protocol
@@ -103,13 +103,13 @@ def write_all(values: Iterable[Any]) -> str:
 def write_tuple(parts: tuple[Any, ...]) -> str:
     """Encode a tuple, with caching if possible: most tuples are the same few ids."""
     try:
-        return write_id(parts)
+        return write_hashable(parts)
     except TypeError:  # a part that may change has no hash
         return f'{{"#tup":[{write_all(parts)}]}}'
 
 
 @lru_cache(KEPT)
-def write_id(parts: tuple[Any, ...]) -> str:
+def write_hashable(parts: tuple[Any, ...]) -> str:
     """Encode a hashable tuple, with caching."""
     return f'{{"#tup":[{write_all(parts)}]}}'
 
@@ -180,7 +180,7 @@ def serve(
     shown: Callable[[Any], Message | Written],
     loaded: Callable[[Message], Any] | None = None,
 ) -> None:
-    """Serve the harness's messages until it sends `bye`.
+    """Serve messages until `bye`. `shown` gives a broker's state; `loaded` builds one from it.
 
     Brokers are immutable, so a fork only stores the same broker under a second name.
     """
@@ -189,7 +189,7 @@ def serve(
         message = read(line)
         kind, number = message["type"], message.get("id")
         if kind == "call":
-            say(answered(calls[message["op"]], brokers, message, shown))
+            say(answer_call(calls[message["op"]], brokers, message, shown))
         elif kind == "snapshot":
             say({"type": "state", "id": number, "value": shown(brokers[message["broker"]])})
         elif kind == "reset":
@@ -207,10 +207,10 @@ def serve(
             return
 
 
-def answered(
+def answer_call(
     call: Call, brokers: dict[str, Any], message: Message, shown: Callable[[Any], Message | Written]
 ) -> Message:
-    """Execute a call and return the message that answers it.
+    """Execute a call, store the new broker in `brokers`, and return the answering message.
 
     A ValueError becomes a crash message of the kind `argument`.
     """
@@ -273,7 +273,7 @@ def with_entries(view: Message, kind: str, entries: Mapping[Any, Any]) -> Messag
 
 
 def create_topic(view: Message, args: Message, _now: int) -> Message:
-    """Return the view with a new topic and its root range."""
+    """Return the view with a new topic and its root range; unchanged if invalid or existing."""
     name, bits = args["topic"], args["bits"]
     is_name = name not in {"", ".", ".."} and not set(name) - NAME
     if not is_name or name in view["topics"] or not 1 <= bits <= BITS:
@@ -285,7 +285,7 @@ def create_topic(view: Message, args: Message, _now: int) -> Message:
 
 
 def register_segment(view: Message, args: Message, now: int) -> Message:
-    """Return the view with a new active segment after the sealed segments of its range."""
+    """Return the view with a new active segment at a range's end; unchanged if that is refused."""
     owner, new, start = args["range_id"], args["segment_id"], args["start_offset"]
     listed = [one for one in view["segments"].values() if one["range_id"] == owner]
     ends = [one["start_offset"] + one["length"] for one in listed if one["length"] is not None]
@@ -316,7 +316,7 @@ def seal_segment(view: Message, args: Message, _now: int) -> Message:
 
 
 def delete_segment(view: Message, args: Message, _now: int) -> Message:
-    """Return the view without a sealed segment."""
+    """Return the view with the given segment deleted; unchanged if it is unknown or active."""
     found = view["segments"].get(args["segment_id"])
     if found is None or found["state"] == "active":
         return view
@@ -325,7 +325,7 @@ def delete_segment(view: Message, args: Message, _now: int) -> Message:
 
 
 def split_range(view: Message, args: Message, _now: int) -> Message:
-    """Return the view with a range retired and replaced by its two halves."""
+    """Return the view with a range replaced by its two halves; unchanged if it cannot be split."""
     parent_id = args["range_id"]
     if not is_active(view, parent_id) or head_of(view, parent_id) is not None:
         return view
@@ -340,7 +340,7 @@ def split_range(view: Message, args: Message, _now: int) -> Message:
 
 
 def merge_ranges(view: Message, args: Message, _now: int) -> Message:
-    """Return the view with two buddy ranges retired and replaced by their union."""
+    """Return the view with two buddy ranges replaced by their union; unchanged if refused."""
     ids = [args["first"], args["second"]]
     if not all(is_active(view, one) and head_of(view, one) is None for one in ids):
         return view
@@ -453,7 +453,7 @@ def raise_to(entries: Message, key: Any, floor: int) -> Message:  # noqa: ANN401
 
 
 def with_head(broker: Broker, range_id: Any, head: Message) -> Broker:  # noqa: ANN401 # an id
-    """Return the broker with `head` cached as the segment to which it appends in a range."""
+    """Return the broker with `head` as a range's head, and the next sequence number above it."""
     sequences = raise_to(broker.sequences, range_id, head["id"][1] + 1)
     return broker._replace(heads={**broker.heads, range_id: head}, sequences=sequences)
 
@@ -640,7 +640,7 @@ def learn_of_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> B
 
 
 def without(entries: Message, key: Any, field: str, segment_id: Any) -> Message:  # noqa: ANN401
-    """Return the dict without `key`, if that entry's `field` holds this segment id."""
+    """Return a copy of `entries` without `key` if its `field` is `segment_id`; else `entries`."""
     if key not in entries or entries[key][field] != segment_id:
         return entries
     return {one: each for one, each in entries.items() if one != key}
@@ -695,7 +695,7 @@ def is_sealed(broker: Broker, segment_id: Any) -> bool:  # noqa: ANN401 # an id
 
 
 def record_fence(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Record the answer to a fence, unless the view says that the segment is sealed."""
+    """Seal a segment after its fence; just drop the roll if it is already sealed or is gone."""
     if is_sealed(broker, args["roll"]["segment_id"]):
         return drop_roll(broker, args["roll"]), OK
     recorded, reply = record_seal(broker, args, effects)
@@ -718,7 +718,7 @@ def fences_to_send(broker: Broker, args: Message, _effects: Effects) -> tuple[Br
 
 
 def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Add a pending roll for each active segment that the caller found too old."""
+    """Add a pending roll for each given segment that is still open, unless its range has one."""
     for segment_id, segment in args["segments"]:
         range_id = segment["range_id"]
         is_open = segment["state"] == "active" and segment["replica_set"]
@@ -778,7 +778,7 @@ def adopt_offsets(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
 
 
 def serving_segment(broker: Broker, range_id: Any, offset: int) -> Any:  # noqa: ANN401 # or none
-    """Return the segment that holds an offset, or else the next one, and where to read in it."""
+    """Return (rank, id, segment, read offset) of the segment at or after an offset, or None."""
     listed = sorted(
         (one, each) for one, each in broker.view["segments"].items() if each["range_id"] == range_id
     )
@@ -848,7 +848,7 @@ ONCE: dict[tuple[int, Writer], tuple[Any, Written]] = {}
 
 
 def encode_cached(part: Any, out: Writer) -> Written:  # noqa: ANN401 # any part of a state
-    """Encode one field of the state, and reuse the result for the same object.
+    """Encode `out(part)`, and reuse the result when the same object `part` comes again.
 
     That is safe because the fields are never mutated.
     """

@@ -113,7 +113,7 @@ class Unstarted(Exception):  # noqa: N818 # a failure of the environment, not of
     """Raised when the adapter cannot be started; the message has the reason and its last output."""
 
 
-def with_error_output(said: str, complaints: bytes) -> str:
+def with_stderr_tail(said: str, complaints: bytes) -> str:
     """Return a message followed by the end of the adapter's standard error."""
     return "\n".join([said, *(f"  {printable(line)}" for line in last_lines(complaints))])
 
@@ -133,15 +133,15 @@ class ScenarioPlayer:
             try:
                 return self._bench.welcome()
             except StartError as error:
-                self._trouble = Unstarted(with_error_output(str(error), error.complaints))
+                self._trouble = Unstarted(with_stderr_tail(str(error), error.complaints))
             except ChannelError as error:
                 said = f"{error.outcome}: the adapter {error}"
-                self._trouble = ScenarioFailure(with_error_output(said, self._bench.complaints()))
+                self._trouble = ScenarioFailure(with_stderr_tail(said, self._bench.stderr_tail()))
             self._bench.close()
         raise self._trouble
 
     def judge(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:
-        """Play one scenario; return its result and a line with the adapter's name and level."""
+        """Play or skip a scenario; return its result, and a line with the adapter and level."""
         welcome = self.welcome()
         if needs_missing_hash(welcome, scenario):
             pytest.skip("topics are routed by another hash there")
@@ -178,7 +178,7 @@ class ScenarioItem(pytest.Item):
             pytest.fail(said, pytrace=False)
 
     def runtest(self) -> None:
-        """Play the scenario, and fail if its result is unexpected."""
+        """Play the scenario; fail if its result is unexpected, and xfail on a known failure."""
         weighed, judged = self.judge.judge(self.scenario)
         self.user_properties += [
             (LEVEL, weighed.result.level or ""),

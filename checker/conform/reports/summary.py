@@ -50,7 +50,7 @@ def claim_of_run(
     said = format_claim(levels)
     if not is_whole:
         return f"partial ({said} of what was played)"
-    names = {profile for profile, height in highest_levels(levels).items() if height >= 0}
+    names = {profile for profile, height in profile_levels(levels).items() if height >= 0}
     whole = {
         name
         for name in shipped_names()
@@ -67,7 +67,7 @@ def format_claim(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
 
     `shown` holds the level that each scenario passed, with the scenario's profiles.
     """
-    reached = highest_levels(shown)
+    reached = profile_levels(shown)
     said = []
     for height in range(len(LEVELS) - 1, -1, -1):
         names = [one for one in PROFILES if reached.get(one) == height]
@@ -96,8 +96,8 @@ def claim_in_words(claim: str) -> str:
     return REACHED.sub(lambda each: f"{each[1]} in {each[2].replace('+', ', ')}", claim)
 
 
-def highest_levels(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[str, int]:
-    """Map each profile (group of scenarios) to the highest level that all its scenarios passed.
+def profile_levels(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[str, int]:
+    """Map each profile to its lowest level in `shown`, one (level, profiles) pair per scenario.
 
     A level is given as its index, or as -1 if a scenario passed no level.
     """
@@ -130,10 +130,12 @@ class Rerun:
 
 def shell_command(words: Iterable[str]) -> str:
     """Join words into a shell command on one line, with unprintable characters escaped."""
-    return " ".join(shlex.quote(each) if each.isprintable() else quote_word(each) for each in words)
+    return " ".join(
+        shlex.quote(each) if each.isprintable() else quote_with_escapes(each) for each in words
+    )
 
 
-def quote_word(word: str) -> str:
+def quote_with_escapes(word: str) -> str:
     """Quote a word that has control characters, using the shell's `$'...'` syntax."""
     kept = frozenset(string.printable.encode()) - frozenset(b"\t\n\r\x0b\x0c\\'")
     escapes = (chr(one) if one in kept else f"\\x{one:02x}" for one in os.fsencode(word))
@@ -471,7 +473,7 @@ def profile_lines(summary: Summary) -> Iterator[str]:
         shown.append((result.level, profiles))
         for profile in profiles:
             counts.setdefault(profile, Counter())[result.outcome] += 1
-    reached = highest_levels(shown)
+    reached = profile_levels(shown)
     for profile in PROFILES:
         if profile in counts:
             found = counts[profile]

@@ -164,7 +164,7 @@ def last_lines(written: bytes) -> tuple[str, ...]:
 
 
 def tested_clause_lines(clauses: Sequence[str], found: str) -> Iterator[str]:
-    """Yield a line for each of a scenario's clauses, unless the broken one is among them."""
+    """Yield a line for each of a scenario's `clauses`, if the broken clause `found` is another."""
     if found and found not in clauses:
         yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in clauses)
 

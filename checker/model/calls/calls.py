@@ -139,7 +139,7 @@ class Call:
     def arguments(self) -> Mapping[str, Any]:
         """The type of each argument, by its name in a message."""
         return {
-            SHORT.get(name, name): self._types[name]
+            SHORT.get(name, name): self._type_hints[name]
             for name in self._parameters
             if name not in EFFECTS
         }
@@ -152,7 +152,7 @@ class Call:
     @cached_property
     def reply(self) -> Any:  # noqa: ANN401 # the type that an annotation names
         """The type of the call's reply, which is the function's result without the new frontend."""
-        answered = self._types["return"]
+        answered = self._type_hints["return"]
         parts = get_args(answered)
         if answered is Frontend:
             return Ok
@@ -164,7 +164,7 @@ class Call:
     @cached_property
     def is_query(self) -> bool:
         """Whether the call leaves the frontend unchanged."""
-        answered = self._types["return"]
+        answered = self._type_hints["return"]
         return answered is not Frontend and Frontend not in get_args(answered)
 
     def run(self, front: Frontend, args: Arguments, effects: Effects) -> Answered:
@@ -207,11 +207,12 @@ class Call:
 
     @cached_property
     def _parameters(self) -> tuple[str, ...]:
+        """The names of the function's parameters after the first, which is the frontend."""
         _, *names = signature(self.function).parameters
         return tuple(names)
 
     @cached_property
-    def _types(self) -> Mapping[str, Any]:
+    def _type_hints(self) -> Mapping[str, Any]:
         return get_type_hints(self.function)
 
     @cached_property
@@ -229,7 +230,7 @@ class Call:
     @cached_property
     def sort(self) -> Callable[[Frontend, Any], Answered]:
         """A function that splits the call's raw result into the new frontend and the reply."""
-        answered = self._types["return"]
+        answered = self._type_hints["return"]
         if self.is_query:
             return lambda front, found: (front, found)
         if get_origin(answered) is not tuple:
@@ -244,7 +245,7 @@ class Call:
     @cached_property
     def unsort(self) -> Callable[[Frontend, Any], Any]:
         """A function that joins a frontend and a reply into the call's raw result."""
-        answered = self._types["return"]
+        answered = self._type_hints["return"]
         if self.is_query:
             return lambda _, reply: reply
         if get_origin(answered) is not tuple:

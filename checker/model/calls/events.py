@@ -1,7 +1,7 @@
 """Runs the calls of a frontend through one function, which records an `Event` for each.
 
-With `routed`, a model's rules make their calls through any function. So the same steps can be
-observed, recorded, or run on another implementation.
+With `intercept_calls`, a model's rules make their calls through any function. So the same steps can
+be observed, recorded, or run on another implementation.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -112,7 +112,7 @@ def call_as_event(
     return Event(frontend, made.name, args, tuple(effects.made), reply, front, after)
 
 
-def routed(rules: Rules, make: Make) -> Rules:
+def intercept_calls(rules: Rules, make: Make) -> Rules:
     """Return a copy of `rules` in which every function of a frontend goes through `make`."""
 
     def reopen(front: Frontend, view: View) -> Frontend:
@@ -131,15 +131,19 @@ def observed_rules(rules: Rules, listener: Callable[[Event], None]) -> Rules:
     The rules do not know which frontend is called, so the events do not name it.
     """
 
-    def plain(made: Call, front: Frontend, args: Arguments, effects: Callbacks) -> Answered:
+    def make_unobserved(
+        made: Call, front: Frontend, args: Arguments, effects: Callbacks
+    ) -> Answered:
         return run_call(rules, made, front, args, effects)
 
-    def make(made: Call, front: Frontend, args: Arguments, effects: Callbacks) -> Answered:
-        event = call_as_event(plain, "", made, front, args, effects)
+    def make_and_notify(
+        made: Call, front: Frontend, args: Arguments, effects: Callbacks
+    ) -> Answered:
+        event = call_as_event(make_unobserved, "", made, front, args, effects)
         listener(event)
         return event.after, event.reply
 
-    return routed(rules, make)
+    return intercept_calls(rules, make_and_notify)
 
 
 def _forwarding_rule(made: Call, make: Make) -> Function:
@@ -147,11 +151,11 @@ def _forwarding_rule(made: Call, make: Make) -> Function:
     names, kinds, none = tuple(made.arguments), [kind for _, kind in made.reached], Callbacks({})
     listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]
 
-    def rule(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
+    def forward(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
         args = dict(zip(names, given, strict=False))
         for name in listed:
             args[name] = tuple(args[name])
         effects = Callbacks(dict(zip(kinds, given[len(names) :], strict=False))) if kinds else none
         return made.unsort(*make(made, front, args, effects))
 
-    return rule
+    return forward

@@ -29,7 +29,7 @@ from malachi_model.checker.model.calls.wire_codecs import (
     fields_writer,
     record_schema,
 )
-from malachi_model.checker.model.calls.wire_values import as_view, codec_of, on_the_wire, view
+from malachi_model.checker.model.calls.wire_values import as_transmitted, as_view, codec_of, view
 from malachi_model.reference import producing
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import Groups
@@ -83,11 +83,11 @@ def produce_after_opening(front: Frontend, groups: Groups, effects: Effects) -> 
     """Produce records to several ranges, opening all their segments before sending any batch."""
     answers: dict[Command, tuple[View, CommandReply]] = {}
 
-    def first(view: View, command: Command) -> tuple[View, CommandReply]:
+    def send_and_keep(view: View, command: Command) -> tuple[View, CommandReply]:
         answers[command] = effects.command(view, command)
         return answers[command]
 
-    _, planned = producing.plan_groups(front, groups, first, effects.policy)
+    _, planned = producing.plan_groups(front, groups, send_and_keep, effects.policy)
     if isinstance(planned, Refusal):
         return front, planned
     front, reply = producing.produce_groups(
@@ -185,7 +185,7 @@ class Operation:
         read: Reader[dict[str, Any]] = fields_reader(self.arguments, dict)
         unsaid = {name: self.arguments[name].encode(value) for name, value in self.later.items()}
 
-        def write_some(args: Arguments) -> dict[str, Term]:
+        def write_without_defaults(args: Arguments) -> dict[str, Term]:
             said = write({**self.later, **args})
             return {
                 name: term
@@ -193,11 +193,11 @@ class Operation:
                 if name not in unsaid or unsaid[name] != term
             }
 
-        def read_some(term: Term, path: str) -> dict[str, Any]:
+        def read_with_defaults(term: Term, path: str) -> dict[str, Any]:
             return read({**unsaid, **fields(term, path)}, path)
 
-        object.__setattr__(self, "encode", write_some if unsaid else write)
-        object.__setattr__(self, "read", read_some if unsaid else read)
+        object.__setattr__(self, "encode", write_without_defaults if unsaid else write)
+        object.__setattr__(self, "read", read_with_defaults if unsaid else read)
 
     @property
     def schema(self) -> Schema:
@@ -224,7 +224,7 @@ def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operati
             after, reply = call.run(front, args, effects)
         else:
             after, reply = call.run_with(other, front, args, effects)
-        return after, on_the_wire(reply)
+        return after, as_transmitted(reply)
 
     return Operation(
         call.name,
@@ -260,10 +260,10 @@ def operation_with(name: str, other: Callable[..., Any]) -> Operation:
 def operations_of(rules: Rules) -> Mapping[str, Operation]:
     """Return all operations by name, each running its function from `rules`."""
 
-    def make(call: Call, front: Frontend, args: Arguments, effects: Effects) -> Answered:
+    def run_rule(call: Call, front: Frontend, args: Arguments, effects: Effects) -> Answered:
         viewed = {**args, "view": as_view(args["view"])} if "view" in args else args
         after, reply = events.run_call(rules, call, front, viewed, effects)
-        return after, on_the_wire(reply)
+        return after, as_transmitted(reply)
 
     changed = (
         name
@@ -273,7 +273,7 @@ def operations_of(rules: Rules) -> Mapping[str, Operation]:
     return {
         **OPERATIONS,
         **{
-            name: replace(OPERATIONS[name], run=partial(make, CALLS[name]), grouped=None)
+            name: replace(OPERATIONS[name], run=partial(run_rule, CALLS[name]), grouped=None)
             for name in changed
         },
     }
@@ -303,12 +303,12 @@ def wrap_operation(operation: Operation, changes: tuple[Function, ...]) -> Opera
         given = [as_view(args[name]) if name == "view" else args[name] for name in names]
         found = function(front, *given, *(getattr(effects, kind) for kind in kinds))
         after, reply = call.sort(front, found)
-        return after, Ok() if operation.name in ALIKE else on_the_wire(reply)
+        return after, Ok() if operation.name in ALIKE else as_transmitted(reply)
 
     return replace(operation, run=run)
 
 
-def with_changes(operation: Operation, repairs: Collection[str]) -> Operation:
+def with_repair_changes(operation: Operation, repairs: Collection[str]) -> Operation:
     """Return the operation with the changes that the named repairs make to its call."""
     name = ALIKE.get(operation.name, operation.name)
     found = (each.changes.get(name) for each in REPAIRS.values() if each.name in repairs)

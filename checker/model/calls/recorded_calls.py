@@ -26,8 +26,8 @@ from malachi_model.checker.model.calls.recording_codecs import (
     RANGE,
     STATE,
     STORE,
+    codec_for,
     field_codecs,
-    form_of,
 )
 from malachi_model.checker.model.calls.terms import MalformedError, Term, field, whole, wrong_value
 from malachi_model.checker.model.calls.wire_codecs import Codec, Reader, fields_writer
@@ -106,10 +106,10 @@ def write_reply(one: object) -> Term:  # noqa: PLR0911 # one case for each kind 
 def reply_writer(kind: Any) -> Callable[[Any], Term]:  # noqa: ANN401 # the type of a reply
     """Return the function that encodes a call's replies of the given type."""
     if kind == Roll | None:
-        return lambda roll: "none" if roll is None else form_of(Roll).encode(roll)
+        return lambda roll: "none" if roll is None else codec_for(Roll).encode(roll)
     kinds = get_args(kind) if get_origin(kind) in {Union, UnionType} else (kind,)
     is_told = any(is_refusal_type(each) or each is replies.Ok for each in kinds)
-    return write_reply if is_told else form_of(kind).encode
+    return write_reply if is_told else codec_for(kind).encode
 
 
 REFUSALS: Mapping[str, Callable[..., Refusal]] = {
@@ -172,7 +172,7 @@ def _read_store_reply(term: Term, name: str) -> replies.ReadReply:
         case {"error": reason, **rest} if not rest:
             return read_refusal(reason, name)
         case {"ok": found, **rest} if not rest:
-            return replies.Records(form_of(tuple[Record, ...]).decode(found, name))
+            return replies.Records(codec_for(tuple[Record, ...]).decode(found, name))
         case _:
             raise wrong_value(name, "the answer to a read", term)
 
@@ -184,10 +184,10 @@ ANSWERS: Mapping[Kind, Reader[Any]] = {
 }
 """For each kind of request (command, append, read), the decoder of its recorded answer."""
 REQUESTS: Mapping[type, Callable[[Any], Term]] = {
-    CommandEffect: lambda effect: form_of(Command).encode(effect.command),
+    CommandEffect: lambda effect: codec_for(Command).encode(effect.command),
     **{
         kind: fields_writer(
-            {name: form_of(each) for name, each in get_type_hints(kind).items()}, "it.{}"
+            {name: codec_for(each) for name, each in get_type_hints(kind).items()}, "it.{}"
         )
         for kind in (ReplicateEffect, ReadEffect)
     },
@@ -219,7 +219,7 @@ def arguments_of(function: Callable[..., Any], first: int = 1) -> Arguments:
     return {
         each.name: Argument(
             each.name,
-            NATURAL if types[each.name] is vocabulary.Offset else form_of(types[each.name]),
+            NATURAL if types[each.name] is vocabulary.Offset else codec_for(types[each.name]),
             each.default is Parameter.empty,
             each.default,
         )
@@ -231,7 +231,7 @@ ARGUMENTS: Mapping[str, Arguments] = {
     call.name: {
         name: Argument(
             call.recorded.get(name, name),
-            form_of(kind),
+            codec_for(kind),
             name not in call.later,
             call.later.get(name),
         )

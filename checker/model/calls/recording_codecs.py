@@ -112,8 +112,8 @@ KEPT = 20_000
 
 
 @cache
-def form_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
-    """Return the codec that recordings use for a type."""
+def codec_for(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
+    """Return a type's recording codec; if the type is in `DEFINED`, add its schema to `NOUNS`."""
     codec = OWN[kind]() if kind in OWN else _derive_codec(kind)
     if kind not in DEFINED:
         return codec
@@ -126,16 +126,16 @@ def _derive_codec(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case 
     """Build a type's recording codec from its annotation, or from its fields if it is a class."""
     origin, args = get_origin(kind), get_args(kind)
     if isinstance(kind, NewType):
-        return form_of(kind.__supertype__)
+        return codec_for(kind.__supertype__)
     if origin in {Union, UnionType}:
         (other,) = (each for each in args if each is not NoneType)
-        return _nullable_codec(form_of(other))
+        return _nullable_codec(codec_for(other))
     if origin is tuple and args[-1] is not ...:
-        return _fixed_list_codec(lambda *parts: parts, *map(form_of, args))
+        return _fixed_list_codec(lambda *parts: parts, *map(codec_for, args))
     if origin in LISTS:
-        return _list_codec(form_of(args[0]))
+        return _list_codec(codec_for(args[0]))
     if origin is frozenset:
-        several = _list_codec(form_of(args[0]))
+        several = _list_codec(codec_for(args[0]))
         return replace(
             several,
             encode=lambda some: several.encode(sorted(some)),
@@ -143,8 +143,8 @@ def _derive_codec(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case 
         )
     if origin in {Map, Mapping}:
         of_ids = args[0] in {RangeId, SegmentId}
-        values = NATURAL if args[1] in FROM_0 - {vocabulary.Offset} else form_of(args[1])
-        return _pairs_codec(form_of(args[0]), values) if of_ids else _by_name_codec(values)
+        values = NATURAL if args[1] in FROM_0 - {vocabulary.Offset} else codec_for(args[1])
+        return _pairs_codec(codec_for(args[0]), values) if of_ids else _string_map_codec(values)
     if issubclass(kind, tuple):
         ids = _fixed_list_codec(kind, *field_codecs(kind, *field_names(kind)).values())
         return replace(ids, encode=lru_cache(IDS)(ids.encode))
@@ -155,7 +155,7 @@ def field_codecs(kind: type, *names: str) -> dict[str, Codec[Any]]:
     """Return the recording codec of each named field of a class."""
     types = get_type_hints(kind)
     return {
-        name: NATURAL if {types[name], (kind, name)} & FROM_0 else form_of(types[name])
+        name: NATURAL if {types[name], (kind, name)} & FROM_0 else codec_for(types[name])
         for name in names
     }
 
@@ -163,7 +163,7 @@ def field_codecs(kind: type, *names: str) -> dict[str, Codec[Any]]:
 def object_codec(
     kind: type, *names: str, make: Callable[..., Any] | None = None, is_open: bool = False
 ) -> Codec[Any]:
-    """Return the codec that writes the named fields of a class as a JSON object.
+    """Return the codec of a class's named fields as a JSON object; `make` builds the value.
 
     With `is_open`, decoding ignores other fields.
     """
@@ -207,7 +207,7 @@ def _renamed_keys_codec(kind: type, told: Mapping[str, tuple[str, str]]) -> Code
     name, because the caller has to add the fields that recordings omit.
     """
     types = get_type_hints(kind)
-    forms = {word: id_cached(form_of(types[name])) for word, (name, _) in told.items()}
+    forms = {word: id_cached(codec_for(types[name])) for word, (name, _) in told.items()}
     names = {word: name for word, (name, _) in told.items()}
 
     def encode(value: object) -> Term:
@@ -246,7 +246,7 @@ def _list_codec(form: Codec[Any]) -> Codec[Any]:
 
 
 def _fixed_list_codec(make: Callable[..., Any], *parts: Codec[Any]) -> Codec[Any]:
-    """Return the codec of a list of fixed length, with one item for each codec in `parts`."""
+    """Return the codec of a list with one item per codec; `make(*items)` builds the value."""
     writes, reads = [part.encode for part in parts], [part.decode for part in parts]
 
     def encode(value: Iterable[object]) -> Term:
@@ -276,7 +276,7 @@ def _pairs_codec(keys: Codec[Any], values: Codec[Any]) -> Codec[Any]:
     )
 
 
-def _by_name_codec(values: Codec[Any]) -> Codec[Any]:
+def _string_map_codec(values: Codec[Any]) -> Codec[Any]:
     """Return the codec that writes a map keyed by strings as a JSON object."""
     return Codec(
         lambda some: {key: values.encode(some[key]) for key in sorted(some)},
@@ -290,9 +290,13 @@ def _by_name_codec(values: Codec[Any]) -> Codec[Any]:
 
 def _record_codec() -> Codec[Record]:
     """Return the codec of a record. Its headers are optional, and written only if it has any."""
-    headers = form_of(tuple[tuple[bytes, bytes], ...])
+    headers = codec_for(tuple[tuple[bytes, bytes], ...])
     known = frozenset({"offset", "key", "value", "headers"})
-    key, value, offset = form_of(bytes | None), form_of(bytes), form_of(vocabulary.Offset | None)
+    key, value, offset = (
+        codec_for(bytes | None),
+        codec_for(bytes),
+        codec_for(vocabulary.Offset | None),
+    )
 
     def encode(one: Record) -> Term:
         term: dict[str, Term] = {
@@ -320,7 +324,7 @@ def _record_codec() -> Codec[Record]:
     return Codec(encode, decode, schema)
 
 
-def _read_cursor(term: Term, name: str) -> HistoryCursor:
+def _decode_cursor(term: Term, name: str) -> HistoryCursor:
     """Decode a history cursor: `"start"`, `"done"` or `[source, offset]`."""
     if term == START:
         return START
@@ -330,19 +334,19 @@ def _read_cursor(term: Term, name: str) -> HistoryCursor:
     return Cursor(count(source, name), vocabulary.Offset(count(offset, name)))
 
 
-def _read_consume_cursor(term: Term, name: str) -> ConsumeCursor:
+def _decode_consume_cursor(term: Term, name: str) -> ConsumeCursor:
     """Decode a consumer's cursor, which is any history cursor except `"done"`."""
-    found = _read_cursor(term, name)
+    found = _decode_cursor(term, name)
     if found == DONE:
         raise wrong_value(name, "a position", term)
     return found
 
 
-def _write_cursor(value: HistoryCursor) -> Term:
+def _encode_cursor(value: HistoryCursor) -> Term:
     return value if isinstance(value, str) else list(value)
 
 
-def _read_state_enum(term: Term, name: str) -> State:
+def _decode_state_enum(term: Term, name: str) -> State:
     for each in State:
         if term == each.value:
             return each
@@ -351,7 +355,7 @@ def _read_state_enum(term: Term, name: str) -> State:
 
 def _segment_pair_codec() -> Codec[tuple[SegmentId, Segment]]:
     """Return the codec of a pair (segment id, segment), as `request_rolls` receives it."""
-    one = form_of(SegmentId)
+    one = codec_for(SegmentId)
     rest = object_codec(Segment, "range_id", "replica_set", "start_offset", "state")
 
     def decode(term: Term, name: str) -> tuple[SegmentId, Segment]:
@@ -436,11 +440,11 @@ def _retention_codec() -> Codec[RetentionPolicy]:
 
 def _fence_answer_codec() -> Codec[FenceAnswer]:
     """Return the codec that writes a replica's answer to a fence as a list."""
-    form = _fixed_list_codec(FenceAnswer, *map(form_of, get_type_hints(FenceAnswer).values()))
+    form = _fixed_list_codec(FenceAnswer, *map(codec_for, get_type_hints(FenceAnswer).values()))
     return replace(form, encode=lambda one: [one.broker, one.end_offset, one.byte_size])
 
 
-def _read_authority(term: Term, name: str) -> Term:
+def _decode_authority(term: Term, name: str) -> Term:
     """Return the string `"authority"`, or raise MalformedError for any other value."""
     if term != AUTHORITY:
         raise wrong_value(name, f'"{AUTHORITY}"', term)
@@ -462,7 +466,7 @@ def write_only_codec(encode: Callable[[Any], Term]) -> Codec[Any]:
     return Codec(encode, decode, {})
 
 
-def _write_skip(one: Skip) -> Term:
+def _encode_skip(one: Skip) -> Term:
     """Encode a skip: the offsets that a read passed over, and whether their count is exact."""
     known = "exact" if one.source is Source.SELF else "upper_bound"
     return {
@@ -482,7 +486,7 @@ AUTHORITY: Literal["authority"] = "authority"
 
 def _commits_codec() -> Codec[Map[tuple[Group, TopicName], Positions]]:
     """Return the codec of committed offsets, written as `[group, topic, positions]` items."""
-    one = _fixed_list_codec(lambda *parts: parts, *map(form_of, (Group, TopicName, Positions)))
+    one = _fixed_list_codec(lambda *parts: parts, *map(codec_for, (Group, TopicName, Positions)))
 
     def decode(term: Term, name: str) -> Map[tuple[Group, TopicName], Positions]:
         rows = [one.decode(each, name) for each in items(term, name)]
@@ -496,9 +500,9 @@ def _commits_codec() -> Codec[Map[tuple[Group, TopicName], Positions]]:
 
 
 def _log_codec() -> Codec[Log]:
-    """Return the codec of a log, which writes only the key of each record."""
+    """Return the codec of a log: its start, end and fence, and only the keys of its records."""
     keys, ends = (
-        form_of(tuple[bytes | None, ...]),
+        codec_for(tuple[bytes | None, ...]),
         _nullable_codec(_fixed_list_codec(Latch, NATURAL, NATURAL)),
     )
 
@@ -530,7 +534,7 @@ def _log_codec() -> Codec[Log]:
 
 def _view_codec() -> Codec[Any]:
     """Return the codec that writes a view with the metadata of all vnodes merged."""
-    whole_view, merged = form_of(Metadata), memoize(vnodes.merged)
+    whole_view, merged = codec_for(Metadata), memoize(vnodes.merged)
     return replace(whole_view, encode=lambda view: whole_view.encode(merged(view)))
 
 
@@ -559,17 +563,17 @@ OWN: dict[Any, Callable[[], Codec[Any]]] = {
     bool: lambda: Codec(unchanged, as_boolean, FLAG, inline="{}"),
     bytes: lambda: Codec(bytes.decode, lambda term, name: text(term, name).encode(), WORD),
     Any: lambda: Codec(unchanged, lambda term, _: term, {}),
-    Literal["hard", "soft"]: lambda: form_of(str),
-    Literal["authority"]: lambda: Codec(unchanged, _read_authority, {"const": AUTHORITY}),
+    Literal["hard", "soft"]: lambda: codec_for(str),
+    Literal["authority"]: lambda: Codec(unchanged, _decode_authority, {"const": AUTHORITY}),
     State: lambda: Codec(
-        lambda value: value.value, _read_state_enum, {"enum": ["active", "sealed"]}
+        lambda value: value.value, _decode_state_enum, {"enum": ["active", "sealed"]}
     ),
     Record: _record_codec,
     ConsumeCursor: lambda: Codec(
-        _write_cursor, _read_consume_cursor, any_of({"const": START}, fixed_array(COUNT, COUNT))
+        _encode_cursor, _decode_consume_cursor, any_of({"const": START}, fixed_array(COUNT, COUNT))
     ),
     HistoryCursor: lambda: Codec(
-        _write_cursor, _read_cursor, any_of({"const": DONE}, form_of(ConsumeCursor).used())
+        _encode_cursor, _decode_cursor, any_of({"const": DONE}, codec_for(ConsumeCursor).used())
     ),
     tuple[SegmentId, Segment]: _segment_pair_codec,
     Command: _command_codec,
@@ -592,11 +596,11 @@ OWN: dict[Any, Callable[[], Codec[Any]]] = {
     Placement: lambda: write_only_codec(
         lambda one: [RANGE.encode(one.range_id), [one.first, one.last]]
     ),
-    Skip: lambda: write_only_codec(_write_skip),
+    Skip: lambda: write_only_codec(_encode_skip),
 }
 """Custom codecs, for the types whose codec cannot be derived from their annotations."""
-RANGE: Codec[RangeId] = form_of(RangeId)
-SEGMENT: Codec[SegmentId] = form_of(SegmentId)
-STATE: Codec[Any] = form_of(Frontend)
-PLANE: Codec[Any] = form_of(View)
-STORE: Codec[Map[SegmentId, Log]] = id_cached(form_of(Map[SegmentId, Log]))
+RANGE: Codec[RangeId] = codec_for(RangeId)
+SEGMENT: Codec[SegmentId] = codec_for(SegmentId)
+STATE: Codec[Any] = codec_for(Frontend)
+PLANE: Codec[Any] = codec_for(View)
+STORE: Codec[Map[SegmentId, Log]] = id_cached(codec_for(Map[SegmentId, Log]))

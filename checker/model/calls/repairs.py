@@ -57,10 +57,10 @@ def ignoring_original(function: Function) -> Function:
     """
 
     @wraps(function)
-    def change(_documented: object, *given: object) -> object:
+    def replacement(_documented: object, *given: object) -> object:
         return function(*given)
 
-    return change
+    return replacement
 
 
 def _bind_command_index(place: int, function: Function) -> Function:
@@ -82,7 +82,7 @@ def _repaired_install(
     return repairs.install_keeping_newer(lambda *given: install(*given, *tell), front, pending)
 
 
-def _journaled_heal(heal: Function, front: Frontend, *given: object) -> Frontend:
+def _heal_and_journal(heal: Function, front: Frontend, *given: object) -> Frontend:
     """Run `apply_heal`, also journaling successful commands that leave the view unchanged."""
     at = COMMANDING["apply_heal_reply"]
     return repairs.journal_each_success(at, lambda *it: (heal(*it), None), front, *given)[0]
@@ -112,7 +112,7 @@ REPAIRS: Mapping[str, Repair] = {
                     name: _bind_command_index(at, repairs.journal_each_success)
                     for name, at in COMMANDING.items()
                 },
-                "apply_heal": _journaled_heal,
+                "apply_heal": _heal_and_journal,
             },
             needs=("fetch-topic",),
         ),
@@ -281,7 +281,7 @@ def rules_with(names: frozenset[str]) -> Rules:
 
 
 def repairs_in(header: Mapping[str, Term]) -> frozenset[str]:
-    """Return the repairs that a header names, and their dependencies. Raises MalformedError."""
+    """Return the repairs that a file's header names and those they need; raise MalformedError."""
     names = [text(each, "repairs") for each in items(header.get("repairs", []), "repairs")]
     try:
         return frozenset(with_dependencies(names))

@@ -133,7 +133,7 @@ def serve(
 
 
 def ignore_fenced_followers(_replica_set: tuple[Broker, ...], _held: Copies) -> bool:
-    """[HEA-14] Return False: by default a fenced follower does not start a failover."""
+    """[HEA-14] Return False, the default of `is_shut`: a fenced follower starts no failover."""
     return False
 
 
@@ -147,8 +147,8 @@ def expirable(sealed: tuple[SegmentId, ...]) -> tuple[SegmentId, ...]:
     return sealed[:1]
 
 
-def forget_the_latch(_copies: object) -> None:
-    """[HEA-22] Return None: by default, deleting a segment's copies also deletes their fence."""
+def delete_with_latch(_copies: object) -> None:
+    """[HEA-22] Return what is left of a segment's deleted copies: None, not even the latch."""
 
 
 def own_view_metadata(front: Frontend, _newest: View) -> Metadata:
@@ -322,7 +322,7 @@ class Rules(Calls):
     visible: Callable[[Log, Offset], Log] = visible
     cut: Callable[[Log, Offset], Log] = store.cut
     remove: Callable[[Log | None], Log | None] = store.remove
-    remove_copies: Callable[[Any], Any] = forget_the_latch
+    remove_copies: Callable[[Any], Any] = delete_with_latch
     """The rule that deletes all copies of a segment at once, and returns what is left.
 
     It takes the place of `remove` in scopes that keep all copies in one value.
@@ -417,10 +417,10 @@ def wrap_rule(change: Function, original: Function | None) -> Function:
     """Return a function that calls `change` with `original` followed by its own arguments."""
 
     @wraps(change)
-    def function(*given: object) -> Any:  # noqa: ANN401 # whatever the original returns
+    def wrapped(*given: object) -> Any:  # noqa: ANN401 # whatever the original returns
         return change(original, *given)
 
-    return function
+    return wrapped
 
 
 def in_raft_mode(rules: Rules) -> Rules:

@@ -35,7 +35,7 @@ def whole(term: Term, name: str) -> int:
 
 
 def count(term: Term, name: str) -> int:
-    """Return a JSON value if it is a non-negative integer; else raise MalformedError."""
+    """Return a non-negative JSON integer of at most `BITS` bits; else raise MalformedError."""
     if isinstance(term, int) and whole(term, name) >= 0:
         return term
     raise wrong_value(name, "an integer of 0 or more", term)
@@ -76,7 +76,7 @@ def fields(term: Term, name: str) -> dict[str, Term]:
 
 
 def field(term: dict[str, Term], key: str, name: str) -> Term:
-    """Return a required field of an object, or raise MalformedError."""
+    """Return the object's value for `key`, or raise MalformedError; `name` is the object's path."""
     if key not in term:
         raise MalformedError(f"{name}.{key} is missing" if name else f"{key} is missing")
     return term[key]
@@ -134,13 +134,13 @@ def to_json_bytes(term: Term) -> bytes:
         return PATIENT_ENCODER.encode(term).encode()
 
 
-def write_line(message: dict[str, Term]) -> bytes:
+def to_json_line(message: dict[str, Term]) -> bytes:
     """Serialize a message as one line of JSON."""
     return to_json_bytes(message) + b"\n"
 
 
-def read_line(line: bytes) -> dict[str, Term]:
-    """Parse a line as a JSON message. Raises MalformedError for anything else."""
+def parse_json_line(line: bytes) -> dict[str, Term]:
+    """Parse a line as a JSON object; raise MalformedError if it is invalid or too large."""
     if line.startswith(BOM_UTF8):
         raise MalformedError("begins with a byte order mark")
     if len(line) > VALUES and max_value_count(line) > VALUES and not is_too_deep(line):
@@ -161,6 +161,6 @@ def max_value_count(line: bytes) -> int:
 
 
 def excerpt(line: bytes) -> str:
-    """Return the start of a line, escaped so that it is safe to print on a terminal."""
+    """Return the first `EXCERPT` bytes of a line, escaped so that they are safe to print."""
     text = line[:EXCERPT].decode(errors="replace").rstrip("\r\n")
     return printable(text) + ("..." if len(line) > EXCERPT else "")

@@ -46,7 +46,7 @@ def keep_view_if_refused(
 def majority_end(
     _durable_end: Function, segment: Segment, answers: Mapping[Broker, Offset]
 ) -> Offset | None:
-    """Return the offset that a majority of replicas reports to hold; None if too few answered.
+    """Return the highest end offset that a majority of replicas reach; None if too few answered.
 
     With a majority of q, it is the q-th highest answer, whatever the silent replicas hold.
     """

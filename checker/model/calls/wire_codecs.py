@@ -84,7 +84,7 @@ class Codec(Generic[Value]):
     """
 
     def used(self) -> Schema:
-        """Return the schema for use inside another: a `$ref` if the codec has a name."""
+        """Return the schema to embed in another: a `$ref` if the codec has a name."""
         return {"$ref": f"#/$defs/{self.name}"} if self.name else self.schema
 
 
@@ -168,7 +168,7 @@ def cached_reader(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value
 
 
 def integer_codec(make: Callable[[int], Value]) -> Codec[Value]:
-    """Return the codec of an integer. A large integer is written as `{"#bigint": "..."}`."""
+    """Return the codec of the integer type `make`; from 2^53 on, it writes a `#bigint` object."""
 
     def encode(value: Value) -> Term:
         number = cast("int", value)
@@ -213,7 +213,7 @@ INTEGER_SCHEMA: Schema = {
 
 
 def string_codec(make: Callable[[str], Value]) -> Codec[Value]:
-    """Return the codec of a string."""
+    """Return the codec of a string type; `make` converts the decoded string to that type."""
 
     def decode(term: Term, path: str) -> Value:
         return make(text(term, path))
@@ -284,7 +284,7 @@ def list_of(codec: Codec[Value]) -> Codec[tuple[Value, ...]]:
 
 
 def tagged_list(term: Term, key: str, path: str) -> list[Term]:
-    """Return the list under `key`, such as `#set`. Raises MalformedError if it has other keys."""
+    """Return the list in an object whose only key is `key`; else raise MalformedError."""
     if not isinstance(term, dict) or term.keys() != {key}:
         raise wrong_value(path, f'an object with the one key "{key}"', term)
     return items(term[key], path)
@@ -301,7 +301,7 @@ def tagged_schema(key: str, inside: Schema) -> Schema:
 
 
 def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
-    """Return the codec of a tuple of fixed length, written as `{"#tup": [...]}`."""
+    """Return the codec of a fixed-length `{"#tup": [...]}`; `make(*items)` builds the value."""
     encodes = [each.encode for each in codecs]
     decodes = [each.decode for each in codecs]
 
@@ -385,7 +385,7 @@ def set_of(codec: Codec[Value]) -> Codec[frozenset[Value]]:
 
 
 def record_of(make: Callable[..., Value], **codecs: Codec[Any]) -> Codec[Value]:
-    """Return the codec of a record, written as an object with exactly the given fields."""
+    """Return the codec of an object with exactly these fields; `make(**fields)` builds it."""
     read = fields_reader(codecs, make)
     return Codec(fields_writer(codecs, "it.{}"), read, record_schema(codecs))
 
@@ -472,7 +472,7 @@ def record_case(tag: str, kind: type, **codecs: Codec[Any]) -> UnionCase:
 
 
 def whole_value_case(tag: str, is_mine: Callable[[Any], bool], codec: Codec[Any]) -> UnionCase:
-    """Return the union alternative that encodes the whole value with `codec`."""
+    """Return the union alternative that encodes with `codec` each value that `is_mine` accepts."""
     return UnionCase(tag, is_mine, codec, None, lambda value: value)
 
 

@@ -99,7 +99,7 @@ INVALID_ARGUMENT = InvalidArgument("", "")
 """The `InvalidArgument` reply without details: messages name neither argument nor reason."""
 
 
-def on_the_wire(reply: object) -> object:
+def as_transmitted(reply: object) -> object:
     """Return a reply without the details that conformance messages omit.
 
     These are the fields of `InvalidArgument`, and the ids that metadata keeps of deleted topics.
@@ -118,7 +118,7 @@ def without_deleted_ids(found: Metadata) -> Metadata:
 
 @cache
 def codec_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
-    """Return the codec that the conformance protocol uses for a type."""
+    """Return a type's conformance message codec; a named type's schema is added to `BOOK`."""
     codec = OWN[kind]() if kind in OWN else _derive_codec(kind)
     if kind in NAMES:
         return cached_by_identity(named_codec(NAMES[kind], codec, BOOK))
@@ -189,7 +189,7 @@ def _extended_codec(kind: type, subclass: type) -> Codec[Any]:
 
 
 def _union_codec(kinds: Collection[Any]) -> Codec[Any]:
-    """Return the codec of a union type: a reply that may be an error, or an optional value."""
+    """Return the codec of a reply that may be an error, or of an optional; else raise TypeError."""
     others = [each for each in kinds if not is_refusal_type(each) and each not in NOT_SENT]
     if len(others) < len(kinds):
         error = whole_value_case(
@@ -245,7 +245,7 @@ def _command_codec() -> Codec[Command]:
 
 
 def _cursor_codec(*words: str) -> Codec[Any]:
-    """Return the codec of a cursor, which is a position or one of the constants in `words`."""
+    """Return the codec of a cursor: a (source, offset) pair, or one of the constants `words`."""
     place = tuple_of(Cursor, *codecs_of(Cursor).values())
     at = whole_value_case("at", lambda value: isinstance(value, Cursor), place)
     start, *others = (constant_case(word, word) for word in words)

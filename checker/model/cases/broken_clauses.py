@@ -150,7 +150,7 @@ def clause_of(call: CallLine, difference: Divergence, mode: Mode) -> str:
             of_view = VIEWS[mode] if part == "metadata" else STATE.get(part, CALLS[call.call])
             return OF_CALL.get((call.call, part), of_view)
         case "authority":
-            return plane_clause(call)
+            return control_plane_clause(call)
         case "store":
             return "ROL-1" if ".fence" in path else "ROL-31"
         case _:
@@ -158,7 +158,7 @@ def clause_of(call: CallLine, difference: Divergence, mode: Mode) -> str:
 
 
 def reply_clause(call: CallLine, difference: Divergence) -> str:
-    """Return the id of the clause that a call's wrong reply violates.
+    """Return the id of the clause that a call's wrong reply most likely violates.
 
     For `read_consume`, the clause depends on what differs: the records, the cursor or the skips.
     """
@@ -193,7 +193,7 @@ def effect_clause(call: CallLine, path: str) -> str:
             return CALLS[call.call]
 
 
-def plane_clause(call: CallLine) -> str:
+def control_plane_clause(call: CallLine) -> str:
     """Return the clause to report if the control plane's state is wrong after a call.
 
     It is the clause of the command that the call sent.

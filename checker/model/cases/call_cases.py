@@ -8,7 +8,13 @@ from typing import Any, Literal
 from malachi_model.checker.model.calls import environment, recording_codecs
 from malachi_model.checker.model.calls.environment import as_effect, change_replica, fence_replica
 from malachi_model.checker.model.calls.recorded_calls import write_reply
-from malachi_model.checker.model.calls.recording_codecs import HELD, NATURAL, STATE, STORE, form_of
+from malachi_model.checker.model.calls.recording_codecs import (
+    HELD,
+    NATURAL,
+    STATE,
+    STORE,
+    codec_for,
+)
 from malachi_model.checker.model.calls.terms import MalformedError, Term, fields, items, text
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.broken_clauses import clause_of
@@ -22,7 +28,7 @@ from malachi_model.checker.model.cases.request_faults import decode_answers
 from malachi_model.checker.model.cases.scope_cases import possible_steps_text, run_scope_case
 from malachi_model.checker.model.cases.value_paths import Divergence, differences, term_at
 from malachi_model.checker.model.cases.write_summary import Write, summarize_writes, writes_in
-from malachi_model.checker.model.invariants.run_history import shared
+from malachi_model.checker.model.invariants.run_history import kept_prefix_length
 from malachi_model.checker.support.wording import in_brief, unknown
 from malachi_model.reference.store import Latch, Log
 from malachi_model.spec.maps import Map
@@ -102,7 +108,7 @@ def store_differences(
         old, new = before.get(segment_id), after.get(segment_id)
         if old is new:
             continue
-        kept = 0 if new is None else shared(old, new)
+        kept = 0 if new is None else kept_prefix_length(old, new)
         tails = (
             {segment_id: Log(Offset(log.start + kept), log.records[kept:], log.latch)}
             if log
@@ -114,7 +120,7 @@ def store_differences(
             yield replace(one, path=f"{key[1]}[{int(key[2]) + kept}]") if key else one
 
 
-def as_recorded(made: MadeCall) -> CallLine:
+def as_call_line(made: MadeCall) -> CallLine:
     """Convert a call that the reference made into the form that a recording uses."""
     effects = [fields(one, "effect") for one in made.effects]
     return CallLine(0, 0, made.frontend, made.call, made.terms, made.shown, effects)
@@ -161,7 +167,7 @@ class SavedMessages:
         self.kept[name] = [SavedMessage(made.frontend, each) for each in bodies]
 
     def run_step(self, step: MessageStep) -> MadeCall | None:
-        """Run a step that delivers or loses a saved batch or fence, or the store's answer to it."""
+        """Deliver or lose a saved message or its answer; return the call made, if any."""
         message = self.message_for(step)
         due: Stage = "answered" if step.verb == "hear" else "sent"
         if step.verb == "lose" and message.stage in {"sent", "answered"}:
@@ -201,7 +207,7 @@ class SavedMessages:
         return several[step.item]
 
     def deliver(self, message: SavedMessage, step: MessageStep) -> MadeCall:
-        """Deliver a batch or a fence to its store."""
+        """Deliver a batch or a fence to its store, with the step's faults; return the call."""
         body, running, faults = message.body, self.caller.machine, decode_answers(step.answers)
         segment_id, is_apart = body.segment_id, body.segment_id in running.world.copies
         if isinstance(body, Roll):
@@ -298,7 +304,7 @@ class CallCaseRun:
         return CaseResult(self.case, *found, summarize_writes(self.caller.machine, self.writes))
 
     def play(self, number: int, step: AnyStep) -> MadeCall | None:
-        """Run one step, check its expectations and the invariants, and return its call."""
+        """Run step `number`, record its changes, mismatches and violations; return its call."""
         shown, logs = self.shown(has_store=False), self.caller.machine.world.logs
         try:
             self.judge.begin(self.caller_of(step))
@@ -316,7 +322,7 @@ class CallCaseRun:
             self.states.append(self.state())
         if made is not None:
             self.writes += writes_in(number, made)
-            self.broken += self.judge.end(number, made, is_planned=is_redelivery(step))
+            self.broken += self.judge.end(number, made, is_planned=uses_earlier_message(step))
         return made
 
     def caller_of(self, step: AnyStep) -> str:
@@ -333,7 +339,7 @@ class CallCaseRun:
                 return self.caller.called[-1].frontend if self.caller.called else ""
 
     def calls(self) -> list[MadeCall]:
-        """Run all steps without checks, and return the calls for use in a conformance test."""
+        """Run all steps unchecked and return their calls; a `ReplicaStep` raises StepError."""
         for number, step in enumerate(self.case.steps, 1):
             if isinstance(step, case_types.ReplicaStep):
                 said = "a broker is tested over one log for each segment: leave out the replica"
@@ -377,7 +383,7 @@ class CallCaseRun:
             reply = Latch(end, size)
         else:
             holds = terms["holds"] = self.resolve_references(step.holds)
-            form = NATURAL if isinstance(holds, int) else form_of(tuple[Record, ...])
+            form = NATURAL if isinstance(holds, int) else codec_for(tuple[Record, ...])
             left = form.decode(holds, "holds")
             running.world = change_replica(running.world, segment_id, broker, left)
         self.caller.unrecorded = "it tells replicas apart, and a recording has one log of a segment"
@@ -408,7 +414,7 @@ class CallCaseRun:
         return fronts | {"plane": machine.world.authority, "store": machine.world.logs}
 
     def shown(self, *, has_store: bool = True) -> dict[str, Term]:
-        """Return all frontends, the control plane and the store, encoded as in a recording."""
+        """Return the encoded frontends, control plane and, if `has_store`, store, by name."""
         machine = self.caller.machine
         fronts: dict[str, Term] = {
             name: STATE.encode(front) for name, front in sorted(machine.frontends.items())
@@ -433,12 +439,12 @@ class CallCaseRun:
             if step.expected:
                 raise MalformedError("this step makes no call, so it cannot expect a result")
             return
-        self.refuse_unknown_error(step.expected.get("reply"), made)
+        self.check_error_name(step.expected.get("reply"), made)
         has_store = "store" in step.expected
         state, plane, store = self.caller.machine.shown(made.frontend, has_store=has_store)
         made = replace(made, state=state, plane=plane, store=store)
         for found in expected_differences(step.expected, made):
-            clause = clause_of(as_recorded(made), found, self.case.plane.mode)
+            clause = clause_of(as_call_line(made), found, self.case.plane.mode)
             who = f"{made.frontend} calls {made.call}"
             expected = abridged(found.expected)
             observed = abridged(found.observed)
@@ -446,7 +452,7 @@ class CallCaseRun:
                 case_types.CaseMismatch(number, who, found.path, expected, observed, clause)
             )
 
-    def refuse_unknown_error(self, expected: Term, made: MadeCall) -> None:
+    def check_error_name(self, expected: Term, made: MadeCall) -> None:
         """Raise MalformedError if a step expects an error with an unknown name.
 
         The name must be one that the reference returns, or that the case injects.
@@ -461,8 +467,8 @@ class CallCaseRun:
                 pass
 
 
-def is_redelivery(step: AnyStep) -> bool:
-    """Return whether a step handles a saved message, or appends the records of a saved reply."""
+def uses_earlier_message(step: AnyStep) -> bool:
+    """Return whether a step delivers or loses a saved message, or appends saved records."""
     match step:
         case MessageStep():
             return True

@@ -184,7 +184,7 @@ def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
 
 
 def parse_breaks(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
-    """Parse a case's `[breaks]` table: which invariant must break, and at which step."""
+    """Parse the `[breaks]` table of a case with `steps` steps: which invariant breaks, and when."""
     reject_unknown_keys(term, BREAKS, "breaks")
     at = count(field(term, "step", "breaks"), "breaks.step")
     if at == 0:
@@ -225,7 +225,7 @@ def parse_call_step(number: int, term: dict[str, terms.Term]) -> case_types.AnyS
 
 
 def parse_message_step(term: dict[str, terms.Term], verb: case_types.Verb) -> MessageStep:
-    """Parse a step that delivers or loses a message, or delivers its answer."""
+    """Parse a step that delivers or loses a saved batch or fence, or the answer to it."""
     reject_unknown_keys(term, MESSAGE_STEP, "the step")
     twice = [key for key in (*case_types.VERBS, "call") if key in term and key != verb]
     if twice:

@@ -98,7 +98,7 @@ class CaseJudge:
         return self._judges[name]
 
     def begin(self, caller: str) -> None:
-        """Save the state before a step, so that `end` can compare the new state with it."""
+        """Save the state before a step of the frontend `caller`, for `end` to compare with."""
         self._caller, self._before = caller, snapshot(self.machine, caller)
         self._front = self.machine.frontends.get(caller)
 

@@ -255,7 +255,7 @@ class CaseResult:
 
     @property
     def doubt(self) -> str:
-        """Why the run is inconclusive; empty if it is conclusive."""
+        """The reason why the run is inconclusive, or an empty string if it is conclusive."""
         outcome = self.outcome
         if outcome is None or outcome.succeeded or self.expectations:
             return ""
@@ -269,7 +269,7 @@ class CaseResult:
         return self.case.breaks
 
     @property
-    def is_broken_as_said(self) -> bool:
+    def breaks_as_expected(self) -> bool:
         """Whether the run breaks invariants as the case expects.
 
         The expected invariant must first break at the expected step. If the case expects no
@@ -283,7 +283,7 @@ class CaseResult:
     @property
     def verdict(self) -> Verdict:
         """The overall verdict of the case."""
-        if not self.is_broken_as_said:
+        if not self.breaks_as_expected:
             return "broken" if self.broken else "unbroken"
         if self.departures:
             return "departs"

@@ -36,7 +36,7 @@ def transcript_of(
     """
     if not _frontends_in(trace.initial) or not isinstance(trace.initial.get("control"), View):
         raise RecordingError("this scope has no frontends that could be called")
-    first, *played = _with_real_names([*_played_steps(model, trace)])
+    first, *played = _with_real_names([*_run_steps(model, trace)])
     modes = MODES[::-1] if mode_of(model.name) == "raft" else MODES  # the first wins a tie
     ring = first.plane.ring
     tokens = None if ring == vnodes.single().ring else tuple((each, at) for at, each in ring)
@@ -58,7 +58,7 @@ def transcript_of(
     return best
 
 
-def has_new_vnode(trace: Trace, steps: int) -> bool:
+def has_ring_changed(trace: Trace, steps: int) -> bool:
     """Return whether the ring of vnodes after `steps` steps differs from the initial one.
 
     A case cannot express such a change.
@@ -71,8 +71,8 @@ def _frontends_in(state: Parts) -> dict[str, Frontend]:
     return {name: value for name, value in state.items() if isinstance(value, Frontend)}
 
 
-def _played_steps(model: Model, trace: Trace) -> Iterator[RunStep]:
-    """Yield the trace's initial state, then each step with the calls made in it."""
+def _run_steps(model: Model, trace: Trace) -> Iterator[RunStep]:
+    """Yield a `RunStep` for the trace's initial state, then one with the events of each step."""
     steps, states = {each.name: each for each in model.steps}, [trace.initial]
     states += [move.parts for move in trace.moves]
     events = [
@@ -88,7 +88,7 @@ def _played_steps(model: Model, trace: Trace) -> Iterator[RunStep]:
 
 
 def _with_real_names(played: list[RunStep]) -> list[RunStep]:
-    """Rename a run's keys and brokers, so that real hashing places them as the model does."""
+    """Return the steps with keys and brokers renamed, so that real hashing matches the model."""
     options = next(iter(played[0].fronts.values())).options
     topics = vnodes.merged(played[0].plane).topics.values()
     placed = {

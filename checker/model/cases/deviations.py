@@ -111,13 +111,13 @@ class Deviations:
     kinds: tuple[Deviation, ...]
 
     def of(self, implementation: str) -> tuple[Deviation, ...]:
-        """Return the table's entries that apply to an implementation, in any of its versions."""
+        """Return the entries for an implementation, ignoring the version after its comma."""
         broker = self.implementation.partition(",")[0]
         name = implementation.partition(",")[0]
         return tuple(each for each in self.kinds if name in {broker, each.shared_by or broker})
 
     def unseen(self, recordings: set[str], seen: set[str]) -> Iterator[tuple[str, str]]:
-        """Yield the name of each known deviation that no recording showed, with a message.
+        """Yield (name, message) for each deviation that is neither in `seen` nor has `seen_in`.
 
         Yields nothing unless all recordings that the table was derived from were replayed.
         """

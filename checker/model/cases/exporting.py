@@ -11,7 +11,7 @@ from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.cases.call_cases import begun, run_call_case
 from malachi_model.checker.model.cases.case_types import Breaks, CallCase, Case, Heading
-from malachi_model.checker.model.cases.counterexample_calls import has_new_vnode, transcript_of
+from malachi_model.checker.model.cases.counterexample_calls import has_ring_changed, transcript_of
 from malachi_model.checker.model.cases.machine import MadeCall, recording_lines
 from malachi_model.checker.model.cases.recordings import Preamble
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
@@ -32,7 +32,7 @@ def trace_in_itf(
     description: str,
     loop: int | None = None,
 ) -> dict[str, Term]:
-    """Return a trace in the Informal Trace Format, labelling each state with its step.
+    """Return `states` in the Informal Trace Format; `phrases` label the steps between them.
 
     An instance of a class becomes a variant: the class name is the tag, and the fields are a
     record.
@@ -152,7 +152,7 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
     with suppress(MalformedError):  # then no calls bring the run about, as `ulimit_hint` says
         made = transcript_of(model, trace, name, has_replicas=True)
         if made.departs_at is not None:  # later steps would script answers that no longer fit
-            taken = trace.moves[: made.departs_at - has_new_vnode(trace, made.departs_at)]
+            taken = trace.moves[: made.departs_at - has_ring_changed(trace, made.departs_at)]
             made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
         return replace(
             exported, case=case_files.written(cut_at_violation(made.case(Heading(name, about))))

@@ -31,9 +31,9 @@ from malachi_model.checker.model.calls.environment import (
     new_backend,
 )
 from malachi_model.checker.model.calls.events import Callbacks, EffectDone
-from malachi_model.checker.model.calls.operations import ALIKE, OPERATIONS, with_changes
+from malachi_model.checker.model.calls.operations import ALIKE, OPERATIONS, with_repair_changes
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, reply_writer, write_reply
-from malachi_model.checker.model.calls.recording_codecs import PLANE, STATE, STORE, form_of
+from malachi_model.checker.model.calls.recording_codecs import PLANE, STATE, STORE, codec_for
 from malachi_model.checker.model.calls.repairs import OF_PLANE, rules_with
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.calls.terms import (
@@ -95,7 +95,7 @@ class Testbed:
         return self.frontends[name]
 
     def options(self, name: str) -> Options:
-        """Return a frontend's `open` options, even if it failed. Raises MalformedError if none."""
+        """Return the options of a frontend's `open`, even a failed one, or raise MalformedError."""
         if name not in self.opened:
             raise MalformedError(f'frontend "{name}" is not open')
         return self.opened[name][0]
@@ -107,7 +107,7 @@ class Testbed:
         return self.snapshots[name]
 
     def shown(self, name: str, *, has_store: bool = True) -> tuple[Term, Term, Term]:
-        """Return a frontend, the control plane and the store, encoded as in a recording."""
+        """Return frontend `name`, the control plane and the store (if `has_store`), encoded."""
         front = self.frontends.get(name)
         return (
             None if front is None else STATE.encode(front),
@@ -149,7 +149,7 @@ class CallContext:
         self.machine.frontends[self.name] = front
 
     @property
-    def is_alone(self) -> bool:
+    def is_memory_mode(self) -> bool:
         """Whether the mode is `memory`, in which each frontend is its own control plane."""
         return self.machine.world.mode == "memory"
 
@@ -159,10 +159,10 @@ class CallContext:
         return self.environment.world.authority
 
     def command(self, held: View, command: Command) -> tuple[View, CommandReply]:
-        """Send a command; return the frontend's new view, with any repairs, and the reply."""
+        """Send a command from the view `held`; return the frontend's next view and the reply."""
         view, reply = (self.effects or self.environment).command(held, command)
         is_applied = getattr(self.environment.exchanges[-1].answer, "view", "") == "apply"
-        if is_applied and not self.is_alone:
+        if is_applied and not self.is_memory_mode:
             view = self.machine.rules.bring(self.authority, held, command, reply)
         return view, reply
 
@@ -223,7 +223,7 @@ def do_call(
     return write_reply(turn.reply) if isinstance(turn.reply, Refusal) else entry.write(turn.reply)
 
 
-def options_of(
+def open_options(
     brokers: Any,  # noqa: ANN401 # what is no list is refused, and not malformed
     replication_factor: int | None = None,
     segment_max_bytes: vocabulary.ByteSize | None = None,
@@ -246,7 +246,7 @@ def options_of(
         "min_domains": min_domains,
     }
     return Options(
-        form_of(tuple[Broker, ...]).decode(brokers, "args.brokers") if is_list else (),
+        codec_for(tuple[Broker, ...]).decode(brokers, "args.brokers") if is_list else (),
         placement_policy="soft" if placement_policy == "soft" else "hard",
         **{name: value for name, value in given.items() if value is not None},
     ), bool(journal)
@@ -254,12 +254,12 @@ def options_of(
 
 def open_call(turn: CallContext, args: Mapping[str, Any]) -> Term:
     """[PLC-2] Open a frontend on the control plane, or refuse if its options are invalid."""
-    running, (asked, keeps_journal) = turn.machine, options_of(**args)
+    running, (asked, keeps_journal) = turn.machine, open_options(**args)
     running.opened.setdefault(turn.name, (asked, keeps_journal))
     if not isinstance(args["brokers"], list) or args["placement_policy"] not in POLICIES:
         return REFUSED
     try:
-        view = running.empty if turn.is_alone else turn.authority
+        view = running.empty if turn.is_memory_mode else turn.authority
         front = frontend.open(**plain_options(asked), view=view)
     except ValueError:
         return REFUSED
@@ -272,7 +272,7 @@ def restart(turn: CallContext) -> Ok:
     """[RFR-28] Restart a frontend, which loses everything but the options it was opened with."""
     held = turn.front
     options, keeps_journal = turn.machine.opened[turn.name]
-    front = Frontend(options, held.view if turn.is_alone else turn.authority)
+    front = Frontend(options, held.view if turn.is_memory_mode else turn.authority)
     turn.front = refreshing.journal(front) if keeps_journal else front
     return Ok()
 
@@ -369,7 +369,7 @@ def frontend_call_spec(call: Call) -> CallSpec:
         effects = turn.effects or turn.environment
         if repairs := turn.machine.repairs:
             plain = replace(OPERATIONS[call.name], run=made)
-            made, args = with_changes(plain, repairs).run, {**call.later, **args}
+            made, args = with_repair_changes(plain, repairs).run, {**call.later, **args}
             effects = Forwarder(effects, command=turn.command)
         after, reply = made(turn.front, args, effects)
         if not call.is_query:
@@ -423,7 +423,10 @@ CALLS: Mapping[str, CallSpec] = {
     if View not in call.arguments.values()
 } | {
     "open": CallSpec(
-        open_call, open_call, recorded_calls.arguments_of(options_of, first=0), lambda reply: reply
+        open_call,
+        open_call,
+        recorded_calls.arguments_of(open_options, first=0),
+        lambda reply: reply,
     ),
     **{each.__name__: outside_call_spec(each) for each in AROUND},
     "failover_candidates": coordinator_call_spec(coordinating.failover_candidates),
@@ -502,7 +505,7 @@ class CaseCaller:
     def call(
         self, frontend: str, name: str, terms: Mapping[str, Term], faults: Faults = ()
     ) -> MadeCall:
-        """Make and log one call with encoded arguments. Raises MalformedError for invalid ones."""
+        """Make, record and return one call; raise MalformedError if `terms` are bad arguments."""
         given, entry = dict(terms), CALLS[name]
         entry.check({**given, "fault": {}} if faults else given)
         environment = Environment(self.machine.world, faults)
@@ -542,7 +545,7 @@ class CaseCaller:
         reply: object,
         terms: dict[str, Term] | None = None,
     ) -> MadeCall:
-        """Build a `MadeCall` for an action that was run directly, such as an append at a store."""
+        """Return a `MadeCall` for an action run outside `call`; it is not added to `called`."""
         said = encode_args(call, args) if terms is None else terms
         shown = self.machine.shown(frontend) if self.is_shown else (None, None, None)
         return MadeCall(frontend, call, said, (), write_reply(reply), [], *shown, args, reply)

@@ -35,7 +35,7 @@ def in_old_wording(text: str) -> str:
 
 
 def accepted_wordings(step: str, label: str) -> set[str]:
-    """Return every wording that a case may use for this outcome of a step."""
+    """Return an outcome's `label` and its older wordings, all of which a case may use."""
     released = in_old_wording(label)
     return {label, released} | {
         found.expand(other.format(subject=step.partition(" ")[0]))
@@ -45,7 +45,7 @@ def accepted_wordings(step: str, label: str) -> set[str]:
 
 
 def is_same_value(path: str, expected: str, got: str) -> bool:
-    """Return whether the actual value at a path is the one that a case expects.
+    """Return whether the text `got` at a path matches `expected`, which may be in old wording.
 
     A missing replica counts as equal to an empty replica that is not fenced.
     """

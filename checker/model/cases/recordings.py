@@ -106,7 +106,7 @@ class Recording:
         self.is_ended = True
 
     def _parsed_lines(self) -> Iterator[tuple[int, Term, int]]:
-        """Yield (line number, parsed JSON, an upper bound on its booleans) for each line.
+        """Yield each line's number, its parsed JSON, and how often `true` or `false` is in it.
 
         In Python 1 equals True, so a line with booleans needs a stricter comparison.
         """
@@ -238,7 +238,7 @@ def count_booleans(term: Term) -> int:
 
 
 def parse_effect(term: Term, at: int) -> dict[str, Term]:
-    """Validate and return request number `at` (a command, append or read) of a recorded call."""
+    """Validate and return a recorded call's request at index `at`: a command, append or read."""
     found = require_exact_fields(term, EFFECT_FIELDS, f"effects[{at}]")
     if found["kind"] not in KINDS:
         raise terms.wrong_value(f"effects[{at}].kind", "command, replicate or read", found["kind"])
@@ -389,7 +389,7 @@ def why_invalid_path(path: str) -> str | None:
 
 
 def recordings_at(path: Path, malformed: list[InputProblem]) -> Iterator[Path]:
-    """Yield a file, or a folder's recordings in order. Access errors go to `malformed`."""
+    """Yield the path itself, or all recordings below a folder; append errors to `malformed`."""
     try:
         is_folder = path.is_dir()
     except OSError as error:

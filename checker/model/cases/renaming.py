@@ -41,6 +41,7 @@ def with_real_key(record: Record, place: PositionFun, keyspace_size: int) -> Rec
 
 @lru_cache(maxsize=1024)
 def _find_key_at_position(position: int, length: int, keyspace_size: int) -> bytes | None:
+    """Return a key of this length that hashes to `position`; None after `MOST_TRIES` failures."""
     keys = ("".join(each).encode() for each in islice(product(ALPHABET, repeat=length), MOST_TRIES))
     return next(
         (each for each in keys if hashing.position_of(each, keyspace_size) == position), None
@@ -71,7 +72,7 @@ def real_broker_names(
 
 @lru_cache(maxsize=1024)
 def _find_name_in_bands(broker: str, bands: tuple[tuple[SegmentId, int], ...], count: int) -> str:
-    """Return a name whose rank is in the given interval for each segment, or else `broker`."""
+    """Return a name that hashes to each segment's band, one of `count` intervals; else `broker`."""
     rank = hashing.rank_of.__wrapped__
     for number in range(MOST_TRIES):
         name = Broker(f"{broker}-{number}")
@@ -90,10 +91,10 @@ def make_renamer(
         if isinstance(value, str):
             return names.get(value, value)
         if id(value) not in known:
-            known[id(value)] = value, inside(value)
+            known[id(value)] = value, rename_members(value)
         return known[id(value)][1]
 
-    def inside(value: Any) -> Any:  # noqa: ANN401 # any value
+    def rename_members(value: Any) -> Any:  # noqa: ANN401 # any value
         if isinstance(value, Record):
             return with_real_key(value, options.position_fun, keyspace_size)
         if isinstance(value, Map | dict):

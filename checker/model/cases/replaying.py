@@ -65,7 +65,7 @@ class LastSeen:
         if self.store is None:
             raise MalformedError("store is missing in the first call")
 
-    def is_as_shown(self, authority: Term, store: Term) -> bool:
+    def matches_recording(self, authority: Term, store: Term) -> bool:
         """Return whether the control plane and store equal the recorded ones; cache a match.
 
         Objects that have already matched are not compared again.
@@ -134,7 +134,7 @@ def try_alternatives(
 def try_deviation(
     kind: Deviation, machine: Testbed, call: CallLine, seen: LastSeen, first: Divergence
 ) -> bool:
-    """Return whether a known deviation explains a call's differences. May replay the call."""
+    """Return whether a known deviation explains a mismatch; replaying it may change `machine`."""
     return (
         kind.call == call.call
         and kind.path == value_paths.without_indices(first.path)
@@ -161,7 +161,7 @@ def call_differences(
         and type(reply) is type(call.reply)
         and reply == call.reply
         and state == call.state
-        and seen.is_as_shown(authority, store)
+        and seen.matches_recording(authority, store)
     ):
         return ()
     found += differences("reply", reply, call.reply)
@@ -448,21 +448,21 @@ def replay_all(found: list[Path], tally: Totals, progress: Progress | None) -> N
 
 
 def replay_file(path: Path, tally: Totals) -> None:
-    """Replay one recording into `tally`, which also gets the error if a line is unreadable."""
+    """Replay one recording into `tally`; an unreadable file or line goes to `tally.malformed`."""
     tally.files += 1
     trace = Recording(path)
     try:
         if path.exists() and not path.is_file():
             tally.malformed.append(InputProblem(str(path), None, "not a regular file"))
             return
-        replay_trace(trace, tally)
+        replay_recording(trace, tally)
     except MalformedError as error:
         tally.malformed.append(InputProblem(str(path), trace.line, str(error)))
     except OSError as error:
         tally.malformed.append(InputProblem(str(path), None, recordings.os_error_text(error)))
 
 
-def replay_trace(trace: Recording, tally: Totals) -> None:
+def replay_recording(trace: Recording, tally: Totals) -> None:
     """Replay each call of a recording, and add the results to the tally.
 
     If the table of known deviations lists the recording, its number of calls must match.
@@ -470,19 +470,21 @@ def replay_trace(trace: Recording, tally: Totals) -> None:
     header = trace.header()
     running, seen = new_testbed(replace(header, repairs=header.repairs | tally.repairs)), LastSeen()
     stem = trace.path.stem
-    is_pinned = is_covered(header, stem, tally.deviations)
+    is_pinned = is_in_deviation_table(header, stem, tally.deviations)
     known = tally.deviations.of(header.implementation)
     calls = 0
     for call in trace.calls():
         judged = replay_call(running, call, seen, known)
         calls += 1
         tally.calls += 1
-        count_call(trace, call, tally, header, judged)
+        tally_call(trace, call, tally, header, judged)
     pinned = tally.deviations.recordings[stem] if is_pinned else calls
     if is_pinned:
         tally.pinned.add(stem)
     if calls != pinned:
-        tally.malformed.append(InputProblem(str(trace.path), None, length_error(calls, pinned)))
+        tally.malformed.append(
+            InputProblem(str(trace.path), None, wrong_length_text(calls, pinned))
+        )
     if not calls:
         tally.unselected.append(
             InputProblem(str(trace.path), None, "holds no call: nothing to replay")
@@ -491,7 +493,7 @@ def replay_trace(trace: Recording, tally: Totals) -> None:
         tally.without_footer.append(InputProblem(str(trace.path), None, WITHOUT_FOOTER))
 
 
-def count_call(
+def tally_call(
     trace: Recording, call: CallLine, tally: Totals, header: Preamble, judged: Replayed
 ) -> None:
     """Count a replayed call as matching, as a known deviation, or as unexplained."""
@@ -504,14 +506,14 @@ def count_call(
         tally.differences.append(call_mismatch(trace, header, call, judged.places))
 
 
-def length_error(calls: int, pinned: int) -> str:
+def wrong_length_text(calls: int, pinned: int) -> str:
     """Return the error for a recording whose length differs from that in the deviations table."""
     if calls < pinned:
         return f"ends after {calls} of {pinned} calls"
     return f"has {calls} calls, and the table of known deviations knows {pinned} of it"
 
 
-def is_covered(header: Preamble, stem: str, deviations: Deviations) -> bool:
+def is_in_deviation_table(header: Preamble, stem: str, deviations: Deviations) -> bool:
     """Return whether the table of known deviations lists this recording."""
     return header.implementation == deviations.implementation and stem in deviations.recordings
 

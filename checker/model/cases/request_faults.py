@@ -11,7 +11,7 @@ from malachi_model.checker.model.calls import terms
 from malachi_model.checker.model.calls.calls import Kind
 from malachi_model.checker.model.calls.environment import Injected, ReplicateEffect, RoundTrip
 from malachi_model.checker.model.calls.recorded_calls import ANSWERS, write_reply
-from malachi_model.checker.model.calls.recording_codecs import form_of
+from malachi_model.checker.model.calls.recording_codecs import codec_for
 from malachi_model.checker.model.calls.terms import count, field, fields, text, whole, wrong_value
 from malachi_model.checker.support.wording import unknown
 from malachi_model.spec.replies import Failed
@@ -111,7 +111,7 @@ def encode_faults(faults: Faults) -> dict[str, terms.Term]:
 
 
 def with_quorum_faults(faults: Faults, exchanges: Iterable[RoundTrip]) -> Faults:
-    """Return a call's faults, adding one for each batch that did not reach its quorum.
+    """Return a call's faults, with missed followers replaced by a fault for each failed quorum.
 
     A recording has one log for each segment and no replicas. So it can only reproduce such a
     failure as an injected fault.
@@ -167,7 +167,7 @@ def _decode_answer(kind: Kind, term: terms.Term) -> Injected | None:
     if shape == "reaches":
         if kind != "replicate" or len(given) > 1:
             raise terms.MalformedError(f"{name}.reaches must be the only key of a replicate answer")
-        reached = form_of(tuple[Broker, ...]).decode(given["reaches"], f"{name}.reaches")
+        reached = codec_for(tuple[Broker, ...]).decode(given["reaches"], f"{name}.reaches")
         return Injected(kind, None, Failed(""), followers=frozenset(reached))
     answer = ANSWERS[kind](_in_recording_form(shape, given[shape], name), name)
     is_applied = terms.as_boolean(given.get("done", shape == "offset"), f"{name}.done")

@@ -45,7 +45,7 @@ MOST = 12
 
 
 def possible_steps_text(steps: Sequence[str]) -> str:
-    """Return a message that lists the possible steps, shortened if there are many."""
+    """Return a message that lists the first `MOST` possible steps, and counts the rest."""
     if not steps:
         return "no step can be taken"
     listed = ", ".join(steps[:MOST])
@@ -165,12 +165,12 @@ def new_scope_run(case: case_types.ScopeCase, stage: CaseModel | None = None) ->
 
 
 def check_names(case: case_types.ScopeCase, model: Model) -> None:
-    """Raise MalformedError if a case names a step or an invariant that the model lacks."""
+    """Raise MalformedError for an unknown step or invariant, or a `loop` that its goal forbids."""
     steps = [step.name for step in model.steps]
     for number, taken in enumerate(case.steps, 1):
         if taken.step not in steps:
             raise StepError(number, unknown(f"step of {model.name} called", taken.step, steps))
-    laws = [law.name for law in broken_reports(model)]
+    laws = [law.name for law in all_laws_as_broken(model)]
     if case.breaks is not None and case.breaks.law not in laws:
         raise MalformedError(unknown(f"invariant of {model.name} called", case.breaks.law, laws))
     if case.breaks is not None and case.breaks.loop is not None:
@@ -182,7 +182,7 @@ def check_names(case: case_types.ScopeCase, model: Model) -> None:
             )
 
 
-def words_of(label: str) -> set[str]:
+def label_words(label: str) -> set[str]:
     """Return the lower-case words of an outcome's label.
 
     They are used to detect typos: a label that shares no word with any real outcome is one.
@@ -190,7 +190,7 @@ def words_of(label: str) -> set[str]:
     return set(label.lower().split())
 
 
-def broken_reports(model: Model) -> list[LawReport]:
+def all_laws_as_broken(model: Model) -> list[LawReport]:
     """Return a `LawReport`, marked `broken`, for every property that a model checks.
 
     The properties are its invariants, its liveness goals and its check for dead ends.
@@ -219,7 +219,7 @@ class ScopeRun:
 
         The run stops early at a step that cannot have the outcome that the case names.
         """
-        self.broken = tuple(self.broken_in(self.model.initial))
+        self.broken = tuple(self.state_violations(self.model.initial))
         for number, taken in enumerate(self.case.steps, 1):
             if not self.run_step(number, taken):
                 break
@@ -228,7 +228,7 @@ class ScopeRun:
         return CaseResult(self.case, tuple(self.taken), tuple(self.departures), self.broken)
 
     def run_step(self, number: int, taken: ScopeStep) -> bool:
-        """Run and record one step, and return False if it lacks the case's outcome."""
+        """Run, check and record one step; return False if it cannot have the named outcome."""
         step, before = self.steps[taken.step], self.state()
         outcomes = run_rule(step, [before[name] for name in step.reads])
         outcome = self.outcome(number, taken, outcomes)
@@ -240,7 +240,10 @@ class ScopeRun:
             case_types.StepDone(outcome.label, diff_lines(self.show(before), self.show(after)))
         )
         if not self.broken:
-            self.broken = (*self.broken_by(step, before, after), *self.broken_in(after))
+            self.broken = (
+                *self.step_violations(step, before, after),
+                *self.state_violations(after),
+            )
         self.compare(number, taken, after)
         return True
 
@@ -265,7 +268,7 @@ class ScopeRun:
         for outcome in outcomes:
             if taken.outcome in accepted_wordings(taken.step, outcome.label):
                 return outcome
-        if words_of(taken.outcome).isdisjoint(words_of(" ".join([*labels, taken.step]))):
+        if label_words(taken.outcome).isdisjoint(label_words(" ".join([*labels, taken.step]))):
             said = unknown(f"outcome of {taken.step!r} called", taken.outcome, labels)
             raise StepError(number, said)
         got = " or ".join(labels)
@@ -293,14 +296,16 @@ class ScopeRun:
                 said = self.moves[-1].label
                 self.departures.append(CaseMismatch(number, said, path, expected, got))
 
-    def broken_in(self, state: Parts) -> Iterator[case_types.Violated]:
+    def state_violations(self, state: Parts) -> Iterator[case_types.Violated]:
         """Yield each state invariant that does not hold in a state."""
         for law in self.model.laws:
             values = (state[name] for name in law.reads)
             if not call_model_function(f"the invariant {law.name}", law.holds, *values):
                 yield self.violation_of(law)
 
-    def broken_by(self, step: Step, before: Parts, after: Parts) -> Iterator[case_types.Violated]:
+    def step_violations(
+        self, step: Step, before: Parts, after: Parts
+    ) -> Iterator[case_types.Violated]:
         """Yield each step invariant that a transition violates."""
         read = {name: before[name] for name in step.reads}
         touched = {name: after[name] for name in (*step.reads, *step.writes)}
@@ -319,7 +324,7 @@ class ScopeRun:
         """
         said = self.case.breaks
         names = [said.law] if said else [each.law for each in self.broken]
-        law = next((each for each in broken_reports(self.model) if each.name in names), NO_LAW)
+        law = next((each for each in all_laws_as_broken(self.model) if each.name in names), NO_LAW)
         loop = None if said is None else said.loop
         return Trace(dict(self.model.initial), tuple(self.moves), law, loop)
 

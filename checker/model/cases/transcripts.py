@@ -12,7 +12,7 @@ from malachi_model.checker.model.calls.environment import Backend, ReadEffect, a
 from malachi_model.checker.model.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.calls.events import EffectDone, Event
 from malachi_model.checker.model.calls.recorded_calls import write_reply
-from malachi_model.checker.model.calls.recording_codecs import PLANE, SEGMENT, STATE, form_of
+from malachi_model.checker.model.calls.recording_codecs import PLANE, SEGMENT, STATE, codec_for
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.calls.wire_values import without_vnodes
 from malachi_model.checker.model.cases import case_types
@@ -92,7 +92,7 @@ class Transcript:
             if front != Frontend(front.options, first.plane, journal=front.journal and ()):
                 raise RecordingError(f"{name} is not newly opened at the start of the trace")
             self._add_open(name, front)
-        reads = _refresh_read_steps([first, *played])
+        reads = _snapshot_steps([first, *played])
         for number, step in enumerate([first, *played]):
             for event in step.events:
                 self._add_event(event, reads.get(id(event)))
@@ -117,12 +117,14 @@ class Transcript:
         return None if made is None else made.reply
 
     def _add_call(self, name: str, call: str, args: Mapping[str, Any]) -> None:
+        """Add a step in which the frontend `name` makes a call; an empty name means the first."""
         self._add_step(CallStep(name or self._anybody, call, _encode_args(call, args)))
 
     def _add_open(self, name: str, front: Frontend) -> None:
         self._add_call(name, "open", _open_arguments(front.options, front.journal is not None))
 
     def _add_event(self, event: AnyEvent, read_at: int | None) -> None:
+        """Add the steps for an event; `read_at` is the step whose snapshot a refresh installs."""
         name, args = event.frontend, event.args
         if isinstance(event, OuterEvent):
             self._add_outer_event(event)
@@ -236,7 +238,7 @@ class Transcript:
         elif call == "store_fence":
             self._add_step(ReplicaStep(args["broker"], segment, fenced=True))
         elif call in {"store_cut", "store_copy", "store_drop"}:
-            records = form_of(tuple[Record, ...]).encode(log.records if log else ())
+            records = codec_for(tuple[Record, ...]).encode(log.records if log else ())
             self._add_step(ReplicaStep(args["broker"], segment, holds=records or 0))
             own = environment.log_at(self.world, segment_id, args["broker"])
             if log is not None and log.fenced and not (own and own.fenced):
@@ -257,7 +259,7 @@ def _message_keys(reply: object) -> list[object]:
     return [(each.segment_id, None) for each in rolls if isinstance(each, Roll)]
 
 
-def _refresh_read_steps(played: Sequence[RunStep]) -> dict[int, int]:
+def _snapshot_steps(played: Sequence[RunStep]) -> dict[int, int]:
     """Find, for each refresh in a run, the step at which it read the control plane.
 
     Returns a map from the `id` of the refresh event to the first step that ended in the state that

@@ -70,8 +70,8 @@ def diff_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterato
     if path.rpartition(".")[2] in KEYED:
         ours, theirs = rows_as_dict(expected), rows_as_dict(observed)
         if ours is not None and theirs is not None:
-            found = list(diff_rows(path, ours, theirs))
-            yield from found or diff_order(path, expected, observed)
+            found = list(diff_maps(path, ours, theirs))
+            yield from found or diff_whole_lists(path, expected, observed)
             return
     if len(expected) == len(observed):
         for at, (one, other) in enumerate(zip(expected, observed, strict=True)):
@@ -83,13 +83,13 @@ def diff_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterato
         yield from differences(f"{path}[{at}]", one, other)
 
 
-def diff_order(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Divergence]:
+def diff_whole_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Divergence]:
     """Yield the two whole lists as one difference if they are unequal, as after reordering."""
     if expected != observed:
         yield Divergence(path, expected, observed)
 
 
-def diff_rows(path: str, ours: dict[str, Term], theirs: dict[str, Term]) -> Iterator[Divergence]:
+def diff_maps(path: str, ours: dict[str, Term], theirs: dict[str, Term]) -> Iterator[Divergence]:
     """Yield the differences between two maps, comparing the values that have the same key."""
     for key in [*ours, *(key for key in theirs if key not in ours)]:
         yield from differences(f"{path}[{key}]", ours.get(key, MISSING), theirs.get(key, MISSING))

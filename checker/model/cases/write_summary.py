@@ -53,7 +53,7 @@ def summarize_writes(machine: Testbed, writes: Sequence[Write]) -> WriteSummary:
 
 
 def failing_topic_notes(writes: Sequence[Write]) -> Iterator[str]:
-    """Yield a line for each topic whose last writes failed."""
+    """Yield a note for each topic whose writes all fail from some step on."""
     failed: dict[str, list[Write]] = {}
     for each in writes:
         if each.error is None:

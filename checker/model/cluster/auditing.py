@@ -36,7 +36,7 @@ class Service:
         """The fewest brokers that have to come back, so that all can be served."""
 
     def _can_place(self, down: frozenset[Broker]) -> bool:
-        """Return whether the live brokers cover enough racks to place a new segment."""
+        """Return whether any broker is outside `down`, and those cover the required racks."""
         options = self.setup.options
         live = [each for each in options.brokers if each not in down]
         racks = {options.broker_attributes.get(each, Map()).get("rack") for each in live}
@@ -58,7 +58,7 @@ class Service:
         return sum(each in down or (segment_id, each) in self.damaged for each in replicas)
 
     def _can_write(self) -> bool:
-        """Return whether segments can be placed, and each head has half its replicas sound."""
+        """Return whether segments can be placed, and no head has most of its replicas down."""
         return self._can_place(self.down) and all(
             2 * self._unusable(each, self.down) <= len(one.replica_set)
             for each, one in self._listed.segments.items()
@@ -66,7 +66,7 @@ class Service:
         )
 
     def _recovery_lines(self, down: frozenset[Broker]) -> Lines:
-        """Yield the script lines that announce the live brokers and run the background jobs."""
+        """Yield the script lines that announce live brokers, fail over, heal and settle."""
         first, brokers = self.setup.frontends[0], self.setup.options.brokers
         live = " ".join(each for each in brokers if each not in down)
         for name in self.setup.frontends if brokers[1:] else ():
@@ -78,7 +78,7 @@ class Service:
         yield "things settle"
 
     def before_reads(self) -> Lines:
-        """Yield the lines after which every frontend must serve every record."""
+        """Yield the script lines that bring back `needed`, recover, and demand service."""
         if self.needed and self._can_write():  # the failover meets the state that the run has left
             yield f"{self.setup.frontends[0]} fails over"
         yield from (f"{each} comes back" for each in self.needed)
@@ -86,14 +86,14 @@ class Service:
         yield "service is due"
 
     def before_writes(self) -> Lines:
-        """Yield the script lines that stop the brokers which came back only for the reads."""
+        """Yield the script lines that stop `needed` again, if writes can do without them."""
         if self.needed and self._can_write():
             yield from (f"{each} stops" for each in self.needed)
             yield from self._recovery_lines(self.down)
             yield "service is due"
 
     def after_writes(self) -> Lines:
-        """Yield the lines that bring all brokers back, after which everything is read again."""
+        """Yield the script lines that bring back any stopped brokers and demand service."""
         if self.down:
             yield "all brokers come back"
             yield from self._recovery_lines(frozenset())

@@ -22,7 +22,7 @@ from malachi_model.checker.model.cluster.state import (
     Surroundings,
     Task,
     Wipe,
-    place,
+    segment_name,
 )
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.facts import Fact
@@ -104,12 +104,12 @@ def act(
     frontend. Without `offers`, the phrase itself is the act's line, and can always begin.
     """
 
-    def keep(function: Function) -> Function:
+    def register(function: Function) -> Function:
         pattern = re.sub(r"\bF\b", r"(?P<front>f\\d+)", phrase)
         ACTS[function.__name__] = Act(pattern, kind, offers or (lambda _: [phrase]), is_searched)
         return message(function)
 
-    return keep
+    return register
 
 
 def message(function: Function) -> Function:
@@ -157,14 +157,14 @@ class Cluster:
         self.monitors = Monitors(monitored_names(rules.repairs, setup.is_today))
 
     def perform(self, task: Task) -> None:
-        """Run one task (a script line, or a message that it caused) on this cluster."""
-        self.turn_to(task.front)
+        """Run a task; if its frontend has restarted since, drop it unless it is an `@arrival`."""
+        self.switch_to(task.front)
         self.monitors.begin_step()
         self.is_stale = task.incarnation is not None and not calling.is_heard(
             task.incarnation, self.incarnation
         )
         if self.is_stale:
-            self.disturb()
+            self.report_disruption()
         if not self.is_stale or task.name in ARRIVING:
             TASKS[task.name](self, *task.given)
             if self._has_lost:
@@ -175,7 +175,7 @@ class Cluster:
             if isinstance(request, Request):
                 self.report(facts.Refused(request.records, "restarted", is_overlapped=True))
 
-    def turn_to(self, name: str) -> None:
+    def switch_to(self, name: str) -> None:
         """Make the named frontend run the rest of the current step."""
         self.name, self._own = name, self.setup.frontends.index(name)
         self.report(facts.Acting(name))
@@ -193,7 +193,7 @@ class Cluster:
         before = self.front
         if front is not before:
             self.parts[self._own] = front
-        self.happen(Turned(before, front))
+        self.emit(Turned(before, front))
 
     @property
     def control(self) -> View:
@@ -223,11 +223,11 @@ class Cluster:
         callers: Callers = self.parts[CALLERS]
         return callers
 
-    def surround(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+    def set_surroundings(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         """Update the given fields of `surroundings`, which holds the clocks and node failures."""
         self.parts[SURROUNDINGS] = replace(self.surroundings, **changes)
 
-    def remember(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+    def set_callers(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         """Update the given fields of `callers`, the state kept outside the frontends."""
         self.parts[CALLERS] = replace(self.callers, **changes)
 
@@ -247,10 +247,10 @@ class Cluster:
         """How often the acting frontend has restarted."""
         return self.surroundings.incarnations.get(self.name, 0)
 
-    def reincarnate(self) -> None:
+    def count_restart(self) -> None:
         """Count a restart of the acting frontend, which makes its pending messages stale."""
         counts = self.surroundings.incarnations
-        self.surround(incarnations=counts.set(self.name, self.incarnation + 1))
+        self.set_surroundings(incarnations=counts.set(self.name, self.incarnation + 1))
 
     # Messages, faults and reports
 
@@ -292,33 +292,33 @@ class Cluster:
         *given: Given.args,
         **named: Given.kwargs,
     ) -> None:
-        """Send a broker an order, such as to delete a copy. Nobody waits for the answer."""
+        """Send a broker an order: as `send` does if atomic or joined, or else as `later` does."""
         if self.setup.is_joined or self.is_whole:
             self.send(task, *given, **named)
         else:
             self.later(task, *given, **named)
 
     def is_delivered(self, broker: Broker, what: str) -> bool:
-        """Return whether an order reaches its broker. May inject a fault, and reports a loss."""
+        """Return whether the order to do `what` reaches a broker; may inject and report a loss."""
         if self.setup.is_joined:
             return True
-        if self.is_up(broker) and not self.goes_wrong("followers", f"the order misses {broker}"):
+        if self.is_up(broker) and not self.injects_fault("followers", f"the order misses {broker}"):
             self.detail(f"the order to {what} reaches {broker}")
             return True
         self.detail(f"{broker} never gets the order to {what}")
-        self.disturb()
-        self.happen(Missed(broker))
+        self.report_disruption()
+        self.emit(Missed(broker))
         return False
 
-    def goes_wrong(self, kind: str, phrase: str) -> bool:
-        """Return whether a fault is injected at this point; if so, report it to the observer.
+    def injects_fault(self, kind: str, phrase: str) -> bool:
+        """Return whether the fault `phrase`, of this `kind`, is injected here; if so, report it.
 
         The search repeats the step once for each call of this method, with the fault at that call.
         """
         self.possible.append(phrase)
         if self.scripted and (asked := self.last_fault()) in self.scripted:
             self.scripted.remove(asked)
-        elif kind in self.setup.unreliable and self.chooses(kind):
+        elif kind in self.setup.unreliable and self.is_fault_chosen(kind):
             self.say(phrase)
         else:
             return False
@@ -332,7 +332,7 @@ class Cluster:
         count = self.possible.count(phrase)
         return phrase if count == 1 or phrase in self.scripted else f"{phrase} ({count})"
 
-    def chooses(self, _kind: str) -> bool:
+    def is_fault_chosen(self, _kind: str) -> bool:
         """Count one more place where a fault could happen; return whether one is injected here."""
         self.chances += 1
         return self.chances == self.fault_at
@@ -341,15 +341,15 @@ class Cluster:
         """Report a fact to the observer, which tracks what clients were told."""
         self.facts.append(fact)
 
-    def happen(self, happening: Happening) -> None:
-        """Report each known hole that an internal event triggers, and check the repairs."""
+    def emit(self, happening: Happening) -> None:
+        """Pass an internal event to the hole detectors and monitors; report what they find."""
         unless_heard = happening.range_id if isinstance(happening, Unanswered) else None
         for hole in triggered_holes(self, happening):
             self.report(facts.HoleOpened(hole, unless_heard))
         for result in self.monitors.check(self, happening):
             self.report(result)
 
-    def disturb(self) -> None:
+    def report_disruption(self) -> None:
         """Report a fault with a lasting effect; requests may fail until the cluster settles."""
         self.report(facts.Disturbed())
 
@@ -366,7 +366,7 @@ class Cluster:
             self.say(phrase)
 
     def respond(self, reply: object, *, is_overlapped: bool = False, what: str = "it") -> bool:
-        """Report the reply to a client's request, and return whether the request succeeded."""
+        """Report the reply to the request named `what`; return whether it is a success."""
         error = error_of(reply)
         self.report(facts.Responded(what, error, is_overlapped))
         if error:
@@ -375,7 +375,7 @@ class Cluster:
 
     # The control plane
 
-    def was_read(self, view: View) -> View:
+    def on_view_read(self, view: View) -> View:
         """Return `view` unchanged; this hook is called after each read of the control plane.
 
         The simulator overrides it to record the time.
@@ -388,32 +388,32 @@ class Cluster:
         The reference calls this as its `command_fun`. A fault may hit the command or the reply.
         """
         tag, failure = command.tag, None
-        if self.goes_wrong("commands", f"{tag} is lost"):
+        if self.injects_fault("commands", f"{tag} is lost"):
             failure = Failed("lost")
-        elif self.goes_wrong("replies", f"{tag} gets no answer"):
+        elif self.injects_fault("replies", f"{tag} gets no answer"):
             failure = Failed("unanswered")
             self.apply(command, self.name)
-        elif self.goes_wrong("replies", f"{tag} gets a garbled answer"):
-            self.disturb()
-            self.happen(Replied(command, Unexpected("garbled"), held, held, False))
+        elif self.injects_fault("replies", f"{tag} gets a garbled answer"):
+            self.report_disruption()
+            self.emit(Replied(command, Unexpected("garbled"), held, held, False))
             return held, Unexpected("garbled")
-        elif self.goes_wrong("late commands", f"{tag} is late"):
+        elif self.injects_fault("late commands", f"{tag} is late"):
             failure = TIMEOUT
             self.later(command_lands, command, self.version_for(command))
         if failure is not None:
-            self.disturb()
-            self.happen(Replied(command, failure, held, held, False))
+            self.report_disruption()
+            self.emit(Replied(command, failure, held, held, False))
             return held, failure
         version = self.version_for(command)
         reply = self.apply(command, self.name)
-        if self.goes_wrong("duplicates", f"{tag} is duplicated"):
+        if self.injects_fault("duplicates", f"{tag} is duplicated"):
             self.later(command_lands, command, version)
         came = self.rules.bring(self.control, held, command, reply)
-        self.happen(Replied(command, reply, held, came, True))
+        self.emit(Replied(command, reply, held, came, True))
         return came, reply
 
     def version_for(self, command: Command) -> int:
-        """[REP-22] Return the version of a command's topic; 0 unless an operator sends it."""
+        """[REP-22] Return the version of a command's topic; 0 if it is no operator's command."""
         if not isinstance(command, repairs.OF_OPERATORS):
             return 0
         return repairs.version_for(self.callers.versions, command)
@@ -426,17 +426,19 @@ class Cluster:
             after = with_opening_time(after, command.segment_id, self.surroundings.now)
         if self.rules.count_version and isinstance(command, repairs.OF_OPERATORS):
             old = self.version_for(command)
-            self.remember(versions=self.rules.count_version(self.callers.versions, command, reply))
-            self.happen(Counted(reply, old, self.version_for(command)))
-        self.enter(Applied(command, reply, caller, before, after))
+            self.set_callers(
+                versions=self.rules.count_version(self.callers.versions, command, reply)
+            )
+            self.emit(Counted(reply, old, self.version_for(command)))
+        self.adopt_applied(Applied(command, reply, caller, before, after))
         if after is not before and not isinstance(command, commands.CommitOffset):
             self._report_effects(command, before, caller)
         return reply
 
-    def enter(self, applied: Applied) -> None:
-        """Take over the control plane's state after a command, and run the monitors on it."""
+    def adopt_applied(self, applied: Applied) -> None:
+        """Set the control plane to its state after a command, and emit the command's event."""
         self.control = applied.after
-        self.happen(applied)
+        self.emit(applied)
 
     def _report_effects(self, command: Command, before: View, caller: str) -> None:
         """Report a command's effects to the observer. Deleting a topic also deletes its copies."""
@@ -452,7 +454,7 @@ class Cluster:
                 self.report(facts.Expired(segment_id, self.records_of(segment_id, before)))
             case commands.CreateTopic(topic) if not self.setup.is_joined:
                 wipes = self.callers.wipes.items()
-                self.remember(wipes=Map(it for it in wipes if it[0].range_id.topic != topic))
+                self.set_callers(wipes=Map(it for it in wipes if it[0].range_id.topic != topic))
             case commands.DeleteTopic(topic):
                 self._has_lost = True
                 self.report(facts.TopicDeleted(topic))
@@ -468,7 +470,7 @@ class Cluster:
         replicas, start = (segment.replica_set, segment.start_offset) if segment else ((), None)
         if segment and segment.length is None and replicas and not self.setup.is_joined:
             wipe = Wipe(replicas, frozenset(), segment.start_offset)
-            self.remember(wipes=self.callers.wipes.set(segment_id, wipe))
+            self.set_callers(wipes=self.callers.wipes.set(segment_id, wipe))
         for broker in sorted({*self.copies(segment_id), *replicas}):
             self.order(wipe_arrives, segment_id, broker, start)
 
@@ -480,14 +482,14 @@ class Cluster:
 
     def records_of(self, segment_id: SegmentId, view: View) -> tuple[Record, ...]:
         """Return the records in any copy of a segment, up to its sealed end in `view`."""
-        segment = listed_in(view, segment_id)
+        segment = segment_entry(view, segment_id)
         edge = None if segment is None else edge_of(segment)
         held = (each for _, log in sorted(self.copies(segment_id).items()) for each in log.records)
         return tuple(dict.fromkeys(each for each in held if edge is None or each.offset < edge))  # type: ignore[operator]
 
     def keep(self, change: Copied) -> None:
-        """Store a change to one copy of a segment, or remove that copy."""
-        self.happen(change)
+        """Emit a change to one copy of a segment, and apply it; a None log removes the copy."""
+        self.emit(change)
         copies = self.copies(change.segment_id)
         if change.log is not None:
             copies = copies.set(change.broker, change.log)
@@ -507,7 +509,7 @@ class Cluster:
         broker: Broker,
         log: Log | None,
     ) -> None:
-        """Replace one broker's copy of a segment by `log`, or remove it if that is None."""
+        """Set one broker's copy to `log`, or remove it if None; `action` labels the event."""
         self.keep(Copied(action, broker, segment_id, self.copies(segment_id).get(broker), log))
 
     def remove(self, segment_id: SegmentId, brokers: Iterable[Broker]) -> None:
@@ -516,7 +518,7 @@ class Cluster:
             held = self.copies(segment_id).get(broker)
             if (left := self.rules.remove(held)) != held:
                 self.put("drop", segment_id, broker, left)
-            self.happen(Removed(held, left))
+            self.emit(Removed(held, left))
 
     def count_copies(self) -> None:
         """Tell the observer how many listed replicas hold each record of a listed segment.
@@ -526,7 +528,7 @@ class Cluster:
         self._has_lost = False
         found: dict[bytes, facts.Copies] = {}
         for segment_id, copies in sorted(self.disks.items()):
-            if (segment := listed_in(self.control, segment_id)) is None:
+            if (segment := segment_entry(self.control, segment_id)) is None:
                 continue
             edge, replicas = edge_of(segment), {*segment.replica_set}
             held: dict[bytes, set[Broker]] = {}
@@ -561,13 +563,15 @@ class Cluster:
     def close(
         self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
     ) -> tuple[Offset, ByteSize]:
-        """Fence one broker's copy of a segment, and return its end offset and its size in bytes."""
+        """Fence a broker's copy for `who`; return its end and size (as if empty, if damaged)."""
         log, end, size = self.rules.fence(self.copies(segment_id).get(broker, Log(start)))
         self.put("fence", segment_id, broker, log)
         self.report(facts.Fenced(who, segment_id))
         if (segment_id, broker) in self.surroundings.damaged:
             end, size = start, ByteSize(0)
-        self.detail(f"{who}'s fence closes {place(segment_id)} at {broker}, where it ends at {end}")
+        self.detail(
+            f"{who}'s fence closes {segment_name(segment_id)} at {broker}, where it ends at {end}"
+        )
         return end, size
 
 
@@ -577,8 +581,8 @@ def command_lands(cluster: Cluster, command: Command, version: int) -> None:
     current = cluster.version_for(command)
     is_outdated = cluster.rules.is_outdated and cluster.rules.is_outdated(version, current)
     is_taken = not (is_outdated or error_of(cluster.apply(command)))
-    cluster.happen(Landed(command, version, current, is_taken))
-    cluster.disturb()
+    cluster.emit(Landed(command, version, current, is_taken))
+    cluster.report_disruption()
     cluster.say(f"a late {command.tag} is {'applied' if is_taken else 'refused'}")
 
 
@@ -587,7 +591,7 @@ def wipe_arrives(
     cluster: Cluster, segment_id: SegmentId, broker: Broker, start: Offset | None
 ) -> None:
     """Let a broker delete its copy of a deleted topic's segment, and record that it did."""
-    if not cluster.is_delivered(broker, f"wipe {place(segment_id)}"):
+    if not cluster.is_delivered(broker, f"wipe {segment_name(segment_id)}"):
         return
     if broker in cluster.copies(segment_id):
         cluster.remove(segment_id, (broker,))
@@ -596,10 +600,10 @@ def wipe_arrives(
     if not cluster.setup.is_joined and (wipe := cluster.callers.wipes.get(segment_id)):
         wiped = wipe.wiped | {broker}.intersection(wipe.replicas)
         wipes = cluster.callers.wipes.set(segment_id, wipe._replace(wiped=wiped))
-        cluster.remember(wipes=wipes.delete(segment_id) if wiped == {*wipe.replicas} else wipes)
+        cluster.set_callers(wipes=wipes.delete(segment_id) if wiped == {*wipe.replicas} else wipes)
 
 
-def listed_in(view: View, segment_id: SegmentId) -> Segment | None:
+def segment_entry(view: View, segment_id: SegmentId) -> Segment | None:
     """Return a view's entry for a segment, or None if the view does not list it."""
     return vnodes.metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
 
@@ -609,7 +613,7 @@ def with_opening_time(view: View, segment_id: SegmentId, now: Millis) -> View:
 
     The control plane's rules have no clock, and give every segment the time 0.
     """
-    vnode, segment = vnodes.route(view, segment_id.range_id.topic), listed_in(view, segment_id)
+    vnode, segment = vnodes.route(view, segment_id.range_id.topic), segment_entry(view, segment_id)
     if vnode is None or segment is None or segment.opened_at != NOW:
         return view
     metadata = view.vnodes[vnode]
@@ -628,6 +632,6 @@ def error_of(reply: object) -> str:
             return ""
 
 
-def values_of(records: Iterable[Record]) -> str:
+def records_text(records: Iterable[Record]) -> str:
     """Return the records' values as one string for a trace, or `nothing` if there are none."""
     return " ".join(each.value.decode(errors="replace") for each in records) or "nothing"

@@ -5,7 +5,13 @@ from functools import partial
 from itertools import islice, product
 from typing import Any
 
-from malachi_model.checker.model.cluster.cluster import Cluster, act, error_of, listed_in, values_of
+from malachi_model.checker.model.cluster.cluster import (
+    Cluster,
+    act,
+    error_of,
+    records_text,
+    segment_entry,
+)
 from malachi_model.checker.model.cluster.leading import (
     INVALID_POSITION,
     is_beyond_the_end,
@@ -157,7 +163,7 @@ def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
     reply = _call_read(cluster, "read", range_id, at, most)
     records = reply.records if isinstance(reply, Records) else ()
     cluster.report(facts.Fetched(range_id, at, records))
-    cluster.say(f"it gives {values_of(records)}")
+    cluster.say(f"it gives {records_text(records)}")
 
 
 def _wrong_page_lines(now: Situation) -> Lines:
@@ -218,7 +224,7 @@ def _call_read(cluster: Cluster, call: str, range_id: RangeId, *given: Any) -> A
 
     reply = getattr(cluster.rules, call)(cluster.front, range_id, *given, serve)
     start, budget = given or (START, 0)
-    cluster.happen(
+    cluster.emit(
         Read(call, range_id, Cursor(0, start) if call == "read" else start, budget, asked, reply)
     )
     return reply
@@ -229,21 +235,21 @@ def read_copy(
 ) -> ReadReply:
     """Read a broker's copy of a segment, and return the reply. A fault may hit the read."""
     if not cluster.is_up(broker):
-        cluster.happen(Served(segment_id, offset, UNAVAILABLE, has_copy=True))
+        cluster.emit(Served(segment_id, offset, UNAVAILABLE, has_copy=True))
         return UNAVAILABLE
-    if cluster.goes_wrong("reads", "a read fails"):
+    if cluster.injects_fault("reads", "a read fails"):
         return UNAVAILABLE
-    copies, listed = cluster.copies(segment_id), listed_in(cluster.front.view, segment_id)
+    copies, listed = cluster.copies(segment_id), segment_entry(cluster.front.view, segment_id)
     if (segment_id, broker) in cluster.surroundings.damaged and broker in copies:
         copies = copies.set(broker, replace(copies[broker], records=()))
     replicas = (broker,) if listed is None else listed.replica_set
     reply = cluster.rules.serve(copies, replicas, broker, offset, most)
-    cluster.happen(Served(segment_id, offset, reply, broker in copies))
+    cluster.emit(Served(segment_id, offset, reply, broker in copies))
     return reply
 
 
 def _read_topic(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
-    """Let a consumer read a topic through the acting frontend.
+    """Let a consumer read a topic; `paging(range_id, cursor)` yields the replies for one range.
 
     In today's Malachi a node may redirect the consumer, which then reads at the other nodes too.
     """
@@ -251,12 +257,12 @@ def _read_topic(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> Non
     for name in asking:
         if name != cluster.name:
             cluster.say(f"{cluster.name} redirects to {name}")
-            cluster.turn_to(name)
-        leaders = _read_here(cluster, asked, paging)
+            cluster.switch_to(name)
+        leaders = _read_at_frontend(cluster, asked, paging)
         asking += [each for each in cluster.setup.frontends if each in leaders - {*asking}]
 
 
-def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[str]:
+def _read_at_frontend(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[str]:
     """Read each range that the current frontend serves, and report the pages to the observer.
 
     The consumer's cursors advance. Returns the frontends to which the consumer is redirected for
@@ -269,7 +275,7 @@ def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[
         if leader and is_elsewhere:
             leaders.add(leader)
         else:
-            cluster.happen(Paged(range_id))
+            cluster.emit(Paged(range_id))
         key = (asked.consumer, range_id)
         cursor = cluster.callers.cursors.get(key, START) if asked.consumer else START
         wanted = 0 if is_elsewhere else 1 if asked.is_once else most
@@ -277,12 +283,12 @@ def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[
         if (
             wanted
             and _has_caught_up(answers, is_once=asked.is_once)
-            and _check_doubt(cluster, range_id)
+            and _is_blocked_by_doubt(cluster, range_id)
         ):
             answers = [*filter(_has_records_or_skips, answers), MetadataUnavailable()]
         pages = tuple(each for each in answers if isinstance(each, Page))
         if pages and asked.consumer:
-            cluster.remember(cursors=cluster.callers.cursors.set(key, pages[-1].cursor))
+            cluster.set_callers(cursors=cluster.callers.cursors.set(key, pages[-1].cursor))
         metadata = metadata_of(cluster.front.view, asked.topic)
         block = metadata.ranges[range_id]
         sources = (*(each for each in block.parents if segments_of(metadata, each)), range_id)
@@ -304,19 +310,19 @@ def _ranges_to_read(front: Frontend, topic: TopicName) -> Sequence[RangeId]:
 
 
 def _has_caught_up(answers: list[Page | Refusal], *, is_once: bool) -> bool:
-    """Return whether the answers tell a consumer that a range has no more records for now."""
+    """Return whether the answers end in no error and, if `is_once`, in no records either."""
     last = answers[-1] if answers else None
     return last is None or (isinstance(last, Page) and not (is_once and last.records))
 
 
-def _check_doubt(cluster: Cluster, range_id: RangeId) -> bool:
+def _is_blocked_by_doubt(cluster: Cluster, range_id: RangeId) -> bool:
     """[REP-21] Return whether an unconfirmed end blocks a range, and tell the monitors."""
     rule = cluster.rules.is_in_doubt
     doubt = rule and cluster.callers.doubts.get((cluster.name, range_id))
     if not (rule and doubt):
         return False
     is_refused = rule(cluster.front, *doubt)
-    cluster.happen(Doubting(*doubt, is_refused))
+    cluster.emit(Doubting(*doubt, is_refused))
     return is_refused
 
 
@@ -325,7 +331,7 @@ def _has_records_or_skips(answer: Page | Refusal) -> bool:
 
 
 def _describe_pages(got: facts.Pages) -> str:
-    records = values_of(each for page in got.pages for each in page.records)
+    records = records_text(each for page in got.pages for each in page.records)
     skips = "".join(
         f", skips {each.offsets or 'some'} of r{each.source_range_id.seq}"
         for page in got.pages

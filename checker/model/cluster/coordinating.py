@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from malachi_model.checker.model.cluster.cluster import Cluster, act, message
 from malachi_model.checker.model.cluster.refreshing import refresh_quietly
 from malachi_model.checker.model.cluster.situation import Lines, Situation
-from malachi_model.checker.model.cluster.state import place
+from malachi_model.checker.model.cluster.state import segment_name
 from malachi_model.checker.model.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import FailingOver, Passed, Probed
@@ -54,8 +54,8 @@ def _return_lines(now: Situation) -> Iterable[str]:
 )
 def stop(cluster: Cluster, broker: Broker) -> None:
     """Stop a broker."""
-    cluster.surround(down=cluster.surroundings.down | {broker})
-    cluster.disturb()
+    cluster.set_surroundings(down=cluster.surroundings.down | {broker})
+    cluster.report_disruption()
 
 
 @act(r"(b\d) stops and F fails over", "stop", _stop_primary_lines, is_searched=True)
@@ -72,15 +72,15 @@ def stop_and_fail_over(cluster: Cluster, broker: Broker) -> None:
 )
 def isolate(cluster: Cluster, broker: Broker) -> None:
     """Isolate a broker: it still accepts batches, but cannot copy them to its followers."""
-    cluster.surround(isolated=cluster.surroundings.isolated | {broker})
-    cluster.disturb()
+    cluster.set_surroundings(isolated=cluster.surroundings.isolated | {broker})
+    cluster.report_disruption()
 
 
 @act(r"(b\d) comes back", "stop", _return_lines, is_searched=True)
 def come_back(cluster: Cluster, broker: Broker) -> None:
     """[ROL-34] Bring a broker back, with its disk intact and its connections restored."""
     around = cluster.surroundings
-    cluster.surround(down=around.down - {broker}, isolated=around.isolated - {broker})
+    cluster.set_surroundings(down=around.down - {broker}, isolated=around.isolated - {broker})
     for segment_id, copies in sorted(cluster.disks.items()):
         if broker in copies and (kept := cluster.rules.come_back(copies[broker])) != copies[broker]:
             cluster.put("copy", segment_id, broker, kept)
@@ -110,8 +110,8 @@ def _damage_lines(now: Situation) -> Lines:
 def damage(cluster: Cluster, broker: Broker) -> None:
     """Damage a broker's copies: they answer as if they were empty, and are reported as failed."""
     damaged = {(each, broker) for each, copies in cluster.disks.items() if broker in copies}
-    cluster.surround(damaged=cluster.surroundings.damaged | damaged)
-    cluster.disturb()
+    cluster.set_surroundings(damaged=cluster.surroundings.damaged | damaged)
+    cluster.report_disruption()
 
 
 def _failover_lines(now: Situation) -> Lines:
@@ -124,7 +124,7 @@ def _failover_lines(now: Situation) -> Lines:
 
 @act(r"F fails over(?: from (b\d))?", "failover", _failover_lines, is_searched=True)
 def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
-    """[HEA-8, HEA-25] Begin to fence the head segments whose primary is down or presumed dead."""
+    """[HEA-8, HEA-25] Begin to fence heads with a dead or `suspected` primary or a damaged copy."""
     rules, metadata, damaged = (
         cluster.rules,
         refreshed_metadata(cluster),
@@ -137,7 +137,7 @@ def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
         if rules.may_fence(brokers, metadata.segments[segment_id].replica_set)
         for broker in brokers
     )
-    cluster.happen(FailingOver(metadata, live, damaged, [each for each, _, _ in asked]))
+    cluster.emit(FailingOver(metadata, live, damaged, [each for each, _, _ in asked]))
     for segment_id, _, _ in asked:
         replicas = metadata.segments[segment_id].replica_set
         is_dead = replicas[0] not in live or 2 * len({*replicas} & {*live}) <= len(replicas)
@@ -145,17 +145,17 @@ def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
     if asked:
         next_copy(cluster, live, asked, ())
     else:
-        cluster.happen(Passed(cluster.front.view))
+        cluster.emit(Passed(cluster.front.view))
 
 
 @message
 def next_copy(cluster: Cluster, live: tuple[Broker, ...], asked: Asked, heard: Heard) -> None:
-    """Fence the next copy in a failover; after the last, go on to the decision."""
+    """Fence the first copy in `asked`, add any answer to `heard`, and queue the next step."""
     segment_id, broker, start = asked[0]
     if not cluster.is_up(broker):
         cluster.say(f"{COORDINATOR} finds {broker} down")
-    elif cluster.goes_wrong("fences", f"the fence does not reach {broker}"):
-        cluster.disturb()
+    elif cluster.injects_fault("fences", f"the fence does not reach {broker}"):
+        cluster.report_disruption()
     else:
         answer = FenceAnswer(broker, *cluster.close(COORDINATOR, segment_id, broker, start))
         heard = (*heard, (segment_id, answer))
@@ -167,10 +167,10 @@ def next_copy(cluster: Cluster, live: tuple[Broker, ...], asked: Asked, heard: H
 
 @message
 def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) -> None:
-    """[HEA-9, HEA-10] Seal each segment for which a majority has answered."""
+    """[HEA-9, HEA-10] Plan the seals from the fence answers `heard`, and begin the write-back."""
     answers = {one: [answer for each, answer in heard if each == one] for one, _ in heard}
     metadata, damaged = ranges.metadata(cluster.front), cluster.surroundings.damaged
-    if cluster.goes_wrong("stray answers", "every broker answers twice"):
+    if cluster.injects_fault("stray answers", "every broker answers twice"):
         for segment_id in answers.keys() & metadata.segments.keys():
             segment = metadata.segments[segment_id]
             others = (each for each in live if each not in segment.replica_set)
@@ -178,7 +178,7 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
             answers[segment_id] += [*answers[segment_id], *strays]
     plan = cluster.rules.failover_plan(metadata, live, answers, cluster.now, damaged)
     sealed = [each.segment_id for each in plan if isinstance(each, SealSegment)]
-    cluster.happen(FailingOver(metadata, live, damaged, sealed, heard))
+    cluster.emit(FailingOver(metadata, live, damaged, sealed, heard))
     highest = {one: max(its, key=lambda it: it.end_offset) for one, its in answers.items() if its}
     tails = tuple(
         Tail(each.segment_id, best.broker, best.end_offset)
@@ -192,7 +192,7 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
 def send_failover(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced: Fenced) -> None:
     """Send a failover's commands, except for segments whose last records too few replicas hold."""
     plan = _without_unsafe_seals(cluster, plan, tails)
-    _say_sealed(cluster, plan)
+    _trace_seals(cluster, plan)
     for commands in [(each,) for each in plan] if cluster.setup.is_today else [plan]:
         cluster.front, reply = cluster.rules.apply_heal_reply(cluster.front, commands, cluster.tell)
         if isinstance(reply, Unexpected) or (isinstance(reply, Refusal) and not reply.is_definite):
@@ -213,7 +213,7 @@ def seal_orphans(cluster: Cluster) -> None:
     shut: Fenced = ()
     for primary, segments in coordinating.orphaned_fence_candidates(metadata, cluster.live):
         for segment_id, _ in segments:
-            shut += _fence_if_shut(cluster, segment_id, metadata.segments[segment_id])
+            shut += _fence_primary_if_needed(cluster, segment_id, metadata.segments[segment_id])
             held = cluster.copies(segment_id).get(primary)
             if probed := cluster.rules.probe(held):
                 answers.append((segment_id, *probed[1:]))
@@ -221,7 +221,7 @@ def seal_orphans(cluster: Cluster) -> None:
                 if probed[0] != held:
                     cluster.put("fence", segment_id, primary, probed[0])
     plan = cluster.rules.orphaned_fence_plan(metadata, answers, cluster.now)
-    cluster.happen(Probed(metadata, plan))
+    cluster.emit(Probed(metadata, plan))
     write_back(cluster, tails, orphans_are_held, plan, tuple(tails), shut)
 
 
@@ -243,15 +243,15 @@ def _without_unsafe_seals(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...])
 @message
 def send_seals(cluster: Cluster, plan: Plan, shut: Fenced) -> None:
     """Send the seals of the heads whose primary has reported that it is fenced."""
-    _say_sealed(cluster, plan)
+    _trace_seals(cluster, plan)
     if plan:
         cluster.front = cluster.rules.apply_heal(cluster.front, plan, cluster.tell)
     for segment_id in shut:
         cluster.report(facts.FenceEnded(COORDINATOR, segment_id))
-    cluster.happen(Passed(cluster.front.view))
+    cluster.emit(Passed(cluster.front.view))
 
 
-def _fence_if_shut(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> Fenced:
+def _fence_primary_if_needed(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> Fenced:
     """Fence an active segment's primary if `rules.is_shut` says that the segment must close.
 
     That rule looks at the copies on the brokers that are up, for example for a fenced follower.
@@ -270,7 +270,7 @@ def refreshed_metadata(cluster: Cluster) -> Metadata:
     return ranges.metadata(cluster.front)
 
 
-def _say_sealed(cluster: Cluster, plan: Plan) -> None:
+def _trace_seals(cluster: Cluster, plan: Plan) -> None:
     seals = (each for each in plan if isinstance(each, SealSegment))
-    said = ", ".join(f"{place(each.segment_id)} with length {each.length}" for each in seals)
+    said = ", ".join(f"{segment_name(each.segment_id)} with length {each.length}" for each in seals)
     cluster.say(f"{COORDINATOR} seals {said or 'nothing'}")

@@ -9,7 +9,13 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
 from malachi_model.checker.model.calls.event_recorder import OK, AnyEvent, OuterEvent
-from malachi_model.checker.model.calls.events import Callbacks, EffectDone, Event, routed, run_call
+from malachi_model.checker.model.calls.events import (
+    Callbacks,
+    EffectDone,
+    Event,
+    intercept_calls,
+    run_call,
+)
 from malachi_model.checker.model.calls.rules import Function, Rules, with_changes
 from malachi_model.checker.model.cluster.cluster import Cluster
 from malachi_model.checker.model.cluster.coordinating import COORDINATOR
@@ -49,10 +55,12 @@ class Traced(Cluster):
             "install": self._traced_install,
             "restart": self._traced_restart,
             "give_up": self._traced_give_up,
-            "failover_plan": self._failover_plan,
-            "orphaned_fence_plan": self._orphaned_fence_plan,
+            "failover_plan": self._traced_failover_plan,
+            "orphaned_fence_plan": self._traced_orphan_plan,
         }
-        super().__init__(setup, with_changes(routed(rules, self._make_traced_call), changes), parts)
+        super().__init__(
+            setup, with_changes(intercept_calls(rules, self._make_traced_call), changes), parts
+        )
         self._events: list[Happened] = []
         self._moment = Instant(self.control, self.disks)
         self._depth = 0
@@ -111,7 +119,7 @@ class Traced(Cluster):
         function: Function,
         *given: object,
     ) -> Answered:
-        """Run a function that returns a frontend and a reply, and record the call as an event."""
+        """Return `function(*given)`, a frontend and a reply; unless nested, record its event."""
         if self._depth:
             return function(*given)  # type: ignore[no-any-return]
         self._record_pending_append()
@@ -123,7 +131,7 @@ class Traced(Cluster):
             self._depth = 0
             made = [each for each in functions.made if each.kind != "command"] if functions else []
             if name == "produce":
-                args = {**args, "deliveries": [*self._deliveries(made)]}
+                args = {**args, "deliveries": [*self._followers_reached(made)]}
             if name == "seed_range_state" and self._task == ends_are_answered.__name__:
                 args = {**args, "is_late": True}  # the log may have grown since it was asked
             event = Event(self.name, name, args, (*self._commands, *made), reply, front, after)
@@ -133,7 +141,7 @@ class Traced(Cluster):
                     self._record_event(self._store_event(each))
         return after, reply
 
-    def _deliveries(self, made: Iterable[EffectDone]) -> Iterator[frozenset[Broker] | None]:
+    def _followers_reached(self, made: Iterable[EffectDone]) -> Iterator[frozenset[Broker] | None]:
         """Yield, for each batch of a call, the followers that got it, or None if it was lost."""
         reached = {it.segment_id: it.reached for it in self._inner if it.action == "append"}
         return (reached.get(each.asked[0].segment_id) for each in made if each.kind == "replicate")
@@ -159,7 +167,7 @@ class Traced(Cluster):
 
     # The coordinator
 
-    def _failover_plan(self, original: Function, *given: Any) -> Any:  # noqa: ANN401 # see `Rules`
+    def _traced_failover_plan(self, original: Function, *given: Any) -> Any:  # noqa: ANN401 # see `Rules`
         """Return the plan of a failover, and keep its inputs for the events of its commands."""
         _, _, answers, _, damaged = given
         self._decided = []
@@ -170,7 +178,7 @@ class Traced(Cluster):
             self._decided.append(("failover_plan", {"segment": segment_id, "asking": asking}))
         return original(*given)
 
-    def _orphaned_fence_plan(self, original: Function, *given: Any) -> Any:  # noqa: ANN401 # the same
+    def _traced_orphan_plan(self, original: Function, *given: Any) -> Any:  # noqa: ANN401 # the same
         """Return the plan that seals fenced heads, and keep their ends for later events."""
         plan = original(*given)
         self._decided = [
@@ -196,10 +204,10 @@ class Traced(Cluster):
         self._commands.append(EffectDone("command", (held, command), answer))
         return answer
 
-    def enter(self, applied: Applied) -> None:
+    def adopt_applied(self, applied: Applied) -> None:
         """Update the control plane after a command. Outside a frontend's call, record an event."""
         self._record_pending_append()
-        super().enter(applied)
+        super().adopt_applied(applied)
         if not self._depth:
             self._record_event(
                 OuterEvent("authority_command", {"command": applied.command}, applied.reply)
@@ -248,7 +256,7 @@ class Traced(Cluster):
 def events_of_task(
     setup: Setup, rules: Rules, parts: Sequence[Hashable], task: Task, fault_at: int | None
 ) -> list[Happened]:
-    """Run a script's task exactly as one step of the search does, and return its events."""
+    """Run a task in the state `parts`, with a fault at point `fault_at`; return its events."""
     cluster = Traced(setup, rules, parts)
     cluster.is_whole, cluster.fault_at = task.is_whole, fault_at
     cluster.scripted = task.fault.split(" and ") if task.fault else []

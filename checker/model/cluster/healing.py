@@ -2,11 +2,17 @@
 
 from itertools import product
 
-from malachi_model.checker.model.cluster.cluster import Cluster, act, arrival, listed_in, message
+from malachi_model.checker.model.cluster.cluster import (
+    Cluster,
+    act,
+    arrival,
+    message,
+    segment_entry,
+)
 from malachi_model.checker.model.cluster.coordinating import refreshed_metadata
 from malachi_model.checker.model.cluster.operating import SEGMENT, segment_named
 from malachi_model.checker.model.cluster.situation import Lines, Situation
-from malachi_model.checker.model.cluster.state import place
+from malachi_model.checker.model.cluster.state import segment_name
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Cleared, Naming
 from malachi_model.reference import coordinating, repairs, vnodes
@@ -26,7 +32,7 @@ def _heal_lines(now: Situation) -> Lines:
 
 @act("F heals", "heal", _heal_lines, is_searched=True)
 def heal(cluster: Cluster) -> None:
-    """[HEA-17, HEA-27] Copy each sealed segment that lacks a replica, and record the new one."""
+    """[HEA-17, HEA-27] Refresh, and begin to replace the dead replicas of sealed segments."""
     metadata, live = refreshed_metadata(cluster), cluster.live
     listed = () if vnodes.merged(cluster.control).migrating else sorted(metadata.segments.items())
     healable = [pair for pair in listed if _is_healable(cluster, *pair)]
@@ -38,10 +44,10 @@ def heal(cluster: Cluster) -> None:
 
 @message
 def has_healed(cluster: Cluster, healable: tuple[tuple[SegmentId, Segment], ...]) -> None:
-    """Tell the observer which live replicas each segment has that healing had to repair."""
+    """Report to the observer the live replicas that each segment in `healable` now has."""
     live = cluster.live
     for segment_id, old in healable:
-        copies, now = cluster.copies(segment_id), listed_in(cluster.control, segment_id) or old
+        copies, now = cluster.copies(segment_id), segment_entry(cluster.control, segment_id) or old
         there = (each for each in now.replica_set if each in old.replica_set or each in copies)
         cluster.report(facts.Healed(segment_id, tuple(sorted(filter(cluster.is_up, there))), live))
 
@@ -61,7 +67,7 @@ def cut_overruns(cluster: Cluster) -> None:
         for broker in filter(cluster.is_up, sorted(copies))
     ]
     for each in cluster.rules.sealed_overrun(refreshed_metadata(cluster), ends):
-        cluster.say(f"{place(each.segment_id)} at {each.broker} ends at {each.edge}")
+        cluster.say(f"{segment_name(each.segment_id)} at {each.broker} ends at {each.edge}")
         cluster.order(cut_arrives, each)
 
 
@@ -69,7 +75,10 @@ def cut_overruns(cluster: Cluster) -> None:
 def cut_arrives(cluster: Cluster, order: Overrun) -> None:
     """Let a broker truncate its copy of a segment at the sealed edge."""
     log = cluster.copies(order.segment_id).get(order.broker)
-    if cluster.is_delivered(order.broker, f"cut {place(order.segment_id)}") and log is not None:
+    if (
+        cluster.is_delivered(order.broker, f"cut {segment_name(order.segment_id)}")
+        and log is not None
+    ):
         cluster.put("drop", order.segment_id, order.broker, cluster.rules.cut(log, order.edge))
 
 
@@ -79,7 +88,7 @@ def _replace_lines(now: Situation) -> Lines:
         spare = [broker for broker in now.live if broker not in one.replica_set]
         few = product(one.replica_set[:1], spare[-1:])
         for old, new in now.either(few, product(one.replica_set, spare)):
-            yield f"F replaces {old} by {new} in {place(each)}"
+            yield f"F replaces {old} by {new} in {segment_name(each)}"
 
 
 @act(rf"F replaces (b\d) by (b\d) in {SEGMENT}", "move", _replace_lines, is_searched=True)
@@ -94,7 +103,7 @@ def replace_replica(cluster: Cluster, old: Broker, new: Broker, *name: str) -> N
 
 
 def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> bool:
-    """Return whether a sealed segment has lost one replica, and a live one has a full copy."""
+    """Return whether exactly one replica of a sealed segment is down, and a sound copy is live."""
     edge, copies = edge_of(segment), cluster.copies(segment_id)
     live = [each for each in segment.replica_set if cluster.is_up(each)]
     wanted = cluster.setup.options.replication_factor
@@ -107,7 +116,7 @@ def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> b
 def _begin_replacement(
     cluster: Cluster, segment_id: SegmentId, segment: Segment, dead: Broker, spare: Broker
 ) -> None:
-    """[HEA-17, HEA-30] Begin to replace a replica: find a whole copy, and send it to `spare`."""
+    """[HEA-17, HEA-30] Begin to replace the replica `dead`: send `spare` a whole copy, if any."""
     copies, start = cluster.copies(segment_id), segment.start_offset
     work = Healing(segment_id, segment.replica_set, dead, spare, start, edge_of(segment) or start)
     logs = {
@@ -127,14 +136,16 @@ def copy_arrives(
     cluster: Cluster, work: Healing, seen: Segment, whole: tuple[Broker, ...], copy: Log
 ) -> None:
     """Let the new replica of a segment store its copy. `seen` is the segment before the move."""
-    if cluster.is_up(work.spare) and not cluster.goes_wrong("followers", "the copying fails"):
+    if cluster.is_up(work.spare) and not cluster.injects_fault("followers", "the copying fails"):
         if with_move := cluster.rules.with_move:
             old = cluster.copies(work.segment_id).get(work.spare)
             copy = with_move(copy, old, repairs.next_move(seen))
         if not cluster.setup.is_joined:
-            cluster.detail(f"{work.spare} gets a copy of {place(work.segment_id)}")
+            cluster.detail(f"{work.spare} gets a copy of {segment_name(work.segment_id)}")
         cluster.put("copy", work.segment_id, work.spare, copy)
-        cluster.surround(damaged=cluster.surroundings.damaged - {(work.segment_id, work.spare)})
+        cluster.set_surroundings(
+            damaged=cluster.surroundings.damaged - {(work.segment_id, work.spare)}
+        )
         work = replace(work, holders=(*(each for each in whole if each != work.dead), work.spare))
     cluster.send(name_the_replica, work, seen)
 
@@ -144,27 +155,27 @@ def name_the_replica(cluster: Cluster, work: Healing, seen: Segment) -> None:
     """[HEA-7, HEA-17] Record the new replica if it has a copy, and order the old one deleted."""
     rules, segment_id = cluster.rules, work.segment_id
     if rules.is_as_planned and not rules.is_as_planned(
-        seen, listed_in(cluster.front.view, segment_id)
+        seen, segment_entry(cluster.front.view, segment_id)
     ):
-        cluster.say(f"{place(segment_id)} has changed, and does not move")
+        cluster.say(f"{segment_name(segment_id)} has changed, and does not move")
     elif rules.may_name(work):
         command = SetSegmentReplicas(segment_id, rules.healed_set(work))
-        cluster.say(f"{place(segment_id)} moves to {' '.join(command.replica_set)}")
-        cluster.happen(Naming(segment_id, seen, work.spare))
+        cluster.say(f"{segment_name(segment_id)} moves to {' '.join(command.replica_set)}")
+        cluster.emit(Naming(segment_id, seen, work.spare))
         cluster.front, reply = rules.apply_heal_reply(cluster.front, (command,), cluster.tell)
         if rules.may_clear_old_copy(reply):
             cluster.order(clearing_arrives, segment_id, work.dead, repairs.next_move(seen))
     elif not cluster.setup.is_joined:
-        cluster.detail(f"{place(segment_id)} has no new copy, and does not move")
+        cluster.detail(f"{segment_name(segment_id)} has no new copy, and does not move")
 
 
 @arrival
 def clearing_arrives(cluster: Cluster, segment_id: SegmentId, broker: Broker, move: int) -> None:
     """Let a broker delete its copy of a moved replica, unless a later move put it there."""
     may_clear = cluster.rules.may_clear
-    if not cluster.is_delivered(broker, f"delete its old copy of {place(segment_id)}"):
+    if not cluster.is_delivered(broker, f"delete its old copy of {segment_name(segment_id)}"):
         return
     is_obeyed = may_clear is None or may_clear(cluster.copies(segment_id).get(broker), move)
-    cluster.happen(Cleared(segment_id, broker, move, is_obeyed))
+    cluster.emit(Cleared(segment_id, broker, move, is_obeyed))
     if is_obeyed:
         cluster.remove(segment_id, (broker,))

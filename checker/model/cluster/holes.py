@@ -86,18 +86,19 @@ def detects(hole: str, repair: str) -> Callable[[Notices], Notices]:
     The detector is not used if the repair `repair` is on.
     """
 
-    def keep(function: Notices) -> Notices:
+    def register(function: Notices) -> Notices:
         kind = get_type_hints(function)["it"]
         OPENINGS.append((kind, Opening(hole, repair, function)))
         return function
 
-    return keep
+    return register
 
 
 @cache
 def _active_detectors(
     repairs: frozenset[str], holes: frozenset[str] | None
 ) -> dict[type, list[Opening]]:
+    """Return by event class the detectors of `holes` (None for all) whose repair is off."""
     found: dict[type, list[Opening]] = {}
     for kind, opening in OPENINGS:
         if opening.repair not in repairs and (holes is None or opening.hole in holes):
@@ -118,7 +119,7 @@ def triggered_holes(cluster: Cluster, happening: object) -> Iterator[str]:
 
 
 @detects("refused-command", "fetch-topic")
-def refusal_is_believed(it: Replied, cluster: Cluster) -> bool:
+def refused_command_is_applied(it: Replied, cluster: Cluster) -> bool:
     """Return whether a frontend has applied a refused command to its view, making it wrong.
 
     That is, the command changed the view, and the view differs from the control plane.
@@ -128,7 +129,7 @@ def refusal_is_believed(it: Replied, cluster: Cluster) -> bool:
 
 
 @detects("split-ids", "fetch-topic")
-def children_are_misnamed(it: Replied, cluster: Cluster) -> bool:
+def reshape_leaves_wrong_bounds(it: Replied, cluster: Cluster) -> bool:
     """Return whether a split or merge left wrong key bounds for a range in its sender's view."""
     return isinstance(it.command, RESHAPES) and _has_wrong_key_bounds(it.came, cluster.control)
 
@@ -144,16 +145,20 @@ def parent_lacks_segments(it: Replied, cluster: Cluster) -> bool:
         return False
     listed = vnodes.merged(it.came).ranges
     retired = {parent for block in listed.values() for parent in block.parents}
-    return any(_layout(it.came, each) != _layout(cluster.control, each) for each in retired)
+    return any(
+        _segment_layout(it.came, each) != _segment_layout(cluster.control, each) for each in retired
+    )
 
 
 @detects("partial-view", "fetch-topic")
-def view_has_a_gap(it: Replied, cluster: Cluster) -> bool:
+def view_lacks_a_segment(it: Replied, cluster: Cluster) -> bool:
     """Return whether a registration or seal succeeded while its sender's view lacks a segment."""
     if not isinstance(it.command, commands.RegisterSegment | commands.SealSegment):
         return False
     range_id = it.command.segment_id.range_id
-    own, listed = ({each for each, *_ in _layout(v, range_id)} for v in (it.came, cluster.control))
+    own, listed = (
+        {each for each, *_ in _segment_layout(v, range_id)} for v in (it.came, cluster.control)
+    )
     return it.reply == Ok() and not listed <= own
 
 
@@ -164,7 +169,7 @@ def view_lacks_the_parent(it: Replied, _cluster: Cluster) -> bool:
 
 
 @detects("partial-view", "fetch-topic")
-def view_is_still_held(it: Replied, _cluster: Cluster) -> bool:
+def view_still_shows_migration(it: Replied, _cluster: Cluster) -> bool:
     """Return whether a command succeeded, but its sender's view refuses it as `migrating`."""
     topic = vnodes.topic_of(it.command)
     is_done = it.reply == Ok() or isinstance(it.reply, Created)
@@ -183,7 +188,7 @@ def view_lacks_the_topic(it: Replied, _cluster: Cluster) -> bool:
 
 
 @detects("stale-replay", "no-replay")
-def replay_invents(it: Installed, cluster: Cluster) -> bool:
+def replay_yields_false_state(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh produced metadata for a topic that matches no real state.
 
     A refresh reads the control plane, and replays the frontend's own commands on the result. Here
@@ -198,7 +203,7 @@ def replay_invents(it: Installed, cluster: Cluster) -> bool:
 
 
 @detects("stale-replay", "no-replay")
-def command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
+def binding_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
     """Return whether a `bind_topic_policy` succeeded during a refresh without changing the view.
 
     A refresh replays only the commands that changed the frontend's view, so it loses this one.
@@ -221,7 +226,7 @@ def commit_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
 
 
 @detects("older-read", "no-replay")
-def read_takes_back(it: Installed, cluster: Cluster) -> bool:
+def refresh_reverts_topic(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh replaced a topic's up-to-date metadata by an older version.
 
     Only topics to which the frontend sent a command during the refresh count.
@@ -245,7 +250,7 @@ def topic_is_lost(it: Installed, cluster: Cluster) -> bool:
 
 
 @detects("closed-head", "pass-closed")
-def refusal_is_forgotten(it: TurnedAway, cluster: Cluster) -> bool:
+def view_lacks_refusing_seal(it: TurnedAway, cluster: Cluster) -> bool:
     """Return whether the frontend's view still lacks the seal of a segment that refused a batch."""
     listed = _listed_segment(cluster.front.view, it.segment_id)
     return listed is None or listed.length is None
@@ -268,7 +273,7 @@ def registration_misses_the_edge(it: Replied, _cluster: Cluster) -> bool:
 
 
 @detects("late-message", "steady-horizon")
-def counter_falls_back(it: Turned, cluster: Cluster) -> bool:
+def counter_moves_back(it: Turned, cluster: Cluster) -> bool:
     """Return whether a frontend's offset counter moved back below a later segment's records."""
     if it.after.offsets is it.before.offsets:
         return False
@@ -276,12 +281,12 @@ def counter_falls_back(it: Turned, cluster: Cluster) -> bool:
         end <= start and any(each.records for each in cluster.copies(segment_id).values())
         for range_id, end in it.after.offsets.items()
         if end < it.before.offsets.get(range_id, 0)
-        for segment_id, start, _, _ in _layout(cluster.control, range_id)
+        for segment_id, start, _, _ in _segment_layout(cluster.control, range_id)
     )
 
 
 @detects("moved-head", "listed-replicas")
-def head_moves_alone(it: Turned, cluster: Cluster) -> bool:
+def cached_replicas_diverge(it: Turned, cluster: Cluster) -> bool:
     """Return whether a cached head got new replicas that no active segment lists."""
     return it.after.heads is not it.before.heads and any(
         listed.replica_set != head.replica_set or listed.length is not None
@@ -318,7 +323,7 @@ def counter_stays_behind(it: Promised, cluster: Cluster) -> bool:
 
 
 @detects("stale-end", "steady-horizon")
-def plan_counts_as_an_end(it: Unanswered, cluster: Cluster) -> bool:
+def unconfirmed_range_is_served(it: Unanswered, cluster: Cluster) -> bool:
     """Return whether a frontend with a cached head still serves a range whose primary is silent.
 
     The observer ignores this if an answer has told the frontend an end, which it may keep (RFR-23).
@@ -327,8 +332,8 @@ def plan_counts_as_an_end(it: Unanswered, cluster: Cluster) -> bool:
 
 
 @detects("uncommitted-read", "read-horizon")
-def minority_is_served(it: Served, cluster: Cluster) -> bool:
-    """Return whether a broker serves a record of an active segment that no majority holds."""
+def minority_record_is_served(it: Served, cluster: Cluster) -> bool:
+    """Return whether a broker's reply ends in a record that no majority of the replicas holds."""
     replicas = cluster.setup.options.replication_factor
     if not isinstance(it.reply, Records) or not it.reply.records or replicas == 1:
         return False
@@ -337,19 +342,19 @@ def minority_is_served(it: Served, cluster: Cluster) -> bool:
 
 
 @detects("returning-primary", "any-replica")
-def short_copy_is_believed(it: Served, cluster: Cluster) -> bool:
+def short_copy_answers_eof(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker answers `eof` below a sealed end because its copy is too short."""
     return it.has_copy and _is_eof_below_edge(it, cluster)
 
 
 @detects("missing-copy", "any-replica")
-def missing_copy_is_believed(it: Served, cluster: Cluster) -> bool:
+def missing_copy_answers_eof(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker answers `eof` below a sealed end because it has no copy."""
     return not it.has_copy and _is_eof_below_edge(it, cluster)
 
 
 @detects("missing-copy", "keep-latch")
-def missing_head_is_believed(it: Served, cluster: Cluster) -> bool:
+def missing_head_answers_eof(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker answers `eof` for a deleted copy that the view lists as active."""
     if it.has_copy or isinstance(it.reply, Refusal | Records):
         return False
@@ -395,21 +400,21 @@ def _is_eof_below_edge(it: Served, cluster: Cluster) -> bool:
 
 
 @detects("expired-range", "keep-edge")
-def end_is_forgotten(it: Applied, _cluster: Cluster) -> bool:
-    """Return whether retention removes the last listed segment of a range."""
+def last_segment_is_removed(it: Applied, _cluster: Cluster) -> bool:
+    """Return whether a command removes the last listed segment of a range."""
     if not isinstance(it.command, commands.DeleteSegment) or it.reply != Ok():
         return False
-    return it.command.segment_id in _layout(it.before, it.command.segment_id.range_id)[-1]
+    return it.command.segment_id in _segment_layout(it.before, it.command.segment_id.range_id)[-1]
 
 
 @detects("recreated-topic", "new-range-ids")
-def ids_are_free_again(it: Applied, _cluster: Cluster) -> bool:
+def range_ids_become_reusable(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a topic is deleted, after which nothing remembers the ids of its ranges."""
     return isinstance(it.command, commands.DeleteTopic) and it.after != it.before
 
 
 @detects("late-message", "commit-upward")
-def group_falls_back(it: Applied, _cluster: Cluster) -> bool:
+def late_commit_moves_group(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a late commit, which nobody waits for, changes a group's position."""
     return isinstance(it.command, commands.CommitOffset) and not it.caller and it.after != it.before
 
@@ -452,7 +457,7 @@ def copy_is_made_too_late(it: Copied, cluster: Cluster) -> bool:
 
 
 @detects("late-move", "expected-replicas")
-def move_is_overtaken(it: Naming, cluster: Cluster) -> bool:
+def move_is_outdated(it: Naming, cluster: Cluster) -> bool:
     """Return whether healing records a new replica although the replica set has since changed."""
     listed = _listed_segment(cluster.control, it.segment_id)
     return listed is not None and listed.replica_set != it.seen.replica_set
@@ -473,7 +478,7 @@ def binding_lands_late(it: Applied, _cluster: Cluster) -> bool:
 
 
 @detects("late-wipe", "wipe-first")
-def name_is_taken_too_early(it: Applied, cluster: Cluster) -> bool:
+def topic_is_recreated_early(it: Applied, cluster: Cluster) -> bool:
     """Return whether a topic is recreated before all copies of its old heads are deleted."""
     if not isinstance(it.command, commands.CreateTopic) or it.after == it.before:
         return False
@@ -484,21 +489,21 @@ def name_is_taken_too_early(it: Applied, cluster: Cluster) -> bool:
 
 
 @detects("late-removal", "numbered-removals")
-def listed_copy_is_cleared(it: Cleared, cluster: Cluster) -> bool:
+def listed_copy_is_deleted(it: Cleared, cluster: Cluster) -> bool:
     """Return whether a broker deletes a replaced copy after it has become a replica again."""
     listed = _listed_segment(cluster.control, it.segment_id)
     return listed is not None and it.broker in listed.replica_set
 
 
 @detects("late-removal", "numbered-removals")
-def cleared_copy_is_named(it: Naming, cluster: Cluster) -> bool:
+def deleted_copy_is_listed(it: Naming, cluster: Cluster) -> bool:
     """Return whether healing records a new replica whose copy has been deleted meanwhile."""
     copy = cluster.copies(it.segment_id).get(it.spare)
     return bool(it.seen.length) and (copy is None or not copy.records)
 
 
 @detects("thin-tail", "write-back")
-def tail_is_sealed_in(it: Applied, cluster: Cluster) -> bool:
+def seal_includes_minority_record(it: Applied, cluster: Cluster) -> bool:
     """Return whether a seal includes a record that some majority of the replicas lacks."""
     if not isinstance(it.command, commands.SealSegment) or it.after == it.before:
         return False
@@ -514,7 +519,7 @@ def tail_is_sealed_in(it: Applied, cluster: Cluster) -> bool:
 
 
 @detects("forgotten-fence", "keep-latch")
-def deleted_copy_is_begun_again(it: Copied, cluster: Cluster) -> bool:
+def deleted_copy_is_recreated(it: Copied, cluster: Cluster) -> bool:
     """Return whether a batch creates a new log for a segment that is sealed or not listed."""
     if it.dispatch is None or it.before is not None:
         return False
@@ -534,7 +539,7 @@ def fenced_follower_is_overlooked(it: Passed, cluster: Cluster) -> bool:
 
 
 @detects("no-majority", "enough-fences")
-def half_is_down(it: Passed, cluster: Cluster) -> bool:
+def open_with_half_down(it: Passed, cluster: Cluster) -> bool:
     """Return whether the coordinator leaves a segment open with half of its replicas down."""
     return any(
         2 * sum(map(cluster.is_up, segment.replica_set)) == len(segment.replica_set)
@@ -550,7 +555,7 @@ def _listed_segment(view: View, segment_id: SegmentId) -> Segment | None:
     return metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
 
 
-def _layout(view: View, range_id: RangeId) -> list[tuple[Any, ...]]:
+def _segment_layout(view: View, range_id: RangeId) -> list[tuple[Any, ...]]:
     """Return the id, start, length and replicas of each segment that a view lists for a range."""
     listed = segments_of(metadata_of(view, range_id.topic), range_id)
     return [(each, one.start_offset, one.length, one.replica_set) for each, one in listed]
@@ -566,7 +571,7 @@ def _agree_on_topic(one: View, other: View, topic: TopicName | None) -> bool:
 def _topic_summary(view: View, topic: TopicName) -> tuple[Hashable, object, object]:
     metadata = metadata_of(view, topic)
     blocks = {each: block for each, block in metadata.ranges.items() if each.topic == topic}
-    ranges = {each: (block, _layout(view, each)) for each, block in blocks.items()}
+    ranges = {each: (block, _segment_layout(view, each)) for each, block in blocks.items()}
     positions = {key: each for key, each in metadata.committed.items() if key[1] == topic}
     return metadata.topics.get(topic), ranges, positions
 

@@ -68,7 +68,7 @@ class JudgedRule:
         """Return the answers that clients get in a transition from `before` to `after`."""
         values = [before[each] for each in step.reads]
         state, written = self.space.state_of(values), tuple(after[each] for each in step.writes)
-        moves = (each.move for each in self.ways_from(values) if each.outcome.values == written)
+        moves = (each.move for each in self.outcomes_from(values) if each.outcome.values == written)
         return [
             answer
             for _, _, _, _, done in moves
@@ -76,7 +76,7 @@ class JudgedRule:
             for answer in self.space.stepper.answers(state[2], done)
         ]
 
-    def ways_from(self, values: Sequence[Hashable]) -> Sequence[Way]:
+    def outcomes_from(self, values: Sequence[Hashable]) -> Sequence[Way]:
         """Return the step's outcomes in the state that has these values, each with its `Move`.
 
         The previous result is reused if the state is the same.
@@ -96,12 +96,12 @@ class _Judge:
     def __reduce__(self) -> tuple[object, ...]:
         return _Judge, (self._rules, self._tolerance)
 
-    def of_each(self, step: Step, values: Sequence[Hashable]) -> list[Verdicts]:
+    def verdicts_per_outcome(self, step: Step, values: Sequence[Hashable]) -> list[Verdicts]:
         """Return the invariants' verdicts for each outcome of a step, in order."""
-        return [self.weighed(each.move[2]) for each in self._rules[step.name].ways_from(values)]
+        return [self.weighed(each.move[2]) for each in self._rules[step.name].outcomes_from(values)]
 
     def weighed(self, verdict: Verdict) -> Verdicts:
-        """Return a step's verdicts, with violations that a known hole explains tolerated."""
+        """Return a verdict as `Verdicts`, with violations that a hole explains moved to `known`."""
         if verdict not in self._known:
             holes = {
                 name: self._tolerance.hole_of(name, verdict.holes)
@@ -113,7 +113,7 @@ class _Judge:
         return self._known[verdict]
 
     def _verdicts_between(self, step: Step, before: Parts, after: Parts) -> list[Verdicts]:
-        ways = self._rules[step.name].ways_from([before[each] for each in step.reads])
+        ways = self._rules[step.name].outcomes_from([before[each] for each in step.reads])
         written = tuple(after[each] for each in step.writes)
         return [self.weighed(each.move[2]) for each in ways if each.outcome.values == written]
 
@@ -143,7 +143,7 @@ def cluster_model(
     rules = {step: JudgedRule(space, at) for at, (step, _, _) in enumerate(steps)}
     made = tuple(Step(step, rule, parts, parts, rules[step], guard) for step, rule, guard in steps)
     judge, names = _Judge(rules, tolerance), frozenset(each.rule_name for each in made)
-    of_each, stepper = judge.of_each, space.stepper
+    of_each, stepper = judge.verdicts_per_outcome, space.stepper
     monitored = monitored_names(stepper.rules.repairs, stepper.setup.is_today)
     invariants = tuple(
         StepLaw(

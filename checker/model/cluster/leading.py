@@ -24,7 +24,7 @@ in the script.
 INVALID_POSITION = Failed("invalid_position")
 
 
-def frontend_beside(broker: Broker) -> str:
+def colocated_frontend(broker: Broker) -> str:
     """Return the frontend that runs on the same node as a broker: `f1` for `b1`."""
     return f"f{broker[1:]}"
 
@@ -37,10 +37,10 @@ def leader_of(front: Frontend, range_id: RangeId) -> str | None:
     """
     listed = active_segment(metadata_of(front.view, range_id.topic), range_id)
     head = front.heads.get(range_id) or (listed and listed[1])
-    return frontend_beside(head.replica_set[0]) if head and head.replica_set else None
+    return colocated_frontend(head.replica_set[0]) if head and head.replica_set else None
 
 
-def reach_the_leader(cluster: Cluster, request: Request) -> Refusal | None:
+def route_to_leader(cluster: Cluster, request: Request) -> Refusal | None:
     """Follow redirects to the node that accepts a produce, and make it the acting frontend.
 
     All records of the request have one key. Each node that is asked opens an active segment if it
@@ -50,13 +50,13 @@ def reach_the_leader(cluster: Cluster, request: Request) -> Refusal | None:
         primary = _open_head(cluster, request)
         if isinstance(primary, Refusal):
             return primary
-        leader = frontend_beside(primary)
+        leader = colocated_frontend(primary)
         if leader == cluster.name:
             return None
         if leader not in cluster.setup.frontends:
             break
         cluster.say(f"{cluster.name} redirects to {leader}")
-        cluster.turn_to(leader)
+        cluster.switch_to(leader)
     return NOT_PRIMARY
 
 

@@ -48,7 +48,7 @@ def look_up_memo(tree: Tree, numbers: Sequence[int]) -> Any:  # noqa: ANN401 - a
     return branch
 
 
-def changed(numbers: Sequence[int], changes: Changes) -> tuple[int, ...]:
+def apply_changes(numbers: Sequence[int], changes: Changes) -> tuple[int, ...]:
     """Return a state's numbers with the given changes applied."""
     after = list(numbers)
     for place, number in changes:

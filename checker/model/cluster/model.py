@@ -20,7 +20,7 @@ from malachi_model.checker.search.model import Guard, Model, Step
 STRICT = Tolerance()
 
 
-def scripted(
+def scripted_model(
     name: str, script: Script, faults: int, rules: Rules, tolerance: Tolerance = STRICT
 ) -> Model:
     """Return the model of a script, in which up to `faults` faults may happen."""
@@ -59,7 +59,7 @@ class ScriptSpace(Space):
                 yield f"{name} meets a fault", "act with a fault", guard
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return what may run next: the first item of each act list that is not blocked."""
+        """Return each unblocked actor's next task, also with a fault if one is allowed."""
         named = dict(zip(self.names, parts, strict=False))
         return [
             Option(
@@ -74,6 +74,7 @@ class ScriptSpace(Space):
 
 
 def _is_actor_ready(own: tuple[Task, ...], *earlier: tuple[Task, ...]) -> bool:
+    """Return whether an actor has tasks left, and the actors that it waits for have none."""
     return bool(own) and not any(earlier)
 
 
@@ -82,12 +83,14 @@ def _is_fault_allowed(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ..
 
 
 def _remaining_work(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
-    """Return the remaining work and fault budget after one list of acts has taken a step.
+    """Return the remaining tasks and fault budget after the actor at this index took a step.
 
     The messages that the step sent go to the front of that list. Messages that nobody waits for go
     to its end.
     """
-    after: list[Any] = [sent.outdated(each) if isinstance(each, tuple) else each for each in parts]
+    after: list[Any] = [
+        sent.mark_stale(each) if isinstance(each, tuple) else each for each in parts
+    ]
     after[actor] = sent.following + after[actor][1:] + sent.late
     if is_faulty:
         after[-1] -= 1
@@ -98,10 +101,12 @@ def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Ha
     """Return the events of the step's outcome that has the given label."""
     assert isinstance(step.rule, JudgedRule), "it is a step of the cluster"
     space, values = step.rule.space, [before[each] for each in step.reads]
-    move = next(each.move for each in step.rule.ways_from(values) if each.outcome.label == label)
+    move = next(
+        each.move for each in step.rule.outcomes_from(values) if each.outcome.label == label
+    )
     state, stepper = space.state_of(values), space.stepper
     node, events = state[1], list[Happened]()
-    for task, fault_at in space.doings(state, move):
+    for task, fault_at in space.tasks_of_move(state, move):
         events += events_of_task(
             stepper.setup, stepper.rules, stepper.parts_of(node), task, fault_at
         )
@@ -109,7 +114,7 @@ def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Ha
     return events
 
 
-def unmet_faults(script: Script, faults: int, rules: Rules) -> dict[Task, set[str]]:
+def unreachable_faults(script: Script, faults: int, rules: Rules) -> dict[Task, set[str]]:
     """Find the script lines that ask for a fault (`..., but FAULT`) which can never happen.
 
     Returns the parsed `Task` of each such line, with the faults that could happen there instead.

@@ -77,13 +77,13 @@ def monitor_for(
     It is in force with the invariant's repair, those `beside` it, and all that they need.
     """
 
-    def keep(function: Showing) -> Showing:
+    def register(function: Showing) -> Showing:
         (own,) = (each.name for each in REPAIRS.values() if each.clause == clause_cited(invariant))
         kind, needed = get_type_hints(function)["it"], frozenset(with_dependencies((own, *beside)))
         MONITORS.append(Monitor(invariant, kind, function, needed, is_for_today))
         return function
 
-    return keep
+    return register
 
 
 @cache
@@ -156,7 +156,7 @@ class Monitors:
 
 
 @monitor_for(laws.a_reply_leaves_the_logs_copy_of_its_topic)
-def _answered_topics(it: Returned, _: Cluster) -> Cases:
+def _answered_topic_cases(it: Returned, _: Cluster) -> Cases:
     """Return each answered command's topic, as the view and the control plane have it."""
     logs = {topic_of(each.command): log for each, log in it.replies if each.is_answered}
     return (
@@ -167,8 +167,8 @@ def _answered_topics(it: Returned, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_refresh_keeps_what_replies_brought_and_replays_nothing)
-def _read_topics(it: Installed, _: Cluster) -> Cases:
-    """Yield each topic before, in and after a refresh's read, and whether a reply updated it."""
+def _refreshed_topic_cases(it: Installed, _: Cluster) -> Cases:
+    """Yield each topic as held, as read and as installed, and whether a reply has updated it."""
     brought, views = {*map(topic_of, it.since)}, (it.before, it.read, it.view)
     for topic in _topics_in_any(views):
         if route(it.read, topic) not in it.unread:
@@ -176,7 +176,7 @@ def _read_topics(it: Installed, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_topic_that_a_reply_brought_is_journaled)
-def _journaled_topics(it: Returned, _: Cluster) -> Cases:
+def _journal_cases(it: Returned, _: Cluster) -> Cases:
     """Yield the topics that a call's replies updated, with those that it added to the journal."""
     brought = frozenset(
         topic_of(each.command)
@@ -188,7 +188,7 @@ def _journaled_topics(it: Returned, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_topic_outlives_a_silent_vnode)
-def _unread_topics(it: Installed, _: Cluster) -> Cases:
+def _silent_vnode_cases(it: Installed, _: Cluster) -> Cases:
     """Yield each topic whose vnode did not answer a refresh, as it was before and after."""
     for topic in _topics_in_any([it.before]) if it.unread else ():
         if route(it.read, topic) in it.unread:
@@ -199,21 +199,23 @@ def _unread_topics(it: Installed, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_segment_is_registered_at_the_listed_edge)
-def _registrations(it: Returned, _: Cluster) -> Cases:
-    """Yield each registration that a call sent, after the segments that its view listed."""
+def _registration_cases(it: Returned, _: Cluster) -> Cases:
+    """Yield, for each registration that a call sent, the view's segments and the command."""
     for each, _log in it.replies:
         if isinstance(each.command, commands.RegisterSegment):
             yield _listed_segments(it.before.view, each.command.range_id), each.command
 
 
 @monitor_for(laws.a_sealed_refusal_is_remembered)
-def _refusals(it: TurnedAway, cluster: Cluster) -> Cases:
+def _sealed_refusal_cases(it: TurnedAway, cluster: Cluster) -> Cases:
+    """Yield the segment that refused a batch, and the one that the frontend knows as closed."""
     closed = cluster.front.closed.get(it.segment_id.range_id)
     yield it.segment_id, closed and closed[0]
 
 
 @monitor_for(laws.a_refused_producer_tries_the_next_segment_first)
-def _batches(it: Sending, cluster: Cluster) -> Cases:
+def _retry_target_cases(it: Sending, cluster: Cluster) -> Cases:
+    """Yield a batch's segment, the range's closed one, and whether a registration was sent."""
     if closed := cluster.front.closed.get(it.segment_id.range_id):
         yield it.segment_id, closed[0], it.has_registered
 
@@ -222,7 +224,7 @@ def _batches(it: Sending, cluster: Cluster) -> Cases:
 
 
 @monitor_for(laws.no_record_is_served_at_or_above_the_horizon)
-def _served_records(it: Read, cluster: Cluster) -> Cases:
+def _horizon_cases(it: Read, cluster: Cluster) -> Cases:
     """Yield the last offset that a read served, the range's segments and its durable mark."""
     if (end := _served_up_to(it, it.range_id)) and not isinstance(it.reply, Refusal):
         front = cluster.front
@@ -231,13 +233,13 @@ def _served_records(it: Read, cluster: Cluster) -> Cases:
 
 # Today's Malachi recovers a range at its primary's end, and asks a majority only afterwards.
 @monitor_for(laws.a_recovery_takes_what_a_majority_holds, is_for_today=False)
-def _recoveries(it: Measured, _: Cluster) -> Cases:
+def _recovery_cases(it: Measured, _: Cluster) -> Cases:
     yield it.segment, it.answers, it.end
 
 
 # While other holes are open, an acknowledgement may be false or outlive its topic.
 @monitor_for(laws.a_majority_holds_what_a_frontend_takes_for_durable, beside=REPAIRS)
-def _risen_marks(it: Turned, cluster: Cluster) -> Cases:
+def _raised_mark_cases(it: Turned, cluster: Cluster) -> Cases:
     """Yield each durable mark that rose, with the range's head and the ends of its copies."""
     for range_id, mark in () if it.after.durable is it.before.durable else it.after.durable.items():
         is_higher = mark > it.before.durable.get(range_id, 0)
@@ -252,19 +254,19 @@ def _risen_marks(it: Turned, cluster: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_read_reaches_what_is_known_to_be_durable)
-def _ends_of_ranges(it: Read, cluster: Cluster) -> Cases:
+def _range_end_cases(it: Read, cluster: Cluster) -> Cases:
     """Yield where a read stopped in its own range, with the segments and the durable mark."""
     front = cluster.front
-    for source, stop in _read_stops(it, front.view):
+    for source, stop in _assumed_ends(it, front.view):
         if source == it.range_id:
             yield stop, _listed_segments(front.view, source), front.durable.get(source, 0)
 
 
 @monitor_for(laws.an_ancestor_ends_at_its_listed_edge)
-def _ends_of_ancestors(it: Read, cluster: Cluster) -> Cases:
+def _ancestor_end_cases(it: Read, cluster: Cluster) -> Cases:
     """Yield where a read left each ancestor, with its segments and the end of the skipped part."""
     view, skips = cluster.front.view, it.reply.skips if isinstance(it.reply, Page) else ()
-    for source, stop in _read_stops(it, view):
+    for source, stop in _assumed_ends(it, view):
         if source != it.range_id:
             own = (each for each in skips if each.source_range_id == source)
             skipped = max((each.from_offset + (each.offsets or 0) for each in own), default=0)
@@ -272,13 +274,13 @@ def _ends_of_ancestors(it: Read, cluster: Cluster) -> Cases:
 
 
 @monitor_for(laws.every_kind_of_read_refuses_an_unrecovered_range)
-def _reads(it: Read, cluster: Cluster) -> Cases:
+def _unrecovered_read_cases(it: Read, cluster: Cluster) -> Cases:
     yield it.range_id in cluster.front.unrecovered, isinstance(it.reply, Refusal)
 
 
 @monitor_for(laws.a_sealed_record_is_read_from_any_replica_or_the_read_fails)
-def _sealed_records(it: Read, cluster: Cluster) -> Cases:
-    """Yield each sealed offset's replicas, which gave records, and whether the read failed."""
+def _sealed_read_cases(it: Read, cluster: Cluster) -> Cases:
+    """Yield for each sealed offset read: the replicas, who gave records, and if the read failed."""
     gave: dict[tuple[SegmentId, Offset], dict[str, bool]] = {}
     for broker, segment_id, offset, records in it.asked:
         gave.setdefault((segment_id, offset), {})[broker] = bool(records)
@@ -293,7 +295,7 @@ def _served_up_to(it: Read, source: RangeId) -> int:
     return max(((each[-1].offset or 0) + 1 for each in given if each), default=0)
 
 
-def _read_stops(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
+def _assumed_ends(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
     """Yield each range and offset where a read assumed the end without asking a store."""
     block = metadata_of(view, it.range_id.topic).ranges.get(it.range_id)
     if block is None or isinstance(it.reply, Refusal) or it.start == DONE:
@@ -316,7 +318,8 @@ def _read_stops(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
 
 
 @monitor_for(laws.a_range_keeps_its_edge)
-def _listings(it: Applied, _: Cluster) -> Cases:
+def _listing_change_cases(it: Applied, _: Cluster) -> Cases:
+    """Yield a range's segments before and after a registration or removal, and the removed id."""
     if isinstance(it.command, commands.DeleteSegment | commands.RegisterSegment):
         segment_id = it.command.segment_id
         is_deleted = isinstance(it.command, commands.DeleteSegment) and it.reply == Ok()
@@ -329,16 +332,20 @@ def _listings(it: Applied, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.no_range_id_is_given_twice)
-def _range_ids(it: Applied, _: Cluster) -> Cases:
+def _range_id_cases(it: Applied, _: Cluster) -> Cases:
     """Yield a topic's first unused range id before and after a command, and the new ids."""
     if it.after is not it.before and (topic := topic_of(it.command)):
         old, new = (metadata_of(each, topic).ranges for each in (it.before, it.after))
         given = [each.seq for each in new if each not in old]
-        yield _first_unused(it.before, topic), _first_unused(it.after, topic), given
+        yield (
+            _first_unused_range_id(it.before, topic),
+            _first_unused_range_id(it.after, topic),
+            given,
+        )
 
 
 @monitor_for(laws.a_commit_that_would_move_its_group_back_is_refused)
-def _commits(it: Applied, _: Cluster) -> Cases:
+def _commit_cases(it: Applied, _: Cluster) -> Cases:
     """Yield a commit's old, requested and new positions, and whether it was refused."""
     if isinstance(it.command, commands.CommitOffset):
         key, views = (it.command.group, it.command.topic), (it.before, it.after)
@@ -347,7 +354,8 @@ def _commits(it: Applied, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.an_active_segment_keeps_its_replicas)
-def _moves(it: Applied, _: Cluster) -> Cases:
+def _move_cases(it: Applied, _: Cluster) -> Cases:
+    """Yield a segment's placement before and after a replica change, and whether it was refused."""
     if isinstance(it.command, commands.SetSegmentReplicas) and (
         before := _placement_of(it.before, it.command.segment_id)
     ):
@@ -358,7 +366,8 @@ def _moves(it: Applied, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_cached_head_has_the_listed_replicas)
-def _heads(it: Returned, _: Cluster) -> Cases:
+def _cached_head_cases(it: Returned, _: Cluster) -> Cases:
+    """After a replica change, yield each cached head's old replicas, listing and new replicas."""
     if any(isinstance(each.command, commands.SetSegmentReplicas) for each, _log in it.replies):
         for range_id, head in it.after.heads.items():
             had = it.before.heads.get(range_id)
@@ -366,7 +375,8 @@ def _heads(it: Returned, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_move_names_what_its_sender_saw)
-def _sent_moves(it: Returned, _: Cluster) -> Cases:
+def _sent_move_cases(it: Returned, _: Cluster) -> Cases:
+    """Yield each replica change sent, the placement in the view, and whether a seal was sent."""
     sent = [each.command for each, _log in it.replies]
     sealed = {each.segment_id for each in sent if isinstance(each, commands.SealSegment)}
     for move in (each for each in sent if isinstance(each, commands.SetSegmentReplicas)):
@@ -375,14 +385,14 @@ def _sent_moves(it: Returned, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_move_replaces_only_what_its_sender_saw)
-def _taken_moves(it: Applied, cluster: Cluster) -> Cases:
-    for before, now, is_refused in _moves(it, cluster):
+def _applied_move_cases(it: Applied, cluster: Cluster) -> Cases:
+    for before, now, is_refused in _move_cases(it, cluster):
         if not is_refused or now != before:
             yield it.command, before, now
 
 
 @monitor_for(laws.a_fenced_follower_closes_its_head)
-def _probed_heads(it: Probed, cluster: Cluster) -> Cases:
+def _probed_head_cases(it: Probed, cluster: Cluster) -> Cases:
     """Yield each head with a live primary: its replicas, its fenced ends and its planned edge."""
     seals = {each.segment_id: each for each in it.plan if isinstance(each, commands.SealSegment)}
     for segment_id, head in it.metadata.segments.items():
@@ -395,7 +405,7 @@ def _probed_heads(it: Probed, cluster: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_failover_goes_on_exactly_with_enough_fences)
-def _failovers(it: FailingOver, _: Cluster) -> Cases:
+def _failover_cases(it: FailingOver, _: Cluster) -> Cases:
     """Yield each head's listed, live, damaged and reached brokers, and whether it fails over."""
     for segment_id, head in it.metadata.segments.items():
         if head.length is None and head.replica_set:
@@ -406,7 +416,8 @@ def _failovers(it: FailingOver, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_deleted_copy_stays_fenced_at_its_end)
-def _removals(it: Removed, _: Cluster) -> Cases:
+def _removal_cases(it: Removed, _: Cluster) -> Cases:
+    """Yield a deleted copy's end, then the fenced end, start and record count of what is left."""
     if it.before is not None:
         ended, left = (it.before.latch or it.before).end, it.left
         if left is None:
@@ -416,8 +427,8 @@ def _removals(it: Removed, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record)
-def _stored_segments(it: Swept, _: Cluster) -> Cases:
-    """Return each stored segment's entry, whether a sweep is unsure of it, and if it deletes it."""
+def _sweep_cases(it: Swept, _: Cluster) -> Cases:
+    """Return for each stored segment its entry, and whether the sweep doubts it and deletes it."""
     listed = it.metadata.segments
     return ((listed.get(each), each in it.unsure, each in it.chosen) for each in it.stored)
 
@@ -426,7 +437,8 @@ def _stored_segments(it: Swept, _: Cluster) -> Cases:
 
 
 @monitor_for(laws.every_majority_has_a_copy_up_to_a_seal)
-def _seals(it: Applied, cluster: Cluster) -> Cases:
+def _seal_cases(it: Applied, cluster: Cluster) -> Cases:
+    """Yield a newly sealed segment, with the end of each replica's copy."""
     if isinstance(it.command, commands.SealSegment) and it.after != it.before:
         segment_id = it.command.segment_id
         sealed = metadata_of(it.after, segment_id.range_id.topic).segments[segment_id]
@@ -435,30 +447,32 @@ def _seals(it: Applied, cluster: Cluster) -> Cases:
 
 
 @monitor_for(laws.an_unconfirmed_end_is_not_hidden_behind_an_empty_page)
-def _doubts(it: Doubting, cluster: Cluster) -> Cases:
+def _unconfirmed_end_cases(it: Doubting, cluster: Cluster) -> Cases:
     front, range_id = cluster.front, it.segment_id.range_id
     mark = min(front.durable.get(range_id, 0), front.offsets.get(range_id, 0))
     yield _listed_segments(front.view, range_id), it.segment_id, it.end, mark, it.is_refused
 
 
 @monitor_for(laws.each_command_of_an_operator_makes_a_new_version)
-def _versions(it: Counted, _: Cluster) -> Cases:
+def _topic_version_cases(it: Counted, _: Cluster) -> Cases:
     yield it.before, it.after, isinstance(it.reply, Refusal)
 
 
 @monitor_for(laws.no_command_lands_on_a_later_version)
-def _late_commands(it: Landed, _: Cluster) -> Cases:
+def _late_command_cases(it: Landed, _: Cluster) -> Cases:
     yield it.version, it.current, it.is_applied
 
 
 @monitor_for(laws.no_order_deletes_the_copy_of_a_later_move)
-def _clearings(it: Cleared, cluster: Cluster) -> Cases:
+def _delete_order_cases(it: Cleared, cluster: Cluster) -> Cases:
+    """Yield the move numbers of a delete order and of the copy, and whether it was obeyed."""
     copy = cluster.copies(it.segment_id).get(it.broker)
     yield it.move, copy.move if isinstance(copy, HealedLog) else 0, it.is_obeyed
 
 
 @monitor_for(laws.a_new_replica_knows_its_move)
-def _named_copies(it: Naming, cluster: Cluster) -> Cases:
+def _new_replica_cases(it: Naming, cluster: Cluster) -> Cases:
+    """Yield the segment's move count, and the move number stored in its new replica's copy."""
     copy, seen = (
         cluster.copies(it.segment_id).get(it.spare),
         _placement_of(cluster.control, it.segment_id),
@@ -468,7 +482,8 @@ def _named_copies(it: Naming, cluster: Cluster) -> Cases:
 
 
 @monitor_for(laws.no_old_head_takes_a_batch_once_its_name_is_used_again)
-def _creations(it: Applied, cluster: Cluster) -> Cases:
+def _recreated_topic_cases(it: Applied, cluster: Cluster) -> Cases:
+    """When a topic is created, yield each unwiped old head's replicas and the fenced ones."""
     if isinstance(it.command, commands.CreateTopic) and it.after != it.before:
         for segment_id, wipe in cluster.callers.wipes.items():
             if segment_id.range_id.topic == it.command.topic:
@@ -504,7 +519,7 @@ def _topic_data(view: View, topic: TopicName) -> Hashable:
     )
 
 
-def _first_unused(view: View, topic: TopicName) -> int:
+def _first_unused_range_id(view: View, topic: TopicName) -> int:
     """Return the first range id of a topic that no vnode lists, or remembers of a deleted one."""
     listed = (each.seq + 1 for each in metadata_of(view, topic).ranges if each.topic == topic)
     remembering = (each for each in view.vnodes.values() if isinstance(each, RememberingMetadata))

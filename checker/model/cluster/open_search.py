@@ -11,7 +11,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from malachi_model.checker.model.cluster.auditing import audit_lines
-from malachi_model.checker.model.cluster.scripts import acts_of, task_of
+from malachi_model.checker.model.cluster.scripts import acts_of, parse_task
 from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, Script
 from malachi_model.checker.model.cluster.situation import Situation, Used
 from malachi_model.checker.model.cluster.space import Agenda, Doing, Move, Option, Space, State
@@ -94,7 +94,7 @@ class OpenSpace(Space):
     """
 
     def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
-        start = tuple(task_of(line, is_whole=True) for line in script.first)
+        start = tuple(parse_task(line, is_whole=True) for line in script.first)
         start += tuple(Task("", "", (), line) for line in script.steps)
         budget = Budget(script.acts, faults, Used((0,) * script.frontends), start)
         super().__init__(stepper, {"messages": (), "budget": budget})
@@ -168,7 +168,8 @@ class OpenSpace(Space):
         return Situation(self.stepper.setup, control, disks, Surroundings(down=down), used)
 
     def _options_for_act(self, line: str, messages: Tasks, budget: Budget) -> Iterator[Option]:
-        task = task_of(line, is_whole=False)
+        """Return the options to begin the act `line`; none if the run is in another share."""
+        task = parse_task(line, is_whole=False)
         used = budget.used.after(task, self.stepper.setup.frontends)
         after, number = Budget(budget.acts - 1, budget.faults, used), self._acts - budget.acts + 1
         if number <= self._deciding:
@@ -198,7 +199,7 @@ class OpenSpace(Space):
 
         The messages are sorted, because their order does not matter.
         """
-        under_way = sent.outdated(messages) + sent.following + sent.late
+        under_way = sent.mark_stale(messages) + sent.following + sent.late
         return tuple(sorted(under_way, key=self._sort_key)) if under_way[1:] else under_way, budget
 
     def _sort_key(self, task: Task) -> str:
@@ -229,7 +230,7 @@ class OpenSpace(Space):
 
     def _audit_from_lines(self, lines: tuple[str, ...]) -> Audit:
         if lines not in self._audits:
-            work = self.stepper.work(task_of(lines[0], is_whole=True))
+            work = self.stepper.work(parse_task(lines[0], is_whole=True))
             self._audits[lines] = Audit(
                 work, self._audit_from_lines(lines[1:]) if lines[1:] else None, {}
             )
@@ -255,7 +256,7 @@ class OpenSpace(Space):
         return found
 
     def _steps_of_audit(self, state: State) -> Iterator[tuple[Task, str]]:
-        """Yield the labelled steps of a run's final check, until one breaks an invariant."""
+        """Yield each task of the audit with its label, ending at one that breaks an invariant."""
         _, node, notes = state
         audit: Audit | None = self._audit_for_state(node)
         while audit is not None:
@@ -273,12 +274,12 @@ class OpenSpace(Space):
         *earlier, last = (label for _, label in self._steps_of_audit(state))
         return "the audit: " + " / ".join([*(each for each in earlier if ": " in each), last])
 
-    def doings(self, state: State, move: Move) -> Sequence[Doing]:
+    def tasks_of_move(self, state: State, move: Move) -> Sequence[Doing]:
         """Return the acts and messages that a transition runs, each with its fault's position.
 
         The position says which possible point gets the fault, counted from 1. It is None for no
         fault.
         """
         if move[0] != AUDIT:
-            return super().doings(state, move)
+            return super().tasks_of_move(state, move)
         return [(task, None) for task, _ in self._steps_of_audit(state)] if move[2].broken else []

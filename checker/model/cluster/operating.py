@@ -6,8 +6,8 @@ from malachi_model.checker.model.cluster.cluster import (
     Cluster,
     act,
     error_of,
-    listed_in,
     message,
+    segment_entry,
     wipe_arrives,
 )
 from malachi_model.checker.model.cluster.situation import Lines, Situation
@@ -17,10 +17,10 @@ from malachi_model.checker.model.cluster.state import (
     OTHER,
     POLICIES,
     TOPIC,
-    place,
     racks_named,
     range_name,
     range_named,
+    segment_name,
 )
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.facts import Setting
@@ -85,7 +85,7 @@ def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
 
 
 def _is_name_free(cluster: Cluster, topic: TopicName) -> bool:
-    """Return whether no undeleted copy of an older topic blocks the use of this name."""
+    """Return whether a topic may be created, given the pending wipes of a deleted namesake."""
     rule = cluster.rules.is_name_free
     if rule is None or cluster.setup.is_joined:
         return True
@@ -189,8 +189,8 @@ def bind(cluster: Cluster, topic: TopicName, name: str) -> None:
 
 
 def _delete_lines(now: Situation) -> Lines:
-    yield from (f"F deletes {place(each)}" for each, _ in now.sealed)
-    yield from (f"F deletes {place(each)} in vain" for each, _ in now.heads[:1])
+    yield from (f"F deletes {segment_name(each)}" for each, _ in now.sealed)
+    yield from (f"F deletes {segment_name(each)} in vain" for each, _ in now.heads[:1])
 
 
 @act(f"F deletes {SEGMENT}", "expire", _delete_lines)
@@ -199,10 +199,10 @@ def delete_segment(cluster: Cluster, *name: str) -> None:
     segment_id = segment_named(*name)
     records = cluster.records_of(segment_id, cluster.control)
     cluster.front, reply = cluster.rules.delete_segment(cluster.front, segment_id, cluster.tell)
-    if not _is_refused_for_good(reply):
+    if not _is_definite_refusal(reply):
         cluster.report(facts.RemovalAsked(records))
         for broker in sorted(cluster.copies(segment_id)):
-            cluster.happen(Missed(broker))
+            cluster.emit(Missed(broker))
     cluster.respond(reply)
 
 
@@ -215,10 +215,11 @@ def _move_lines(now: Situation) -> Lines:
     for each, one in () if now.setup.is_today else now.heads:
         spare = [broker for broker in now.live if broker not in one.replica_set]
         if spare and one.replica_set[1:]:
-            yield f"F tries to move {place(each)} to {' '.join((*one.replica_set[:-1], spare[0]))}"
+            replicas = " ".join((*one.replica_set[:-1], spare[0]))
+            yield f"F tries to move {segment_name(each)} to {replicas}"
     for each, one in now.either((), now.sealed):
-        if others := one.replica_set[:-1]:
-            yield f"F tries to move {place(each)} to {' '.join((one.replica_set[-1], *others))}"
+        if others := " ".join(one.replica_set[:-1]):
+            yield f"F tries to move {segment_name(each)} to {one.replica_set[-1]} {others}"
 
 
 @act(f"F (moves|tries to move) {SEGMENT} to {BROKERS}", "move", _move_lines, is_searched=True)
@@ -228,16 +229,16 @@ def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
     If the script line says `tries to move`, it does not say whether the request is right.
     """
     segment_id, brokers = segment_named(*given[:-1]), brokers_named(given[-1])
-    old = listed_in(cluster.control, segment_id)
+    old = segment_entry(cluster.control, segment_id)
     reply = _send_command(cluster, commands.SetSegmentReplicas(segment_id, brokers))
-    if old is not None and not _is_refused_for_good(reply):
+    if old is not None and not _is_definite_refusal(reply):
         cluster.report(facts.MoveAsked(segment_id, len({*old.replica_set} - {*brokers})))
     if verb == "moves" or not error_of(reply):
         cluster.respond(reply)
     else:
         cluster.say(f"it fails with {error_of(reply)}")
     if not brokers:
-        cluster.disturb()
+        cluster.report_disruption()
 
 
 @act("F sends an unknown command", "topic", lambda _: ["F sends an unknown command in vain"])
@@ -308,8 +309,10 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
         split = vnodes.split_vnode if stage == "moves" else vnodes.begin_vnode_split
         cluster.control = split(view, *new)
         for topic, _ in () if stage == "moves" else vnodes.topics_moving(view, *new):
-            cluster.enter(Applied(commands.BeginMigration(topic), Ok(), "", view, cluster.control))
-    cluster.disturb()
+            cluster.adopt_applied(
+                Applied(commands.BeginMigration(topic), Ok(), "", view, cluster.control)
+            )
+    cluster.report_disruption()
     cluster.report(facts.Changed(is_known=False))
 
 
@@ -324,7 +327,7 @@ def hold_topic(cluster: Cluster, topic: TopicName, stage: str) -> None:
     command = commands.BeginMigration(topic) if stage == "held" else commands.EndMigration(topic)
     if (holder := vnodes.route(cluster.control, topic)) is not None:
         submit_migration(cluster, holder, command)
-    cluster.disturb()
+    cluster.report_disruption()
     cluster.report(facts.Changed(is_known=False))
 
 
@@ -332,7 +335,7 @@ def submit_migration(cluster: Cluster, holder: VnodeId, command: commands.Comman
     """Send a command about a topic's migration directly to the vnode `holder`."""
     before = cluster.control
     after, reply = vnodes.submit_to(before, holder, command)
-    cluster.enter(Applied(command, reply, "", before, after))
+    cluster.adopt_applied(Applied(command, reply, "", before, after))
 
 
 @act("F is asked", "commit", is_searched=True)
@@ -346,11 +349,11 @@ def look_up(cluster: Cluster) -> None:
 
 @act("F is inspected", "commit")
 def inspect(cluster: Cluster) -> None:
-    """Make the queries that only a dashboard makes. No invariant of harm checks their results."""
+    """Make the queries that only a dashboard makes, and discard their results."""
     rules, front = cluster.rules, cluster.front
     rules.due_rolls(front)
     rules.metadata(front)
-    rules.domain_violations_over(front, cluster.was_read(cluster.control))
+    rules.domain_violations_over(front, cluster.on_view_read(cluster.control))
     for topic in cluster.setup.topics:
         rules.range_awaiting_fence(front, topic, cluster.uptime, cluster.setup.window)
         for range_id in rules.active_range_ids(front, topic):
@@ -374,11 +377,11 @@ def _report_setting(
     The new `values` are reported too, unless the request certainly failed.
     """
     is_confirmed = cluster.respond(reply, is_overlapped=is_overlapped)
-    if not _is_refused_for_good(reply):
+    if not _is_definite_refusal(reply):
         cluster.report(facts.Set(tuple(values.items()), is_confirmed))
 
 
-def _is_refused_for_good(reply: CommandReply) -> bool:
+def _is_definite_refusal(reply: CommandReply) -> bool:
     """Return whether a reply says that its command has no effect, and never will."""
     return isinstance(reply, Refusal) and reply.is_definite
 

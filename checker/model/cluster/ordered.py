@@ -23,7 +23,7 @@ from malachi_model.checker.model.cluster.open_search import (
     OpenSpace,
     Tasks,
 )
-from malachi_model.checker.model.cluster.scripts import GOES_ON, STEP, task_of
+from malachi_model.checker.model.cluster.scripts import GOES_ON, STEP, parse_task
 from malachi_model.checker.model.cluster.situation import Situation, Used
 from malachi_model.checker.model.cluster.space import Move, Option, State
 from malachi_model.checker.model.cluster.state import Task
@@ -47,7 +47,7 @@ class RunStep(NamedTuple):
     def take(self, messages: Tasks) -> tuple[Task, Tasks]:
         """Return the task that this step runs, and the messages that are still under way then."""
         if self.line:
-            task = task_of(self.line, is_whole=False)
+            task = parse_task(self.line, is_whole=False)
         else:
             own = [at for at, each in enumerate(messages) if each.words == str(RunStep(self.act))]
             task = Task(nothing_arrives.__name__, "f1", ())
@@ -119,4 +119,4 @@ class OrderedSpace(OpenSpace):
 
 
 def _remaining(step: RunStep, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
-    return sent.outdated(messages) + step.mark(sent.following + sent.late), budget
+    return sent.mark_stale(messages) + step.mark(sent.following + sent.late), budget

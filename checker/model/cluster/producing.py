@@ -10,13 +10,19 @@ from malachi_model.checker.model.cluster.cluster import (
     act,
     arrival,
     error_of,
-    listed_in,
     message,
-    values_of,
+    records_text,
+    segment_entry,
 )
-from malachi_model.checker.model.cluster.leading import NOT_PRIMARY, reach_the_leader
+from malachi_model.checker.model.cluster.leading import NOT_PRIMARY, route_to_leader
 from malachi_model.checker.model.cluster.situation import LETTERS, Lines, Situation, about
-from malachi_model.checker.model.cluster.state import POLICIES, TOPIC, Request, place, record_named
+from malachi_model.checker.model.cluster.state import (
+    POLICIES,
+    TOPIC,
+    Request,
+    record_named,
+    segment_name,
+)
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Aimed, Copied, Promised, TurnedAway
 from malachi_model.reference import calling
@@ -79,7 +85,7 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
 
     def replicate(sent: Dispatch) -> ReplicateReply:
         cluster.report(facts.Aimed(sent.segment_id))
-        cluster.happen(Aimed(sent.segment_id))
+        cluster.emit(Aimed(sent.segment_id))
         tried.append((sent, _store(cluster, sent)))
         if isinstance(tried[-1][1], Appended):
             _report_sent(cluster, sent)
@@ -105,7 +111,7 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
 
 def _hits_unsealed_fence(cluster: Cluster, sent: Dispatch, reply: ReplicateReply) -> bool:
     """Return whether a store has refused a batch for a fence whose seal is not recorded yet."""
-    segment = listed_in(cluster.control, sent.segment_id)
+    segment = segment_entry(cluster.control, sent.segment_id)
     return isinstance(reply, Sealed) and segment is not None and segment.length is None
 
 
@@ -122,10 +128,10 @@ def plan(cluster: Cluster, request: Request) -> None:
         _fail_produce(cluster, request, reply)
         return
     for sent in reply.dispatches:
-        where = place(sent.segment_id)
-        cluster.detail(f"{cluster.name} sends {values_of(sent.records)} to {where}")
+        where = segment_name(sent.segment_id)
+        cluster.detail(f"{cluster.name} sends {records_text(sent.records)} to {where}")
         cluster.report(facts.Aimed(sent.segment_id))
-        cluster.happen(Aimed(sent.segment_id))
+        cluster.emit(Aimed(sent.segment_id))
         _report_sent(cluster, sent)
         cluster.then(batch_arrives, request._replace(records=sent.records), sent)
     planned = {record for sent in reply.dispatches for record in sent.records}
@@ -150,7 +156,7 @@ def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
         reply: ReplicateReply | None = _store(cluster, sent)
     else:
         reply = TIMEOUT if _is_lost(cluster, sent) else _append_and_forward(cluster, request, sent)
-    if cluster.goes_wrong("duplicates", "the batch is duplicated"):
+    if cluster.injects_fault("duplicates", "the batch is duplicated"):
         cluster.later(batch_arrives_again, request, sent)
     if reply is not None:
         cluster.then(batch_is_answered, request, sent, reply)
@@ -159,7 +165,7 @@ def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
 @arrival
 def batch_arrives_again(cluster: Cluster, _request: Request, sent: Dispatch) -> None:
     """Deliver a duplicate of a batch to its primary, which cannot tell it from a new batch."""
-    cluster.detail(f"{values_of(sent.records)} comes again")
+    cluster.detail(f"{records_text(sent.records)} comes again")
     if cluster.is_up(sent.primary) and cluster.setup.is_joined:
         _append(cluster, sent, _reached_followers(cluster, sent), is_duplicate=True)
     elif cluster.is_up(sent.primary):
@@ -178,7 +184,7 @@ def _append_and_forward(cluster: Cluster, request: Request | None, sent: Dispatc
     followers = [each for each in sent.replica_set if each != sent.primary]
     if request is not None:
         tally = cluster.callers.appends.set((sent.segment_id, before.end), (1, len(followers)))
-        cluster.remember(appends=tally)
+        cluster.set_callers(appends=tally)
     for each in followers:
         cluster.then(batch_reaches_follower, request, sent, before, each)
     return None
@@ -192,9 +198,9 @@ def batch_reaches_follower(
 
     The primary answers as soon as a majority holds the batch, or once no follower is left.
     """
-    segment_id, names = sent.segment_id, values_of(sent.records)
+    segment_id, names = sent.segment_id, records_text(sent.records)
     old = cluster.copies(segment_id).get(follower)
-    is_reached = _reaches(cluster, sent.primary, follower)
+    is_reached = _reaches_follower(cluster, sent.primary, follower)
     pair = Map({sent.primary: before, **({} if old is None else {follower: old})})
     reached = frozenset([follower] if is_reached else [])
     copies, reply = cluster.rules.append_with_quorum(
@@ -209,19 +215,19 @@ def batch_reaches_follower(
         return
     holders, left = appends[key][0] + is_held, appends[key][1] - 1
     if left and not cluster.rules.is_quorum(holders, sent.replica_set):
-        cluster.remember(appends=appends.set(key, (holders, left)))
+        cluster.set_callers(appends=appends.set(key, (holders, left)))
         return
-    cluster.remember(appends=appends.delete(key))
+    cluster.set_callers(appends=appends.delete(key))
     answer = reply if cluster.rules.is_quorum(holders, sent.replica_set) else NO_QUORUM
-    is_lost = cluster.goes_wrong("batches", "the answer is lost")
+    is_lost = cluster.injects_fault("batches", "the answer is lost")
     cluster.then(batch_is_answered, request, sent, TIMEOUT if is_lost else answer)
 
 
-def _reaches(cluster: Cluster, primary: Broker, follower: Broker) -> bool:
+def _reaches_follower(cluster: Cluster, primary: Broker, follower: Broker) -> bool:
     """Return whether a primary's message reaches a follower. A fault may be injected here."""
     if primary in cluster.surroundings.isolated or not cluster.is_up(follower):
         return False
-    return not cluster.goes_wrong("followers", f"it misses {follower}")
+    return not cluster.injects_fault("followers", f"it misses {follower}")
 
 
 @message
@@ -253,16 +259,17 @@ def batch_is_answered(
 
 
 def _report_if_sealed(cluster: Cluster, segment_id: SegmentId) -> None:
-    segment = listed_in(cluster.control, segment_id)
+    segment = segment_entry(cluster.control, segment_id)
     if segment is not None and segment.length is not None:
         cluster.report(facts.TurnedAway(segment_id))
-        cluster.happen(TurnedAway(segment_id))
+        cluster.emit(TurnedAway(segment_id))
 
 
 def _hold_for_retry(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
-    cluster.say(f"{cluster.name} hears that {values_of(request.records)} was refused")
+    """Put a refused produce on hold for the frontend's own fence, and run `release`."""
+    cluster.say(f"{cluster.name} hears that {records_text(request.records)} was refused")
     held = (cluster.name, segment_id, request._replace(is_again=True))
-    cluster.remember(held=(*cluster.callers.held, held))
+    cluster.set_callers(held=(*cluster.callers.held, held))
     release(cluster)
 
 
@@ -285,7 +292,7 @@ def release(cluster: Cluster) -> None:
             _fail_produce(cluster, request, Failed("sealed"))
         else:
             continue
-        cluster.remember(held=tuple(each for each in cluster.callers.held if each != held))
+        cluster.set_callers(held=tuple(each for each in cluster.callers.held if each != held))
 
 
 def _begin_requests(cluster: Cluster, names: str, topic: str | None) -> Iterator[Request]:
@@ -302,7 +309,7 @@ def _begin_requests(cluster: Cluster, names: str, topic: str | None) -> Iterator
         return
     asked = cluster.name
     for key in dict.fromkeys(each.key for each in request.records):
-        cluster.turn_to(asked)
+        cluster.switch_to(asked)
         part = request._replace(records=tuple(each for each in request.records if each.key == key))
         if _route_or_fail(cluster, part):
             yield part
@@ -313,7 +320,7 @@ def _route_or_fail(cluster: Cluster, request: Request) -> bool:
 
     If no node does, the produce is failed.
     """
-    refusal = reach_the_leader(cluster, request)
+    refusal = route_to_leader(cluster, request)
     cluster.report(facts.Requested(request.topic, request.records))
     if refusal is not None:
         _fail_produce(cluster, request, refusal, is_overlapped=refusal == NOT_PRIMARY)
@@ -325,23 +332,25 @@ def _store(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
     if _is_lost(cluster, sent):
         return TIMEOUT
     reply = _append(cluster, sent, _reached_followers(cluster, sent))
-    is_lost = not isinstance(reply, Sealed) and cluster.goes_wrong("batches", "the answer is lost")
+    is_lost = not isinstance(reply, Sealed) and cluster.injects_fault(
+        "batches", "the answer is lost"
+    )
     return TIMEOUT if is_lost else reply
 
 
 def _is_lost(cluster: Cluster, sent: Dispatch) -> bool:
     """Return whether a batch fails to reach its primary. A fault may be injected here."""
     if not cluster.is_up(sent.primary):
-        cluster.say(f"{values_of(sent.records)} finds {sent.primary} down")
+        cluster.say(f"{records_text(sent.records)} finds {sent.primary} down")
         return True
-    return cluster.goes_wrong("batches", "the batch is lost")
+    return cluster.injects_fault("batches", "the batch is lost")
 
 
 def _append(
     cluster: Cluster, sent: Dispatch, reached: frozenset[Broker], *, is_duplicate: bool = False
 ) -> ReplicateReply:
-    """Store a batch at its primary and at the followers in `reached`, and return the reply."""
-    names, segment_id, primary = values_of(sent.records), sent.segment_id, sent.primary
+    """Store a batch at its primary and the followers in `reached`; report it, return the reply."""
+    names, segment_id, primary = records_text(sent.records), sent.segment_id, sent.primary
     before = cluster.copies(segment_id)
     copies, reply = _copies_after_append(cluster, sent, reached)
     old, log = before.get(primary), copies.get(primary, Log(sent.base_offset))
@@ -353,10 +362,10 @@ def _append(
     for each in copied:
         cluster.keep(Copied("copy", each, segment_id, before.get(each), copies[each], None, sent))
     if isinstance(reply, Sealed):
-        cluster.detail(f"{place(segment_id)} is fenced and refuses {names}")
+        cluster.detail(f"{segment_name(segment_id)} is fenced and refuses {names}")
         return reply
     holders = tuple(sorted(each for each in (primary, *copied) if copies[each].records))
-    cluster.detail(f"{names} reaches {place(segment_id)} at {' '.join(holders)}")
+    cluster.detail(f"{names} reaches {segment_name(segment_id)} at {' '.join(holders)}")
     produced, around = {each.value: each for each in sent.records}, cluster.surroundings
     records = tuple(
         replace(produced[each.value], offset=each.offset)
@@ -376,9 +385,9 @@ def _reached_followers(cluster: Cluster, sent: Dispatch) -> frozenset[Broker]:
     followers = [each for each in sent.replica_set if each != sent.primary]
     if not followers or sent.primary in cluster.surroundings.isolated:
         return frozenset()
-    if cluster.goes_wrong("followers", "it misses every follower"):
+    if cluster.injects_fault("followers", "it misses every follower"):
         return frozenset()
-    return frozenset(each for each in followers if _reaches(cluster, sent.primary, each))
+    return frozenset(each for each in followers if _reaches_follower(cluster, sent.primary, each))
 
 
 def _copies_after_append(cluster: Cluster, sent: Dispatch, reached: frozenset[Broker]) -> Appending:
@@ -400,10 +409,11 @@ def _report_sent(cluster: Cluster, sent: Dispatch) -> None:
 def _acknowledge(
     cluster: Cluster, records: tuple[Record, ...], placements: tuple[Placement, ...]
 ) -> None:
-    cluster.say(f"{cluster.name} acknowledges {values_of(records)}")
+    """Report records as acknowledged at `placements`, and recount the copies on the disks."""
+    cluster.say(f"{cluster.name} acknowledges {records_text(records)}")
     cluster.report(facts.Acknowledged(records, placements, cluster.fenced_end(records[0])))
     cluster.count_copies()
-    cluster.happen(Promised(placements))
+    cluster.emit(Promised(placements))
 
 
 def _fail_produce(
@@ -414,5 +424,6 @@ def _fail_produce(
     is_overlapped: bool = False,
     what: str = "",
 ) -> None:
+    """Report a produce as refused; `is_overlapped` says that a concurrent act excuses that."""
     cluster.report(facts.Refused(request.records, error_of(reply), is_overlapped))
-    cluster.say(f"{what or values_of(request.records)} fails with {error_of(reply)}")
+    cluster.say(f"{what or records_text(request.records)} fails with {error_of(reply)}")

@@ -86,10 +86,10 @@ def _is_read_skipped(cluster: Cluster) -> bool:
 
 
 def read_control_plane(cluster: Cluster) -> tuple[View, frozenset[VnodeId]]:
-    """Return the control plane's state and the vnodes that a fault silenced, left empty in it."""
+    """Read the control plane; return the view and the vnodes that a fault kept from answering."""
     view = cluster.control
     unread = frozenset(
-        each for _, each in view.ring if cluster.goes_wrong("vnodes", f"{each} does not answer")
+        each for _, each in view.ring if cluster.injects_fault("vnodes", f"{each} does not answer")
     )
     if unread:
         view = replace(view, vnodes=view.vnodes.update(dict.fromkeys(unread, vnodes.NOTHING)))
@@ -97,15 +97,15 @@ def read_control_plane(cluster: Cluster) -> tuple[View, frozenset[VnodeId]]:
 
 
 def begin_read(cluster: Cluster) -> int:
-    """Begin a read of the control plane, and return the number that identifies the read."""
+    """Read the control plane, save the result as a pending refresh, and return its number."""
     (view, unread), refreshes, topics = read_control_plane(cluster), cluster.callers.refreshes, None
     if unread:
         topics = frozenset(each for each in (TOPIC, OTHER) if vnodes.route(view, each) in unread)
     own = refreshes.get(cluster.name, ())
     number = _first_unused_number({each.number for each in own})
-    read = PendingRead(cluster.was_read(view), unread)
+    read = PendingRead(cluster.on_view_read(view), unread)
     begun = Refresh(number, read, len(cluster.front.journal or ()))
-    cluster.remember(refreshes=refreshes.set(cluster.name, (*own, begun)))
+    cluster.set_callers(refreshes=refreshes.set(cluster.name, (*own, begun)))
     cluster.report(facts.ReadBegan(number, topics))
     cluster.detail("it reads the control plane")
     return number
@@ -113,7 +113,7 @@ def begin_read(cluster: Cluster) -> int:
 
 @message
 def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
-    """[RFR-3, RFR-4] Install a read as the view unless it is outdated; recover if asked to."""
+    """[RFR-3, RFR-4] Install the read `number` unless outdated; recover if `is_recovering`."""
     rules, name, refreshes = cluster.rules, cluster.name, cluster.callers.refreshes
     journal = cluster.front.journal or ()
     (own,) = (each for each in refreshes[name] if each.number == number)
@@ -135,9 +135,9 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
         before, read = cluster.front.view, _with_journal(own, journal)
         cluster.front = rules.install(cluster.front, read, *tell)
         replayed, view = (*read.since, *journal), cluster.front.view
-        cluster.happen(Installed(before, read.view, replayed, view, read.since, read.unread))
+        cluster.emit(Installed(before, read.view, replayed, view, read.since, read.unread))
     left = refreshes.set(name, tuple(others)) if others else refreshes.delete(name)
-    cluster.remember(refreshes=left)
+    cluster.set_callers(refreshes=left)
     cluster.report(facts.ReadEnded(number, is_installed=own.read is not None))
     if is_recovering and cluster.setup.is_today:
         cluster.then(recover)
@@ -161,11 +161,11 @@ def recover(cluster: Cluster) -> None:
     if cluster.setup.is_today and any(name == cluster.name for name, _ in under_way):
         return  # today's server runs one recovery at a time
     number = _first_unused_number({number for name, number in under_way if name == cluster.name})
-    cluster.remember(recoveries=under_way | {(cluster.name, number)})
+    cluster.set_callers(recoveries=under_way | {(cluster.name, number)})
     cluster.report(facts.RecoveryBegan(number))
     if cluster.setup.is_today:
         cluster.detail(f"{cluster.name} asks where its ranges end")
-        cluster.then(probes_are_answered, number, _ask_for_ends(cluster), _measure_marks(cluster))
+        cluster.then(probes_are_answered, number, _ask_for_ends(cluster), _durable_marks(cluster))
     else:
         cluster.then(ends_are_answered, number, _ask_for_ends(cluster))
 
@@ -178,9 +178,9 @@ def probes_are_answered(cluster: Cluster, number: int, heard: Heard, marks: Ends
     segments is left unchanged.
     """
     cluster.detail(f"{cluster.name} hears where its ranges ended")
-    cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
+    cluster.set_callers(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
     _apply_recovery(cluster, number, heard)
-    _raise_marks(cluster, marks)
+    _raise_durable_marks(cluster, marks)
 
 
 @message
@@ -191,9 +191,9 @@ def ends_are_answered(cluster: Cluster, number: int, heard: Heard) -> None:
     question, the answer says nothing about that range.
     """
     cluster.detail(f"{cluster.name} hears where its ranges ended")
-    cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
+    cluster.set_callers(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
     if cluster.rules.is_in_doubt and (cluster.name, number) in cluster.callers.outdated:
-        cluster.remember(outdated=cluster.callers.outdated - {(cluster.name, number)})
+        cluster.set_callers(outdated=cluster.callers.outdated - {(cluster.name, number)})
         cluster.report(facts.RecoveryDiscarded(number))
         return
     segments = (*dict(heard.ends), *ranges.metadata(cluster.front).segments)
@@ -215,20 +215,20 @@ def restart(cluster: Cluster) -> None:
     for who, _, request in callers.held:
         if who == name:
             cluster.report(facts.Refused(request.records, "restarted", is_overlapped=True))
-    cluster.remember(
+    cluster.set_callers(
         held=tuple(each for each in callers.held if each[0] != name),
         refreshes=without(callers.refreshes, name),
         recoveries=frozenset(each for each in callers.recoveries if each[0] != name),
         outdated=frozenset(each for each in callers.outdated if each[0] != name),
         doubts=Map(each for each in callers.doubts.items() if each[0][0] != name),
     )
-    cluster.reincarnate()
+    cluster.count_restart()
     start(cluster)
 
 
 def start(cluster: Cluster) -> None:
     """Start the acting frontend from a fresh read of the control plane, and recover its ranges."""
-    cluster.front = cluster.rules.restart(cluster.front, cluster.was_read(cluster.control))
+    cluster.front = cluster.rules.restart(cluster.front, cluster.on_view_read(cluster.control))
     heads = (
         each for each, one in vnodes.merged(cluster.control).segments.items() if one.length is None
     )
@@ -247,10 +247,10 @@ def _recover_at_once(cluster: Cluster) -> None:
     cluster.report(facts.RecoveryBegan(AT_ONCE))
     _apply_recovery(cluster, AT_ONCE, _ask_for_ends(cluster))
     if cluster.setup.is_today:
-        _raise_marks(cluster, _measure_marks(cluster))
+        _raise_durable_marks(cluster, _durable_marks(cluster))
 
 
-def _measure_marks(cluster: Cluster) -> Ends:
+def _durable_marks(cluster: Cluster) -> Ends:
     """Return the offset up to which a majority holds each active segment that this node leads.
 
     Ranges for which the frontend already knows such an offset (its durable mark) are left out.
@@ -261,12 +261,12 @@ def _measure_marks(cluster: Cluster) -> Ends:
         if is_led and segment.length is None and segment_id.range_id not in cluster.front.durable:
             answers = _replica_ends(cluster, segment_id, segment)
             mark = cluster.rules.durable_mark(segment, answers)
-            cluster.happen(Measured(segment, answers, mark))
+            cluster.emit(Measured(segment, answers, mark))
             found.append((segment_id, mark))
     return tuple(found)
 
 
-def _raise_marks(cluster: Cluster, marks: Ends) -> None:
+def _raise_durable_marks(cluster: Cluster, marks: Ends) -> None:
     """Raise each range's durable mark: the offset up to which a majority holds its records.
 
     If that offset is unknown, the range becomes unrecovered and is not served.
@@ -301,11 +301,11 @@ def _ask_for_ends(cluster: Cluster) -> Heard:
         end, replicas = edge_of(segment), segment.replica_set
         fault = f"the primary of r{segment_id.range_id.seq} is mute"
         is_asked = end is None and replicas and cluster.is_up(replicas[0])
-        if is_asked and not cluster.goes_wrong("recoveries", fault):
-            _catch_up(cluster, segment_id, segment)
+        if is_asked and not cluster.injects_fault("recoveries", fault):
+            _send_tail_to_followers(cluster, segment_id, segment)
             answers = _replica_ends(cluster, segment_id, segment)
             end, own = cluster.rules.recovered_end(segment, answers), answers[replicas[0]]
-            cluster.happen(Measured(segment, answers, end))
+            cluster.emit(Measured(segment, answers, end))
             holders = sum(each >= own for each in answers.values())
             if len(answers) < len(replicas) and 2 * holders <= len(replicas):
                 unconfirmed[segment_id] = own
@@ -315,7 +315,7 @@ def _ask_for_ends(cluster: Cluster) -> Heard:
     return Heard(tuple(ends), frozenset(mute), Map(unconfirmed))
 
 
-def _catch_up(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None:
+def _send_tail_to_followers(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None:
     """[REP-21] Let a primary send its last records to followers that must confirm its end."""
     if (rule := cluster.rules.followers_behind) is not None:
         primary = segment.replica_set[0]
@@ -327,24 +327,24 @@ def _catch_up(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None
 def _apply_recovery(
     cluster: Cluster, number: int, heard: Heard, empty: Collection[RangeId] = ()
 ) -> None:
-    """Give the frontend the ends that a recovery found, and report them to the observer."""
+    """Apply and report recovery `number`; `empty` are the ranges that have no segments."""
     rules = cluster.rules
     if rules.is_recovering(cluster.front):
         cluster.front = rules.recover(cluster.front, heard.ends)
     if rules.is_in_doubt and not cluster.setup.is_today:
-        _note_doubts(cluster, heard)
+        _record_unconfirmed_ends(cluster, heard)
     unconfirmed = frozenset(each.range_id for each in heard.unconfirmed)
     answered = frozenset(each.range_id for each, _ in heard.ends) - heard.mute - unconfirmed
     cluster.report(facts.RecoveryEnded(number, answered.union(empty), heard.mute, unconfirmed))
     for range_id in (each.range_id for each, end in heard.ends if end is None):
         if range_id in heard.mute:
-            cluster.happen(Unanswered(range_id))
+            cluster.emit(Unanswered(range_id))
         if range_id in cluster.front.unrecovered:
             cluster.say(f"r{range_id.seq} is unrecovered")
 
 
-def _note_doubts(cluster: Cluster, heard: Heard) -> None:
-    """[REP-21] Remember the ends that a recovery could not confirm, and forget the older ones."""
+def _record_unconfirmed_ends(cluster: Cluster, heard: Heard) -> None:
+    """[REP-21] Save unconfirmed ends and drop known ones; saving outdates pending recoveries."""
     name, doubts = cluster.name, cluster.callers.doubts
     for segment_id, end in heard.ends:
         key = name, segment_id.range_id
@@ -353,5 +353,5 @@ def _note_doubts(cluster: Cluster, heard: Heard) -> None:
         elif segment_id in heard.unconfirmed:
             doubts = doubts.set(key, (segment_id, heard.unconfirmed[segment_id]))
             pending = {each for each in cluster.callers.recoveries if each[0] == name}
-            cluster.remember(outdated=cluster.callers.outdated | pending)
-    cluster.remember(doubts=doubts)
+            cluster.set_callers(outdated=cluster.callers.outdated | pending)
+    cluster.set_callers(doubts=doubts)

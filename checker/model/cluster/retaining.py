@@ -4,15 +4,15 @@ from malachi_model.checker.model.cluster.cluster import (
     Cluster,
     act,
     arrival,
-    listed_in,
     message,
-    values_of,
+    records_text,
+    segment_entry,
 )
 from malachi_model.checker.model.cluster.coordinating import refreshed_metadata
 from malachi_model.checker.model.cluster.operating import SEGMENT, segment_named
 from malachi_model.checker.model.cluster.refreshing import read_control_plane
 from malachi_model.checker.model.cluster.situation import Lines, Situation
-from malachi_model.checker.model.cluster.state import RECORD_SIZE, place
+from malachi_model.checker.model.cluster.state import RECORD_SIZE, segment_name
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.happenings import Swept
 from malachi_model.reference import calling, vnodes
@@ -68,7 +68,7 @@ def sweep_reads_the_log(cluster: Cluster, before: tuple[SegmentId, ...]) -> None
     cluster.detail("the sweep reads the control plane")
     view, unread = read_control_plane(cluster)
     if unread:
-        cluster.disturb()
+        cluster.report_disruption()
     cluster.then(sweep_disks, before, view, unread)
 
 
@@ -76,7 +76,7 @@ def sweep_reads_the_log(cluster: Cluster, before: tuple[SegmentId, ...]) -> None
 def sweep_disks(
     cluster: Cluster, before: tuple[SegmentId, ...], view: View, unread: frozenset[VnodeId]
 ) -> None:
-    """[REP-19] Let each broker delete the copies that a read of the control plane does not list."""
+    """[REP-19] Delete the copies that `view` does not list, of segments already stored `before`."""
     rules = cluster.rules
     if not cluster.setup.is_joined:
         cluster.detail("the sweep compares that with the disks")
@@ -87,18 +87,18 @@ def sweep_disks(
         for each in stored
         if each not in before or vnodes.route(view, each.range_id.topic) in unread
     ]
-    cluster.happen(Swept(listed, stored, orphans, unsure))
+    cluster.emit(Swept(listed, stored, orphans, unsure))
     for segment_id in orphans:
         brokers = sorted(cluster.copies(segment_id))
         if not cluster.setup.is_joined:
-            cluster.detail(f"the sweep deletes {place(segment_id)}")
+            cluster.detail(f"the sweep deletes {segment_name(segment_id)}")
             brokers = list(filter(cluster.is_up, brokers))
         cluster.remove(segment_id, brokers)
 
 
 @message
 def apply_retention(cluster: Cluster, policy: RetentionPolicy, is_removing: bool) -> None:
-    """Find the segments that are over a limit, and remove them if `is_removing`."""
+    """Refresh, report the segments over a limit, and if `is_removing` expire those allowed."""
     rules = cluster.rules
     if not cluster.setup.is_joined:
         cluster.detail("retention reads the control plane")
@@ -125,7 +125,7 @@ def apply_retention(cluster: Cluster, policy: RetentionPolicy, is_removing: bool
 
 def _retained_records(cluster: Cluster, segment_id: SegmentId) -> tuple[Record, ...]:
     """Return a segment's records, unless they have expired and only stopped brokers have them."""
-    segment, copies = listed_in(cluster.control, segment_id), cluster.copies(segment_id)
+    segment, copies = segment_entry(cluster.control, segment_id), cluster.copies(segment_id)
     is_listed = segment is not None and segment.length != 0
     if is_listed or any(log.records and cluster.is_up(each) for each, log in copies.items()):
         return cluster.records_of(segment_id, cluster.control)
@@ -133,7 +133,9 @@ def _retained_records(cluster: Cluster, segment_id: SegmentId) -> tuple[Record, 
 
 
 @act(
-    f"F drops {SEGMENT}", "expire", lambda now: (f"F drops {place(each)}" for each, _ in now.sealed)
+    f"F drops {SEGMENT}",
+    "expire",
+    lambda now: (f"F drops {segment_name(each)}" for each, _ in now.sealed),
 )
 def drop(cluster: Cluster, *name: str) -> None:
     """Remove one sealed segment as retention does, without refreshing the frontend's view first."""
@@ -146,7 +148,7 @@ def _expire_segment(cluster: Cluster, segment_id: SegmentId) -> None:
     """Remove a segment from the control plane, and if allowed order its copies deleted."""
     rules, copies = cluster.rules, cluster.copies(segment_id)
     held = max((log.records for _, log in sorted(copies.items())), key=len, default=())
-    cluster.say(f"{place(segment_id)} goes with {values_of(held)}")
+    cluster.say(f"{segment_name(segment_id)} goes with {records_text(held)}")
     cluster.front, reply = rules.delete_segment(cluster.front, segment_id, cluster.tell)
     if rules.is_removal_repeated(reply):
         cluster.front, reply = rules.delete_segment(cluster.front, segment_id, cluster.tell)
@@ -158,5 +160,5 @@ def _expire_segment(cluster: Cluster, segment_id: SegmentId) -> None:
 @arrival
 def removal_arrives(cluster: Cluster, segment_id: SegmentId, broker: Broker) -> None:
     """Let a broker delete its copy of a segment that has expired."""
-    if cluster.is_delivered(broker, f"delete {place(segment_id)}"):
+    if cluster.is_delivered(broker, f"delete {segment_name(segment_id)}"):
         cluster.remove(segment_id, (broker,))

@@ -7,7 +7,7 @@ from malachi_model.checker.model.cluster.cluster import TIMEOUT, Cluster, act, a
 from malachi_model.checker.model.cluster.producing import release
 from malachi_model.checker.model.cluster.refreshing import refresh, refresh_quietly
 from malachi_model.checker.model.cluster.situation import Lines, Situation, about
-from malachi_model.checker.model.cluster.state import TOPIC, place, range_name, range_named
+from malachi_model.checker.model.cluster.state import TOPIC, range_name, range_named, segment_name
 from malachi_model.checker.model.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.promises import facts
 from malachi_model.reference import coordinating, vnodes
@@ -25,7 +25,7 @@ def send_fences(cluster: Cluster) -> None:
     before, rules = cluster.front, cluster.rules
     cluster.front, rolls = rules.fences_to_send(before, cluster.uptime, cluster.setup.window)
     for roll in rolls:
-        cluster.detail(f"the fence of {place(roll.segment_id)} is on its way")
+        cluster.detail(f"the fence of {segment_name(roll.segment_id)} is on its way")
         cluster.report(facts.FenceSent(roll.segment_id))
         guess = rules.end_without_fence(before, roll)
         if guess is None:
@@ -37,7 +37,7 @@ def send_fences(cluster: Cluster) -> None:
 @arrival
 def fence_arrives(cluster: Cluster, roll: Roll) -> None:
     """Deliver a roll's fence to the primary, which closes its log, unless a fault prevents it."""
-    if not _can_fence(cluster, roll) or cluster.goes_wrong("fences", "the fence fails"):
+    if not _can_fence(cluster, roll) or cluster.injects_fault("fences", "the fence fails"):
         _fail_fence(cluster, roll)
     elif closed := _fence_primary(cluster, cluster.name, roll):
         write_back(cluster, [_tail_of(roll, closed[0])], primary_answers, roll, *closed)
@@ -52,12 +52,12 @@ def primary_answers(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -
         _fail_fence(cluster, roll)
         return
     cluster.then(fence_is_answered, roll, end, size)
-    if cluster.goes_wrong("duplicates", "the fence is answered twice") and not cluster.is_stale:
+    if cluster.injects_fault("duplicates", "the fence is answered twice") and not cluster.is_stale:
         cluster.later(fence_is_answered, roll, end, size)
 
 
 def _fail_fence(cluster: Cluster, roll: Roll) -> None:
-    cluster.detail(f"{cluster.name} hears that {place(roll.segment_id)} was not fenced")
+    cluster.detail(f"{cluster.name} hears that {segment_name(roll.segment_id)} was not fenced")
     cluster.report(
         facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False, is_given_up=True)
     )
@@ -79,7 +79,7 @@ def _tail_of(roll: Roll, end: Offset) -> Tail:
 @message
 def fence_is_answered(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -> None:
     """[ROL-46] Seal a segment at the end that its fence returned, and resume waiting produces."""
-    cluster.say(f"{cluster.name} records that {place(roll.segment_id)} ends at {end}")
+    cluster.say(f"{cluster.name} records that {segment_name(roll.segment_id)} ends at {end}")
     record = cluster.rules.record_fence
     cluster.front, _ = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
     cluster.report(facts.FenceEnded(cluster.name, roll.segment_id))
@@ -87,12 +87,12 @@ def fence_is_answered(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize)
 
 
 def _fence_primary(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, ByteSize] | None:
-    """Fence a roll's primary, and return its end and size; None if no answer comes."""
-    if not _can_fence(cluster, roll) or cluster.goes_wrong("fences", "the fence is lost"):
+    """Fence a roll's primary for the sender `who`; return its end and size, or None on a fault."""
+    if not _can_fence(cluster, roll) or cluster.injects_fault("fences", "the fence is lost"):
         return None
     closed = cluster.close(who, roll.segment_id, roll.primary, roll.start_offset)
-    if cluster.goes_wrong("fences", "the fence gets no answer"):
-        cluster.disturb()
+    if cluster.injects_fault("fences", "the fence gets no answer"):
+        cluster.report_disruption()
         return None
     return closed
 
@@ -194,7 +194,7 @@ def parent_is_closed(
 
     If recording fails, so does the split or merge.
     """
-    cluster.detail(f"{cluster.name} records that {place(roll.segment_id)} ends at {end}")
+    cluster.detail(f"{cluster.name} records that {segment_name(roll.segment_id)} ends at {end}")
     record = cluster.rules.record_seal
     cluster.front, reply = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
     cluster.report(facts.FenceEnded(OPERATOR, roll.segment_id))
@@ -214,10 +214,10 @@ def parent_is_closed(
 )
 def pass_time(cluster: Cluster) -> None:
     """Advance the clock by the fence timeout, and resume the produces that waited for a fence."""
-    cluster.surround(now=cluster.surroundings.now + cluster.setup.window)
+    cluster.set_surroundings(now=cluster.surroundings.now + cluster.setup.window)
     cluster.report(facts.WindowPassed())
     for name in sorted({name for name, _, _ in cluster.callers.held}):
-        cluster.turn_to(name)
+        cluster.switch_to(name)
         release(cluster)
     cluster.report(facts.StillHeld(len(cluster.callers.held)))
 
@@ -228,11 +228,11 @@ def _jump_lines(now: Situation) -> Lines:
 
 @act(r"the clock of F jumps by (-?\d+)", "wait", _jump_lines)
 def jump(cluster: Cluster, by: str) -> None:
-    """Set a frontend's clock forward or back."""
+    """Move the acting frontend's clock by `by` milliseconds, which may be negative."""
     skew = cluster.surroundings.skews.get(cluster.name, 0) + int(by)
-    cluster.surround(skews=cluster.surroundings.skews.set(cluster.name, skew))
+    cluster.set_surroundings(skews=cluster.surroundings.skews.set(cluster.name, skew))
     cluster.report(facts.ClockJumped(skew))
-    cluster.disturb()
+    cluster.report_disruption()
 
 
 def _settle_lines(now: Situation) -> Lines:
@@ -251,7 +251,7 @@ def settle(cluster: Cluster) -> None:
     pass_time(cluster)
     for task in (send_fences, refresh):
         for name in cluster.setup.frontends:
-            cluster.turn_to(name)
+            cluster.switch_to(name)
             cluster.then(task)
     cluster.then(has_settled)
 

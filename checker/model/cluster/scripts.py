@@ -25,7 +25,7 @@ GOES_ON = re.compile(r"goes on(?: with message ([1-9]\d{0,3}))?")
 Tasks = tuple[Task, ...]
 
 
-def audit(frontends: Sequence[str]) -> tuple[str, ...]:
+def audit_lines(frontends: Sequence[str]) -> tuple[str, ...]:
     """Return the script lines that the single line `the audit` expands to.
 
     They let the cluster settle, and then check that each frontend accepts records and that every
@@ -53,8 +53,8 @@ def acts_of(kind: str) -> tuple[Act, ...]:
 
 
 @lru_cache(1 << 14)
-def task_of(line: str, *, is_whole: bool) -> Task:
-    """Parse a script line into a `Task`. Raises a ValueError if it matches no known act."""
+def parse_task(line: str, *, is_whole: bool) -> Task:
+    """Parse a script line into a `Task`, atomic if `is_whole`; raise ValueError if unknown."""
     said = LINE.fullmatch(" ".join(line.split()))
     act = said["act"] if said else ""
     for name, pattern in _act_patterns():
@@ -86,7 +86,7 @@ def _spelling_hint(line: str) -> str:
 
 
 def _expand_audit(line: str, script: Script) -> tuple[str, ...]:
-    return audit(script.setup.frontends) if line.split() == ["the", "audit"] else (line,)
+    return audit_lines(script.setup.frontends) if line.split() == ["the", "audit"] else (line,)
 
 
 def actors_of(script: Script) -> Mapping[str, Tasks]:
@@ -97,7 +97,7 @@ def actors_of(script: Script) -> Mapping[str, Tasks]:
     together = {f"actor {number}": lines for number, lines in enumerate(script.together, 1)}
     return {
         name: tuple(
-            task_of(line, is_whole=name not in together)
+            parse_task(line, is_whole=name not in together)
             for said in lines
             for line in _expand_audit(said, script)
         )
@@ -116,7 +116,7 @@ def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
     last = [each for each in acts if not GOES_ON.fullmatch(each)] or script.last
     for line in chain(script.first, *script.together, last):
         try:
-            tasks = [task_of(each, is_whole=True) for each in _expand_audit(line, script)]
+            tasks = [parse_task(each, is_whole=True) for each in _expand_audit(line, script)]
         except ValueError as error:
             yield line, str(error)
             continue

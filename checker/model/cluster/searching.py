@@ -42,7 +42,7 @@ control plane before and after.
 def search_of(
     model: Model, limits: Limits, space: Space, weighed: Callable[[Verdict], Verdicts]
 ) -> "ClusterSearch | None":
-    """Return the search specialised for clusters, or None if the model needs the general one."""
+    """Return a `ClusterSearch`, or None if the model has goals, limits or laws that it lacks."""
     if model.goals or model.limits or progress_goals(model):
         return None
     if any(law.reads != (WATCHED,) for law in model.laws):
@@ -104,7 +104,7 @@ class ClusterSearch:
             self.stopped_by = self.limits.passed(len(parents))
             if self.stopped_by is not None:
                 return False
-            self.limits.speak(self._progress)
+            self.limits.report_progress(self._progress)
             some, cases = layer[start : start + STATES_BETWEEN_LOOKS], list[Case]()
             for state in some:
                 plane = state[1].numbers[PLANE]
@@ -129,7 +129,7 @@ class ClusterSearch:
             run_rule(step, self.space.values_of(state))
 
     def _judge(self, states: list[State], cases: list[Case]) -> None:
-        """Count the transitions out of `states`, and record the first that breaks an invariant."""
+        """Count the transitions `cases` out of `states`; record the first that is a violation."""
         known = len(self._cases)
         self._cases.update(cases)
         if len(self._cases) == known:
@@ -158,7 +158,7 @@ class ClusterSearch:
         return Verdicts(harm.broken & names | other.broken, harm.met & names | other.met, known)
 
     def _plane_verdicts(self, place: int, *numbers: int) -> Verdicts:
-        """Return the verdicts of the step invariants that read only the control plane."""
+        """Judge the control plane's change in step `place`; `numbers` encode its two values."""
         step = self.model.steps[place]
         given: Any = (
             step,

@@ -6,9 +6,9 @@ from dataclasses import dataclass, replace
 from malachi_model.checker.model.cluster.state import (
     RECORD_SIZE,
     Setup,
+    alternating_rank,
     position_of,
     racks_named,
-    rank_in_turns,
     rank_of,
 )
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, Options
@@ -105,7 +105,7 @@ class Script:
             min_domains=self.replicas if self.racks else None,
             placement_policy="hard" if self.is_hard else "soft",
             position_fun=position_of,
-            rank_fun=rank_of if self.leaders == "first" else rank_in_turns,
+            rank_fun=rank_of if self.leaders == "first" else alternating_rank,
         )
         names = tuple(f"f{number}" for number in range(1, self.frontends + 1))
         ring, unreliable = RING[-self.vnodes :], frozenset(self.unreliable)

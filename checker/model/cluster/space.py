@@ -78,7 +78,7 @@ class Space(ABC):
 
     @abstractmethod
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return the acts and messages that may run next in any state of the cluster.
+        """Return the acts and messages that may run next, whatever the cluster's state is.
 
         `parts` are the acts, messages and faults that remain. The result is in the order of the
         model's steps.
@@ -134,7 +134,7 @@ class Space(ABC):
         assert done is not None, "it is the move of an option"
         return self.stepper.label(option.work.task, state[2], done)
 
-    def doings(self, state: State, move: Move) -> Sequence[Doing]:
+    def tasks_of_move(self, state: State, move: Move) -> Sequence[Doing]:
         """Return the acts and messages that a transition runs, each with its fault's position.
 
         The position says which possible point gets the fault, counted from 1. It is None for no

@@ -61,7 +61,7 @@ def rank_of(_segment_id: SegmentId, broker: Broker) -> int:
     return -int(broker[1:])
 
 
-def rank_in_turns(segment_id: SegmentId, broker: Broker) -> int:
+def alternating_rank(segment_id: SegmentId, broker: Broker) -> int:
     """Rank brokers for placement by number, but put b2 first for the segments s1, s3 and so on."""
     return 0 if broker == "b2" and segment_id.seq % 2 else rank_of(segment_id, broker)
 
@@ -87,14 +87,14 @@ def range_name(range_id: RangeId) -> str:
     return f"r{range_id.seq}" + ("" if range_id.topic == TOPIC else f" of {range_id.topic}")
 
 
-def place(segment_id: SegmentId) -> str:
+def segment_name(segment_id: SegmentId) -> str:
     """Return the name of a segment: `r0.s1`, or `r0.s1 of u`."""
     (topic, seq), number = segment_id
     return f"r{seq}.s{number}" + ("" if topic == TOPIC else f" of {topic}")
 
 
 def racks_named(names: str) -> Map[Broker, Attributes]:
-    """Parse each broker's rack from a string such as `a a b`.
+    """Parse the racks of b1, b2 and so on from a string such as `a a b`.
 
     A broker with `?` has no rack, and one with `-` is unknown.
     """

@@ -20,7 +20,7 @@ from malachi_model.checker.model.cluster.memos import (
     Reads,
     Tree,
     Values,
-    changed,
+    apply_changes,
     look_up_memo,
 )
 from malachi_model.checker.model.cluster.state import (
@@ -97,7 +97,7 @@ class Sent:
     restarted: tuple[str, ...] = ()
     """The frontends that have restarted. States do not count restarts: see `outdated`."""
 
-    def outdated(self, tasks: tuple[Task, ...]) -> tuple[Task, ...]:
+    def mark_stale(self, tasks: tuple[Task, ...]) -> tuple[Task, ...]:
         """Return the tasks, marking as stale each message whose frontend restarted in this step."""
         return (
             tuple(
@@ -205,7 +205,7 @@ class _Parts(dict[int, Any]):
         return value
 
     def place(self, at: int) -> int:
-        """Return the position of a state variable in `Node.numbers`."""
+        """Return the position in `Node.numbers` of the state variable with index `at`."""
         return FIELDS + at if at >= 0 else len(self.reads.numbers) + at - SURROUNDINGS
 
     def changes(self) -> Changes:
@@ -233,13 +233,13 @@ class _Watched(Cluster):
     def incarnation(self) -> int:
         return 0
 
-    def reincarnate(self) -> None:
+    def count_restart(self) -> None:
         self.restarted = (self.name,)
 
-    def surround(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+    def set_surroundings(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         vars(self.surroundings).update(changes)
 
-    def remember(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+    def set_callers(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         vars(self.callers).update(changes)
 
 
@@ -270,7 +270,7 @@ class Stepper:
         STEPPERS.add(self)
 
     def forget(self) -> None:
-        """Clear all memoised steps, so that the rules are run again."""
+        """Clear the memoised results of all tasks, so that the rules are run again."""
         for memo in (self._trees, self._calls, self._wholes):
             memo.clear()
         for node in self._nodes.values():
@@ -428,6 +428,7 @@ class Stepper:
         return found
 
     def _recall_or_run(self, called: tuple[_Call, Tree], numbers: list[int]) -> Done:
+        """Return a call's memoised result in the state `numbers`, or run it and memoise that."""
         done: Done | None = look_up_memo(called[1], numbers)
         if done is None:
             reads = Reads(self.values, numbers)
@@ -455,6 +456,7 @@ class Stepper:
         )
 
     def _intern_facts(self, facts: Iterable[Fact], *, is_wrong: bool) -> Told:
+        """Return the shared `Told` for the facts, without trace phrases and trailing `Acting`."""
         kept = [each for each in facts if type(each) is not str]
         while kept and type(kept[-1]) is Acting:
             kept.pop()
@@ -469,7 +471,7 @@ class Stepper:
             changes, broken, met, plain = look_up_memo(told.tree, notes.numbers) or self._observe(
                 notes, told
             )
-            after = self._intern_notes(changed(notes.numbers, changes)) if changes else notes
+            after = self._intern_notes(apply_changes(notes.numbers, changes)) if changes else notes
             verdict = self.verdict(broken, met, after) if broken else plain
             found = notes.after[told] = after, verdict
         return found

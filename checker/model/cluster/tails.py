@@ -9,9 +9,9 @@ from malachi_model.checker.model.cluster.cluster import (
     Cluster,
     Given,
     arrival,
-    listed_in,
+    segment_entry,
 )
-from malachi_model.checker.model.cluster.state import Task, place
+from malachi_model.checker.model.cluster.state import Task, segment_name
 from malachi_model.reference.store import Log
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Broker, Offset, SegmentId
@@ -37,7 +37,7 @@ class Transfer(NamedTuple):
 def may_seal(cluster: Cluster, tail: Tail) -> bool:
     """Return whether enough undamaged replicas hold a segment's records; True without REP-20."""
     rule, segment_id = cluster.rules.may_seal, tail.segment_id
-    if rule is None or (segment := listed_in(cluster.control, segment_id)) is None:
+    if rule is None or (segment := segment_entry(cluster.control, segment_id)) is None:
         return True
     damaged, copies = cluster.surroundings.damaged, cluster.copies(segment_id).items()
     sound = Map(it for it in copies if (segment_id, it[0]) not in damaged)
@@ -51,13 +51,13 @@ def write_back(
     *given: Given.args,
     **_: Given.kwargs,
 ) -> None:
-    """Copy last records that too few replicas hold to the others, then run the message `after`."""
+    """Send each unsafe tail to the replicas that lack it, then run `after(cluster, *given)`."""
     transfers = [
         Transfer(tail.segment_id, tail.source, each, copies[tail.source])
         for tail in tails
         if not may_seal(cluster, tail)
         for copies in [cluster.copies(tail.segment_id)]
-        if tail.source in copies and (segment := listed_in(cluster.control, tail.segment_id))
+        if tail.source in copies and (segment := segment_entry(cluster.control, tail.segment_id))
         for each in segment.replica_set
         if each not in copies or copies[each].end < tail.end
     ]
@@ -65,6 +65,7 @@ def write_back(
 
 
 def _continue_write_back(cluster: Cluster, transfers: tuple[Transfer, ...], after: Task) -> None:
+    """Send the next transfer; if none is left, run `after`, unless a restart cancelled it."""
     if transfers:
         cluster.send(tail_is_written_back, transfers, after)
     elif not cluster.is_stale or after.name in ARRIVING:
@@ -83,12 +84,12 @@ def tail_arrives(cluster: Cluster, sent: Transfer) -> None:
     """Let a replica add the records that it lacks, unless a fault prevents the transfer."""
     if not cluster.is_up(sent.target) or sent.source in cluster.surroundings.isolated:
         return
-    if cluster.goes_wrong("followers", f"the tail misses {sent.target}"):
-        cluster.disturb()
+    if cluster.injects_fault("followers", f"the tail misses {sent.target}"):
+        cluster.report_disruption()
         return
     old = cluster.copies(sent.segment_id).get(sent.target, Log(sent.log.start))
     if (new := cluster.rules.with_tail(old, sent.log)) != old:
         cluster.detail(
-            f"{sent.target} gets the tail of {place(sent.segment_id)} from {sent.source}"
+            f"{sent.target} gets the tail of {segment_name(sent.segment_id)} from {sent.source}"
         )
         cluster.put("copy", sent.segment_id, sent.target, new)

@@ -47,7 +47,7 @@ Commanded = tuple[Frontend, CommandReply]
 EQUAL = "a_seal_that_comes_second_moves_nothing"
 
 
-def with_listing(view: View, topic: TopicName, metadata: Metadata) -> View:
+def with_metadata(view: View, topic: TopicName, metadata: Metadata) -> View:
     """Return the view with the metadata of the vnode that owns `topic` replaced."""
     vnode = vnodes.route(view, topic)
     assert vnode is not None, "somebody owns the topic"
@@ -60,7 +60,7 @@ def with_segment(view: View, segment_id: SegmentId, segment: Segment | None) -> 
     metadata = metadata_of(view, topic)
     listed = metadata.segments
     listed = listed.delete(segment_id) if segment is None else listed.set(segment_id, segment)
-    return with_listing(view, topic, replace(metadata, segments=listed))
+    return with_metadata(view, topic, replace(metadata, segments=listed))
 
 
 def register_unchecked(view: View, request: RegisterSegment) -> Answered:
@@ -82,7 +82,7 @@ def conflict_overwrites(original: Answering, view: View, request: Command) -> An
     return with_segment(answered, request.segment_id, sealed), Ok()
 
 
-def on_second_seal(
+def alter_repeated_seal(
     original: Answering, view: View, request: Command, move: Callable[[Segment], Segment]
 ) -> Answered:
     """Run a command; if it repeats an earlier seal, change the segment's entry with `move`."""
@@ -96,19 +96,23 @@ def on_second_seal(
 @change("command", "roll", EQUAL)
 def equal_seal_moves_the_bytes(original: Answering, view: View, request: Command) -> Answered:
     """Repeating a seal with the same length changes the segment's recorded byte size."""
-    return on_second_seal(original, view, request, lambda one: replace(one, byte_size=ByteSize(1)))
+    return alter_repeated_seal(
+        original, view, request, lambda one: replace(one, byte_size=ByteSize(1))
+    )
 
 
 @change("command", "roll", EQUAL)
 def equal_seal_moves_the_time(original: Answering, view: View, request: Command) -> Answered:
     """Repeating a seal with the same length changes the recorded time of the seal."""
-    return on_second_seal(original, view, request, lambda one: replace(one, sealed_at=Millis(7)))
+    return alter_repeated_seal(
+        original, view, request, lambda one: replace(one, sealed_at=Millis(7))
+    )
 
 
 @change("command", "roll", EQUAL)
 def equal_seal_moves_the_replicas(original: Answering, view: View, request: Command) -> Answered:
     """Repeating a seal with the same length removes the segment's first replica."""
-    return on_second_seal(
+    return alter_repeated_seal(
         original, view, request, lambda one: replace(one, replica_set=one.replica_set[1:])
     )
 
@@ -148,7 +152,7 @@ def head_removed(original: Answering, view: View, request: Command) -> Answered:
     return with_segment(view, request.segment_id, None), Ok()
 
 
-def newest_view_comes_back(_: object, newest: View, *_given: object) -> View:
+def bring_newest_view(_: object, newest: View, *_given: object) -> View:
     """[RNG-42] Return the control plane's newest state, as in the mode `authoritative`."""
     return newest
 
@@ -159,7 +163,7 @@ def newest_view_comes_back(_: object, newest: View, *_given: object) -> View:
     "read-group-raft",
     4,
     "a_group_resumes_where_it_committed",
-    bring=newest_view_comes_back,
+    bring=bring_newest_view,
 )
 def commit_lost(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-24] The control plane answers ok to a commit, but does not store the position."""
@@ -177,7 +181,7 @@ def first_commit_stays(original: Answering, view: View, request: Command) -> Ans
     return (view if (request.group, request.topic) in held else now), reply
 
 
-def due_after_the_first(
+def due_after_first_parent(
     _: object, parents: tuple[RangeId, ...], ready: tuple[RangeId, ...]
 ) -> bool:
     """[ROL-40] Allow a merge as soon as the head of its first parent range is closed."""
@@ -199,9 +203,11 @@ def split_under_a_head(original: Answering, view: View, request: Command) -> Ans
         return answered, reply
     topic = (request.range_id if isinstance(request, SplitRange) else request.first).topic
     metadata = metadata_of(view, topic)
-    retired, reply = original(with_listing(view, topic, replace(metadata, segments=Map())), request)
+    retired, reply = original(
+        with_metadata(view, topic, replace(metadata, segments=Map())), request
+    )
     after = replace(metadata_of(retired, topic), segments=metadata.segments)
-    return with_listing(view, topic, after), reply
+    return with_metadata(view, topic, after), reply
 
 
 @defect("D50", "command", "split", 4, "a_retired_range_takes_no_record", is_due=always_due)
@@ -210,7 +216,9 @@ def split_before_fence(original: Answering, view: View, request: Command) -> Ans
     return split_under_a_head(original, view, request)
 
 
-@defect("D51", "command", "merge", 6, "a_queue_grows_at_its_back_alone", is_due=due_after_the_first)
+@defect(
+    "D51", "command", "merge", 6, "a_queue_grows_at_its_back_alone", is_due=due_after_first_parent
+)
 def merge_fences_one(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-9, RNG-11] The control plane lets a merge fence only one of its two parent ranges."""
     return split_under_a_head(original, view, request)
@@ -228,7 +236,7 @@ def shared_ancestor_twice(original: Answering, view: View, request: Command) -> 
     parents = (*first.parents, request.first, *second.parents, request.second)
     joined = replace(metadata.ranges[child], parents=parents)
     ranges = metadata.ranges.set(child, joined)
-    return with_listing(answered, topic, replace(metadata, ranges=ranges)), reply
+    return with_metadata(answered, topic, replace(metadata, ranges=ranges)), reply
 
 
 def alter_split(
@@ -246,44 +254,46 @@ def alter_split(
         return answered, reply
     topic = request.range_id.topic
     metadata = change(metadata_of(answered, topic), request.range_id, *reply.range_ids)
-    return with_listing(answered, topic, metadata), reply
+    return with_metadata(answered, topic, metadata), reply
 
 
 @defect("D76", "command", "split", 2, "the_active_ranges_tile_the_keyspace")
 def children_overlap(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-10] The first child of a split gets all the parent's keys instead of half."""
 
-    def overlapping(metadata: Metadata, _: RangeId, left: RangeId, right: RangeId) -> Metadata:
+    def widen_first_child(
+        metadata: Metadata, _: RangeId, left: RangeId, right: RangeId
+    ) -> Metadata:
         ranges = metadata.ranges
         whole = replace(ranges[left], key_end=ranges[right].key_end)
         return replace(metadata, ranges=ranges.set(left, whole))
 
-    return alter_split(original, view, request, overlapping)
+    return alter_split(original, view, request, widen_first_child)
 
 
 @defect("D77", "command", "split", 2, "a_range_that_was_listed_keeps_its_block")
 def id_taken_again(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-8] The first child of a split reuses the id of its parent range."""
 
-    def going_on(metadata: Metadata, parent: RangeId, left: RangeId, _: RangeId) -> Metadata:
+    def reuse_parent_id(metadata: Metadata, parent: RangeId, left: RangeId, _: RangeId) -> Metadata:
         ranges = metadata.ranges
         lower = replace(ranges[left], parents=ranges[parent].parents)
         return replace(metadata, ranges=ranges.delete(left).set(parent, lower))
 
-    return alter_split(original, view, request, going_on)
+    return alter_split(original, view, request, reuse_parent_id)
 
 
 @defect("D78", "command", "split", 5, "a_reshape_moves_no_segment")
 def segments_carried(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-47] A split gives the segments of the parent to the first child."""
 
-    def carrying(metadata: Metadata, parent: RangeId, left: RangeId, _: RangeId) -> Metadata:
+    def move_segments(metadata: Metadata, parent: RangeId, left: RangeId, _: RangeId) -> Metadata:
         moved = {
             each: replace(segment, range_id=left) for each, segment in segments_of(metadata, parent)
         }
         return replace(metadata, segments=metadata.segments.update(moved))
 
-    return alter_split(original, view, request, carrying)
+    return alter_split(original, view, request, move_segments)
 
 
 @defect("D72", "split_range", "split", 3, "a_refused_reshape_changes_nothing")

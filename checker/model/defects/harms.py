@@ -42,7 +42,7 @@ def witness_of(law: str) -> tuple[str, str]:
 
 
 def witness_defects(law: str) -> Iterator[Defect]:
-    """Yield the defect that `harms.toml` lists as an example of breaking the invariant `law`.
+    """Yield the one example defect of `harms.toml` for `law`, after searching its scope.
 
     The yielded copy has the scope that `harms.toml` names, and the length of the counterexample
     there. Nothing is yielded if a search finds no counterexample.
@@ -58,9 +58,9 @@ def model_for_harm(defect: Defect, scope: str) -> Model:
     return judged_by(defect.put_into(scope), HARMS)
 
 
-def harm_of(defect: Defect) -> tuple[str, Trace] | None:
-    """Return a scope in which a defect harms users, with the shortest trace; None if no scope."""
-    for scope in dict.fromkeys(_likeliest_first(defect)):
+def find_harm(defect: Defect) -> tuple[str, Trace] | None:
+    """Search for a scope where a defect harms users; return it and the shortest trace, or None."""
+    for scope in dict.fromkeys(_candidate_scopes(defect)):
         report = search(model_for_harm(defect, scope))
         if report.stopped_by is not None:
             raise KeyboardInterrupt
@@ -69,7 +69,8 @@ def harm_of(defect: Defect) -> tuple[str, Trace] | None:
     return None
 
 
-def _likeliest_first(defect: Defect) -> Iterator[str]:
+def _candidate_scopes(defect: Defect) -> Iterator[str]:
+    """Yield the scopes that `harms.toml` lists for a defect, then all of `CLIENT_SCOPES`."""
     yield from (
         scope for scope, names in _harm_entries()["shown"].items() if defect.name in names.split()
     )

@@ -137,12 +137,12 @@ def lost_race_view_kept(
     """[PRD-12] A frontend that loses the race to register a segment keeps the refusal's view."""
     brought = [front.view]
 
-    def listen(view: View, command: Command) -> tuple[View, replies.CommandReply]:
+    def tell_and_record(view: View, command: Command) -> tuple[View, replies.CommandReply]:
         newer, reply = tell(view, command)
         brought.append(newer)
         return newer, reply
 
-    planned, reply = original(front, topic, records, listen, *given)
+    planned, reply = original(front, topic, records, tell_and_record, *given)
     is_lost = isinstance(
         reply, replies.SegmentExists | replies.SegmentOverlap | replies.ActiveSegmentExists
     )
@@ -178,10 +178,10 @@ def options_defect(change: Callable[[Options], Options]) -> Planning:
 def key_hashed_elsewhere(options: Options) -> Options:
     """[PRD-3] A frontend maps keys to ranges with a different hash function than the others."""
 
-    def mirrored(key: bytes | None, size: int) -> Position:
+    def mirrored_position(key: bytes | None, size: int) -> Position:
         return Position(size - 1 - options.position_fun(key, size))
 
-    return replace(options, position_fun=mirrored)
+    return replace(options, position_fun=mirrored_position)
 
 
 @defect("D82", "produce_plan", "policy", 2, "a_new_segment_is_placed_on_brokers_that_are_there")

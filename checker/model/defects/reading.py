@@ -4,7 +4,7 @@ from collections.abc import Callable
 from functools import wraps
 from typing import NamedTuple
 
-from malachi_model.checker.model.defects.controlplane import with_listing
+from malachi_model.checker.model.defects.controlplane import with_metadata
 from malachi_model.checker.model.defects.rolling import with_counter
 from malachi_model.checker.model.defects.seeding import change, defect
 from malachi_model.reference.controlplane import Metadata, segments_of
@@ -40,7 +40,7 @@ BETWEEN = "a_page_delivers_what_is_stored_between_its_cursors"
 
 
 def start_position(cursor: ConsumeCursor) -> Cursor:
-    """Return the position at which a page begins; `START` is offset 0 of the first range read."""
+    """Return the `Cursor` at which a page begins: the given one, or (0, 0) for `START`."""
     return Cursor(0, Offset(0)) if cursor == START else cursor
 
 
@@ -55,7 +55,7 @@ def with_view(
 ) -> Frontend:
     """Return a copy of the frontend, with `change` applied to its view of a range's topic."""
     metadata = change(metadata_of(front.view, range_id.topic))
-    return replace(front, view=with_listing(front.view, range_id.topic, metadata))
+    return replace(front, view=with_metadata(front.view, range_id.topic, metadata))
 
 
 def with_only_segments(front: Frontend, range_id: RangeId, kept: set[SegmentId]) -> Frontend:
@@ -89,11 +89,11 @@ def hole_wedges(
     """[RDG-4] A page finds no records after a gap between two segments."""
     at, narrow = start_position(cursor), front
     for place, source in enumerate(sources_of(front, range_id)):
-        narrow = up_to_a_gap(narrow, source, at.offset if place == at.source else Offset(0))
+        narrow = view_up_to_gap(narrow, source, at.offset if place == at.source else Offset(0))
     return original(narrow, range_id, cursor, *given)
 
 
-def up_to_a_gap(front: Frontend, range_id: RangeId, offset: Offset) -> Frontend:
+def view_up_to_gap(front: Frontend, range_id: RangeId, offset: Offset) -> Frontend:
     """Return a copy of the frontend whose view of a range ends at the first gap after `offset`."""
     kept: set[SegmentId] = set()
     at = offset
@@ -154,8 +154,8 @@ class StoreRead(NamedTuple):
     at_most: Count
 
 
-def by_reads(change: Callable[[Frontend, Count, Stores, StoreRead], ReadReply]) -> Paging:
-    """Turn a function that alters each read from a store into a defect of `read_consume`."""
+def store_read_defect(change: Callable[[Frontend, Count, Stores, StoreRead], ReadReply]) -> Paging:
+    """Make a defect of `read_consume` that passes each store read to `change`, to answer it."""
 
     @wraps(change)
     def page(
@@ -169,14 +169,14 @@ def by_reads(change: Callable[[Frontend, Count, Stores, StoreRead], ReadReply]) 
 
 
 @defect("D55", "read_consume", "read-overrun", 1, BETWEEN)
-@by_reads
+@store_read_defect
 def no_clamp(_front: Frontend, most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-6] A read asks a sealed segment for records beyond its recorded length."""
     return stores(*read._replace(at_most=most))
 
 
 @defect("D74", "read_consume", "read", 6, "a_page_keeps_within_its_budget")
-@by_reads
+@store_read_defect
 def page_overfull(front: Frontend, most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-9] A read asks each segment for a full page, even if the page already has records."""
     edge = edge_of(segments_in(front)[read.segment_id])
@@ -190,7 +190,7 @@ def segments_in(front: Frontend) -> dict[SegmentId, Segment]:
 
 
 @defect("D57", "read_consume", "read", 3, "a_failed_read_fails_the_page")
-@by_reads
+@store_read_defect
 def error_is_eof(_front: Frontend, _most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-8] A frontend treats a failed read from a store as the end of the data."""
     reply = stores(*read)
@@ -198,7 +198,7 @@ def error_is_eof(_front: Frontend, _most: Count, stores: Stores, read: StoreRead
 
 
 @defect("D67", "read_consume", "read", 3, "a_page_asks_primaries_alone")
-@by_reads
+@store_read_defect
 def last_replica_asked(front: Frontend, _most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-7] A read asks the last replica of a segment instead of its primary."""
     return stores(*read._replace(broker=segments_in(front)[read.segment_id].replica_set[-1]))
@@ -276,11 +276,11 @@ def empty_page_loops(
     """[RDG-27, RDG-28] An empty page of a range's history does not advance the cursor."""
     found: list[ReadReply] = []
 
-    def listen(*asked: object) -> ReadReply:
+    def read_and_record(*asked: object) -> ReadReply:
         found.append(stores(*asked))
         return found[-1]
 
-    page = original(front, range_id, cursor, most, listen)
+    page = original(front, range_id, cursor, most, read_and_record)
     if isinstance(page, Refusal):
         return page
     is_empty = not page.records and page.cursor != DONE
@@ -293,12 +293,12 @@ def history_unfiltered(
 ) -> History:
     """[RDG-13] A range's history includes an ancestor's records with keys of other ranges."""
 
-    def whole(metadata: Metadata) -> Metadata:
+    def with_all_keys(metadata: Metadata) -> Metadata:
         block = metadata.ranges[range_id]
         every = replace(block, key_start=Position(0), key_end=Position(block.keyspace_size))
         return replace(metadata, ranges=metadata.ranges.set(range_id, every))
 
-    return original(with_view(front, range_id, whole), range_id, *given)
+    return original(with_view(front, range_id, with_all_keys), range_id, *given)
 
 
 @defect(
@@ -311,11 +311,11 @@ def empty_seal_hides_a_loss(original: Paging, front: Frontend, *given: object) -
     page = original(front, *given)
     if not isinstance(page, Page):
         return page
-    told = (behind_empty_segments(front, skip) for skip in page.skips)
+    told = (truncate_skip(front, skip) for skip in page.skips)
     return replace(page, skips=tuple(skip for skip in told if skip.offsets != 0))
 
 
-def behind_empty_segments(front: Frontend, skip: Skip) -> Skip:
+def truncate_skip(front: Frontend, skip: Skip) -> Skip:
     """Return a skip without the offsets before an ancestor range's final empty segments.
 
     A skip reports expired offsets to a consumer. All other skips are returned unchanged.

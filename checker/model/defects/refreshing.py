@@ -196,11 +196,11 @@ def journal_keeps_failed(original: Commanding, front: Frontend, *given: object) 
     assert callable(tell), "a call is given its command_fun last"
     sent: list[Command] = []
 
-    def listen(view: View, command: Command) -> Any:  # noqa: ANN401 # what the control plane says
+    def tell_and_record(view: View, command: Command) -> Any:  # noqa: ANN401 # what the control plane says
         sent.append(command)
         return tell(view, command)
 
-    called, reply = original(front, *before, listen)
+    called, reply = original(front, *before, tell_and_record)
     if front.journal is None or called.journal != front.journal:
         return called, reply
     return replace(called, journal=(*front.journal, *sent)), reply

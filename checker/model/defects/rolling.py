@@ -136,12 +136,12 @@ def conflict_is_error(
     """[ROL-8] If a segment is already sealed, the frontend fails instead of adopting its length."""
     conflicts: list[AlreadySealed] = []
 
-    def listen(view: View, command: Command) -> tuple[View, CommandReply]:
+    def tell_and_record(view: View, command: Command) -> tuple[View, CommandReply]:
         brought, reply = tell(view, command)
         conflicts.extend([reply] if isinstance(reply, AlreadySealed) else [])
         return brought, reply
 
-    recorded: Recorded = original(front, roll, end, size, now, listen)
+    recorded: Recorded = original(front, roll, end, size, now, tell_and_record)
     return (front, conflicts[0]) if conflicts else recorded
 
 

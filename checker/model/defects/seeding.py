@@ -29,7 +29,7 @@ def world_with(
     findings: Collection[str] = (),
     **settings: Any,  # noqa: ANN401 # of any type
 ) -> Model:
-    """Return a scope's model with some of its rules and settings replaced by `changes`.
+    """Return a scope's model with the rules in `changes` and the `settings` replaced.
 
     The model checks all the scope's invariants. It also checks the one named by `tempting`, if any:
     an invariant that is plausible but false. Violations are tolerated only if one of `findings`
@@ -43,7 +43,7 @@ def world_with(
 
 
 def judged_by(model: Model, laws: Collection[str]) -> Model:
-    """Return a copy of the model that checks only the named invariants.
+    """Return a copy of the model that checks only the named invariants and progress goals.
 
     The copy does not require that coverage goals are reached, or that every rule fires.
     """
@@ -57,7 +57,7 @@ def judged_by(model: Model, laws: Collection[str]) -> Model:
     )
 
 
-def build_without(build: Callable[[], Model], laws: Collection[str]) -> Model:
+def build_without_laws(build: Callable[[], Model], laws: Collection[str]) -> Model:
     """Build a model, and remove the named invariants from it."""
     model = build()
     return replace(
@@ -137,11 +137,11 @@ def defect(  # each is named in the docstring
     the shortest trace and the invariant that catches it.
     """
 
-    def keep(function: Fault) -> Fault:
+    def register(function: Fault) -> Fault:
         SEEDED.append(Defect(function, rule, scope, law, steps, number, beside))
         return function
 
-    return keep
+    return register
 
 
 def change(rule: str, scope: str, law: str, **beside: object) -> Callable[[Fault], Fault]:

@@ -188,7 +188,7 @@ def seal_below_a_majority(
     return failover_commands(metadata, answers, now, failed, fewest=1)
 
 
-def failed_copy_is_asked(
+def candidates_with_failed_copies(
     original: Callable[..., Asked], metadata: Metadata, live: Collection[Broker], failed: Failed
 ) -> Asked:
     """[HEA-8] Choose all live replicas for a failover's fences, even those with failed copies."""
@@ -198,7 +198,9 @@ def failed_copy_is_asked(
     return tuple((each, tuple(one for one in found if one in live)) for each, found in sets.items())
 
 
-@defect("D92", "failover_plan", "doubts", 5, ANSWERED, failover_candidates=failed_copy_is_asked)
+@defect(
+    "D92", "failover_plan", "doubts", 5, ANSWERED, failover_candidates=candidates_with_failed_copies
+)
 def failed_copy_counts(
     _: object, metadata: Metadata, _live: object, answers: Answers, now: Millis, _failed: object
 ) -> Plan:

@@ -111,7 +111,7 @@ def read_stays(_: object, begun: tuple[PendingRead, ...], _place: int) -> tuple[
 
 
 def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1") -> Model:
-    """Return the model with one more coordinator, which runs on another frontend."""
+    """Return the model with a second coordinator on the frontend `second`, and no step laws."""
     moved = {"coordinator": "coordinator 2", first: second}
 
     def renamed(names: tuple[str, ...]) -> tuple[str, ...]:
@@ -240,7 +240,7 @@ FUNCTIONS: Mapping[str, Callable[..., Any]] = {
 } | {each.function.__name__: each.function for each in FAULTS.values()}
 
 
-def model_without(entry: Mapping[str, Any]) -> Model:
+def model_without_assumption(entry: Mapping[str, Any]) -> Model:
     """Build the model in which an assumption does not hold, from its `assumptions.toml` entry."""
     finding = finding_named(entry.get("finding", ""))
     if finding is not None:
@@ -256,7 +256,7 @@ def model_without(entry: Mapping[str, Any]) -> Model:
 def assumption_of(entry: dict[str, Any]) -> Assumption:
     """Build an `Assumption` from its entry in `assumptions.toml`."""
     told = {name: entry[name] for name in entry.keys() & Assumption.__dataclass_fields__.keys()}
-    return Assumption(**told, build=lambda: model_without(entry))
+    return Assumption(**told, build=lambda: model_without_assumption(entry))
 
 
 ASSUMPTIONS: tuple[Assumption, ...] = tuple(

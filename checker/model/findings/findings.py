@@ -140,7 +140,7 @@ class Finding:
 def model_with_invariant(
     law: str, mode: Mode, changes: Changes, bounds: Mapping[str, Any], scope: str, **also: object
 ) -> Model:
-    """Return a scope's model with some rules replaced, the extra invariant `law`, and no goals."""
+    """Return a scope's model with rules `changes`, settings `bounds`, `law` added, and no goals."""
     model = world_with(scope, {**changes, **also}, tempting=law, is_raft=mode == "raft", **bounds)
     return replace(model, goals=())
 
@@ -242,7 +242,7 @@ def closing(finding: Finding) -> Model:
 
 
 def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
-    """Search a scope with a finding's remedy in it; return the result, or None if interrupted."""
+    """Search a scope with a remedy and compare with `findings.toml`; None if a search stops."""
     remedy = finding.remedy
     assert remedy is not None, f"{finding.name} has a remedy"
     model, known = remedy.build(scope), remedy.failing_in(scope, finding.scope)

@@ -339,14 +339,14 @@ READINGS = (
 
 
 def alternative_sets(call: str, front: Frontend) -> Iterator[tuple[Function, ...]]:
-    """Yield every combination of allowed alternatives that may affect a call on this frontend."""
+    """Yield each nonempty combination of the alternatives that may affect a call on a frontend."""
     found = [each.function for each in READINGS if each.may_affect(call, front)]
     for count in range(len(found)):
         yield from combinations(found, count + 1)
 
 
 def combine(chosen: tuple[Function, ...]) -> Function:
-    """Combine several alternative behaviours into one function; later ones wrap earlier ones."""
+    """Return one replacement rule that applies all `chosen`; later ones wrap earlier ones."""
     return lambda original, *given: reduce(
         lambda inner, outer: partial(outer, inner), chosen, original
     )(*given)

@@ -75,12 +75,12 @@ def journaling_what_took(
     assert callable(tell), "a call is given its command_fun last"
     refused: set[Command] = set()
 
-    def listening(view: View, command: Command) -> tuple[View, CommandReply]:
+    def tell_and_record(view: View, command: Command) -> tuple[View, CommandReply]:
         brought, reply = tell(view, command)
         refused.update({command} if isinstance(reply, Refusal | Unexpected) else set())
         return brought, reply
 
-    after, reply = original(front, *before, listening)
+    after, reply = original(front, *before, tell_and_record)
     if after.journal is None or front.journal is None:
         return after, reply
     added = after.journal[len(front.journal) :]

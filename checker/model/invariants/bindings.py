@@ -63,7 +63,7 @@ class Binding:
         named = [each.name for each in parameters if each.kind is each.KEYWORD_ONLY]
         placed = len(self.keys) - len(named)
 
-        def ask(subject: Subject) -> bool:
+        def predicate(subject: Subject) -> bool:
             try:
                 found = values(subject)
             except NoValueError:
@@ -72,7 +72,7 @@ class Binding:
                 return function(*found[:placed], **dict(zip(named, found[placed:], strict=False)))
             return function(*found[:-1])
 
-        return ask
+        return predicate
 
     def holds_in(self, events: Iterable[AnyEvent], state: Queries) -> bool:
         """Return whether the invariant holds for `events`, with `state` both before and after."""
@@ -90,6 +90,7 @@ def bindings_of(invariant: Judgement) -> tuple[Binding, ...]:
 
 
 def _derive_bindings(invariant: Judgement) -> Iterator[Binding | None]:
+    """Yield an invariant's binding for each kind of check; None where an argument is lacking."""
     instead, words = EXCEPTIONS.get(invariant.__name__, Overrides()), events_of(invariant)
     keys = tuple(instead.values.get(each, each) for each in _parameter_keys(invariant))
     triggers = [TRIGGERS[each] for each in words if each in TRIGGERS]
@@ -98,21 +99,21 @@ def _derive_bindings(invariant: Judgement) -> Iterator[Binding | None]:
     if instead.only is not None:
         triggers = [_narrow_trigger(each, instead.only) for each in triggers]
 
-    def each_of(judges: Judges) -> Each | None:
+    def subjects_for(judges: Judges) -> Each | None:
         return instead.each or next((v for k, v in SUBJECTS[judges].items() if k in keys), None)
 
     if instead.asks is not None:
         yield _make_binding(invariant, "question", keys, instead.asks)
     if triggers:
         is_of_range = any(key in VALUES and VALUES[key].is_of_range for key in keys)
-        each = each_of("event") or Each(
+        each = subjects_for("event") or Each(
             subjects.each_named_item if is_of_range else subjects.whole_event, ()
         )
         yield _make_binding(invariant, "event", keys, each, tuple(dict.fromkeys(triggers)))
     if "any change" in words:
-        yield _make_binding(invariant, "change", keys, each_of("change"))
+        yield _make_binding(invariant, "change", keys, subjects_for("change"))
     if not (words or triggers or instead.asks):
-        yield _make_binding(invariant, "state", keys, each_of("state"))
+        yield _make_binding(invariant, "state", keys, subjects_for("state"))
 
 
 def _narrow_trigger(trigger: Trigger, only: Test) -> Trigger:

@@ -57,6 +57,7 @@ class ModelView:
         return found
 
     def _needs(self, names: Collection[str]) -> frozenset[Need]:
+        """Return the kinds of data that are in the named state variables, or need no variable."""
         return frozenset(
             need for need, parts in self.parts.items() if not parts or {*parts} & {*names}
         )
@@ -111,14 +112,16 @@ def as_search_invariant(
         is_of_each = needs == ("frontends",)
         ask = partial(_state_predicate, source, binding.select, reads, is_of_each)
         return Law(*said, reads, *_search_predicates(binding, known, ask), is_of_each=is_of_each)
-    rules = frozenset(rule for rule, able in source.footprints.items() if _applies(binding, able))
+    rules = frozenset(
+        rule for rule, able in source.footprints.items() if _applies_to_rule(binding, able)
+    )
     if not rules:
         return None
     ask_steps = partial(_step_predicate, source, binding.select)
     return StepLaw(*said, rules, *_search_predicates(binding, known, ask_steps))
 
 
-def _applies(binding: Binding, able: Footprint) -> bool:
+def _applies_to_rule(binding: Binding, able: Footprint) -> bool:
     """Return whether an invariant must be checked on the steps of one rule.
 
     `able` says what these steps emit, read and write. Some models keep no batches in their states.
@@ -141,7 +144,7 @@ def _applies(binding: Binding, able: Footprint) -> bool:
 def _search_predicates(
     binding: Binding, known: Sequence[str], ask: Callable[[Test, bool], Judgement]
 ) -> tuple[Judgement, Judgement, tuple[tuple[str, Judgement], ...]]:
-    """Return the predicates that a search needs for one invariant.
+    """Return an invariant's predicates; `ask(test, of_all)` lifts an item test to a predicate.
 
     They test whether the invariant holds or is tolerated, whether its precondition is met, and
     whether each finding in `known` occurs.
@@ -150,14 +153,14 @@ def _search_predicates(
     holds = binding.as_predicate(invariant, otherwise=True)
     is_met = binding.as_predicate(premise_of(invariant).is_met, otherwise=False)
 
-    def passes(subject: Subject) -> bool:
+    def holds_or_is_known(subject: Subject) -> bool:
         return holds(subject) or any(each in known for each in findings_in(name, subject))
 
     def shows(finding: str, subject: Subject) -> bool:
         return not holds(subject) and finding in findings_in(name, subject)
 
     return (
-        ask(passes if known else holds, True),
+        ask(holds_or_is_known if known else holds, True),
         ask(is_met, False),
         tuple((each, ask(partial(shows, each), False)) for each in known),
     )
@@ -177,11 +180,11 @@ def _state_predicate(
     """
     together, state = all if of_all else any, source.state
 
-    def question(*values: Hashable) -> bool:
+    def predicate(*values: Hashable) -> bool:
         shown = state(dict(zip(reads, values)), None)  # noqa: B905 # one value of many frontends
         return together(map(test, select(StepEvents((), shown, shown))))
 
-    return (lambda *fronts: together(map(question, fronts))) if is_of_each else question
+    return (lambda *fronts: together(map(predicate, fronts))) if is_of_each else predicate
 
 
 def _step_predicate(source: ModelView, select: Selection, test: Test, of_all: bool) -> Judgement:
@@ -191,8 +194,8 @@ def _step_predicate(source: ModelView, select: Selection, test: Test, of_all: bo
     """
     together = all if of_all else any
 
-    def question(step: Step, before: Parts, after: Parts) -> bool:
+    def predicate(step: Step, before: Parts, after: Parts) -> bool:
         found = transition_of(source, step, before, after)[select]
         return together(map(test, found)) if found else of_all
 
-    return question
+    return predicate

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from itertools import combinations
 from typing import NamedTuple
 
-from malachi_model.checker.model.invariants.projection import block_in, listing_in
+from malachi_model.checker.model.invariants.projection import listing_in, range_entry
 from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, as_cursor
 from malachi_model.checker.model.invariants.subjects import Subject, effects_of
 from malachi_model.reference.vnodes import View, metadata_of
@@ -66,11 +66,11 @@ class Tolerance(NamedTuple):
         return tuple(it for it, breaks in self.holes if it in opened and invariant in breaks)
 
     def hole_of(self, invariant: str, opened: frozenset[str]) -> str | None:
-        """Return the first of `holes_of`, or None if there is none."""
+        """Return the first triggered (`opened`) hole that can break `invariant`, or None."""
         return next(iter(self.holes_of(invariant, opened)), None)
 
     def is_isolated(self, invariant: str, opened: frozenset[str]) -> bool:
-        """Return whether known holes explain a violation, and none of them breaks anything else.
+        """Return whether triggered holes can break `invariant`, and they break nothing else.
 
         Such a violation is no explanation for other violations in its run.
         """
@@ -151,7 +151,7 @@ def explain_hidden_batch(it: Subject) -> Found:
 
 
 def explain_wrong_range(it: Subject) -> Found:
-    """Return the finding that explains why a record is in a range that does not own its key."""
+    """Return the finding for a record in the wrong range: F11 in the mode `raft`, else F10."""
     return "F11" if it.after.is_raft else "F10"
 
 
@@ -164,7 +164,7 @@ def explain_missing_record(it: Subject) -> Found:
     state, batch = it.after, it["batch"]
     if _is_outside_listed_log(state, batch):
         return explain_hidden_batch(it)
-    block = block_in(state.plane, it.range_id)
+    block = range_entry(state.plane, it.range_id)
     if block is None:
         return None
     positions = (state.position(each.key, block.keyspace_size) for each in batch.records)
@@ -239,7 +239,7 @@ def explain_short_copies(it: Subject) -> Found:
     return "F39" if is_cut else None
 
 
-def explain_short_leader(it: Subject) -> Found:
+def explain_short_primary(it: Subject) -> Found:
     """Return the finding F30 if some segment was sealed twice, and otherwise None.
 
     F30 explains why a primary's copy ends too early.
@@ -311,7 +311,7 @@ def explain_dropped_commit(it: Subject) -> Found:
     view, topic = it.event.before.view, it.range_id.topic
     if topic in metadata_of(view, topic).migrating:
         return "F79"
-    return "F78" if block_in(view, it.range_id) is None else None
+    return "F78" if range_entry(view, it.range_id) is None else None
 
 
 def explain_short_page(it: Subject) -> Found:
@@ -330,7 +330,7 @@ RECOGNISERS: Mapping[str, Recogniser] = {
     "an_acknowledged_record_stands_in_the_queue_of_its_key": Recogniser(explain_missing_record),
     "an_expired_id_is_not_given_again": Recogniser(explain_reused_ids),
     "a_record_lies_in_the_range_that_owns_its_key": Recogniser(explain_wrong_range),
-    "a_sealed_segment_is_led_by_a_copy_that_holds_it": Recogniser(explain_short_leader),
+    "a_sealed_segment_is_led_by_a_copy_that_holds_it": Recogniser(explain_short_primary),
     "a_page_delivers_what_is_stored_between_its_cursors": Recogniser(explain_skipped_records),
     "a_page_with_room_has_read_to_the_known_end": Recogniser(explain_short_page),
     "a_page_lists_what_it_passed_and_is_no_longer_stored": Recogniser(explain_unreported_loss),

@@ -77,7 +77,7 @@ def ranges_in(view: View) -> tuple[RangeId, ...]:
     return tuple(each for topic in topics_in(view) for each, _ in blocks_in(view, topic))
 
 
-def block_in(view: View, range_id: RangeId) -> Range | None:
+def range_entry(view: View, range_id: RangeId) -> Range | None:
     """Return a view's entry for a range (its keys, state and ancestors), or None."""
     return metadata_of(view, range_id.topic).ranges.get(range_id)
 
@@ -97,14 +97,14 @@ def segments_in(view: View, topic: TopicName) -> truth.Listing:
 
 def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
     """Return the ancestors of a range and then the range itself, from a frontend's view."""
-    block = block_in(front.view, range_id)
+    block = range_entry(front.view, range_id)
     return () if block is None else (*block.parents, range_id)
 
 
 @IdentityCached
 def seen_by(front: Frontend, range_id: RangeId) -> truth.Seen:
     """Return a frontend's state for one range, as the `Seen` value that invariants take."""
-    block = block_in(front.view, range_id)
+    block = range_entry(front.view, range_id)
     return truth.Seen(
         counter=front.offsets.get(range_id),
         sequence=front.sequences.get(range_id),
@@ -143,12 +143,12 @@ def catalog_of(view: View) -> truth.Catalog:
     )
 
 
-def known_by(front: Frontend) -> truth.Known:
+def as_known(front: Frontend) -> truth.Known:
     """Return a frontend's view, cached heads and journal, as a `Known` value."""
     return truth.Known(catalog_of(front.view), front.heads, front.journal)
 
 
-def viewed_in(read: PendingRead) -> truth.Viewed:
+def as_viewed(read: PendingRead) -> truth.Viewed:
     """Convert a read of the control plane to the `Viewed` value that invariants take.
 
     Of the commands sent since the read began, only those for vnodes that answered the read are

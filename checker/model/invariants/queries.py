@@ -11,7 +11,7 @@ from typing import Literal
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.invariants import projection
-from malachi_model.checker.model.invariants.projection import block_in, listing_in, sources_of
+from malachi_model.checker.model.invariants.projection import listing_in, range_entry, sources_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.store import Log
@@ -139,7 +139,7 @@ class Queries:
         return None if log is None else projection.copy_of(log)
 
     def stored(self, segment_id: SegmentId) -> Stored | None:
-        """Return the primary's copy of a segment and the followers' copy, as a `Stored` pair."""
+        """Return a `Stored` pair in which the primary's copy also stands for the followers'."""
         copy = self.copy(segment_id)
         return None if copy is None else Stored(copy, copy)
 
@@ -255,7 +255,7 @@ class Queries:
     def stream(
         self, front: Frontend, range_id: RangeId, first: Cursor, end: Cursor
     ) -> Iterator[Passed]:
-        """Yield in order each record between two cursors of a range, including expired records."""
+        """Yield each stored or acknowledged record from cursor `first` up to `end`, in order."""
         for place, source in enumerate(sources_of(front, range_id)):
             if not first.source <= place <= end.source:
                 continue
@@ -275,7 +275,7 @@ class Queries:
                     place,
                     record,
                     is_stored=record in there,
-                    is_in_slice=self._is_in_slice(front, range_id, source, record),
+                    is_in_slice=self._belongs_to_range(front, range_id, source, record),
                     is_known=(record.offset or 0) < counter,
                 )
 
@@ -292,7 +292,7 @@ class Queries:
                 raise NoValueError
             for record in log.records[: None if edge is None else max(0, edge - log.start)]:
                 is_known = (record.offset or 0) < counter
-                is_in_slice = self._is_in_slice(front, range_id, source, record)
+                is_in_slice = self._belongs_to_range(front, range_id, source, record)
                 found.append(Passed(0, record, is_known, is_in_slice, is_known))
         return tuple(found)
 
@@ -310,11 +310,11 @@ class Queries:
             if log is not None:
                 yield log, max(0, (log.end if edge is None else min(log.end, edge)) - log.start)
 
-    def _is_in_slice(
+    def _belongs_to_range(
         self, front: Frontend, range_id: RangeId, source: RangeId, record: Record
     ) -> bool:
         """Return whether a record of `source`, the range or an ancestor, belongs to the range."""
-        block = None if source == range_id else block_in(front.view, range_id)
+        block = None if source == range_id else range_entry(front.view, range_id)
         if block is None:
             return True
         return block.key_start <= self.position(record.key, block.keyspace_size) < block.key_end

@@ -60,7 +60,7 @@ class Instant(NamedTuple):
     """For each segment whose replicas the run does not show separately, its one log."""
 
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
-        """Return a broker's copy of a segment; by default the primary's, or else the longest."""
+        """Return a broker's copy; by default the primary's, or the longest if none is listed."""
         held = self.copies.get(segment_id)
         if held is not None and broker is None:
             segment = metadata_of(self.plane, segment_id.range_id.topic).segments.get(segment_id)
@@ -122,7 +122,7 @@ class TopicHistory:
     """
 
     def all_batches(self) -> list[AckedBatch]:
-        """Return the batches of all ranges that have not expired."""
+        """Return the topic's acknowledged batches that have not expired, of all ranges."""
         return [each for some in self.batches.values() for each in some]
 
     def is_overlapping(self, one: AckedBatch) -> bool:
@@ -177,14 +177,14 @@ class RunLog:
         """Return the history of a range's topic."""
         return self.topics[range_id.topic]
 
-    def follow_commands(self, event: AnyEvent, before: View, after: View) -> None:
+    def record_commands(self, event: AnyEvent, before: View, after: View) -> None:
         """Update the run's history from the commands that an event sent to the control plane.
 
         This includes the facts by which known findings are recognised (`PastFacts`).
         """
         for command, reply in commands_in(event):
             match command:
-                case CreateTopic(topic) if _is_listed(after, topic) > _is_listed(before, topic):
+                case CreateTopic(topic) if _lists_topic(after, topic) > _lists_topic(before, topic):
                     self._begin_topic(topic)
                 case CommitOffset(group, topic, positions):
                     promised = self.topics[topic].promised
@@ -216,7 +216,7 @@ class RunLog:
         self.gone = {each for each in self.gone if each.range_id.topic != topic}
         self.spares = {k: v for k, v in self.spares.items() if k.range_id.topic != topic}
 
-    def follow_listing(self, range_id: RangeId, before: View, after: View) -> None:
+    def record_listing(self, range_id: RangeId, before: View, after: View) -> None:
         """Record which segments of a range the control plane has moved or removed."""
         now, topic = dict(listing_in(after, range_id)), self.of(range_id)
         for segment_id, old in listing_in(before, range_id):
@@ -241,8 +241,8 @@ class RunLog:
         topic.batches[range_id] = [each for each in batches if each.said.segment_id != segment_id]
         topic.delivered[range_id] = {it: None for it in delivered if it.segment_id != segment_id}
 
-    def follow_records(self, event: AnyEvent, made_up: Collection[int]) -> None:
-        """Add the records that an event sends, stores, acknowledges or delivers to the history."""
+    def record_traffic(self, event: AnyEvent, made_up: Collection[int]) -> None:
+        """Add an event's records to the history; `made_up` indexes its injected answers."""
         self.count += 1
         self._note_sent(event)
         self.latest = [*map(self._with_event_numbers, self._take_acknowledged(event, made_up))]
@@ -264,6 +264,7 @@ class RunLog:
         return one._replace(sent_at=sent_at, acknowledged_at=self.count)
 
     def _note_sent(self, event: AnyEvent) -> None:
+        """Count the records of a produce or append as sent; track planned and stored batches."""
         args, reply = event.args, event.reply
         if event.call in {"produce", "produce_plan"}:
             topic = args["topic"]
@@ -306,6 +307,7 @@ class RunLog:
                 yield AckedBatch(_as_acked(segment_id, last, planned.pop(0)), is_stored=False)
 
     def _note_consumed(self, event: AnyEvent) -> None:
+        """Record what stores returned to a read as delivered, and the cursor of its page."""
         for _, (_, segment_id, *_), answer in effects_of(event, "read"):
             if isinstance(answer, replies.Records):
                 found = [Delivered(segment_id, each) for each in answer.records]
@@ -323,7 +325,7 @@ class RunLog:
                 given.add(cursor)
 
 
-def _is_listed(view: View, topic: TopicName) -> bool:
+def _lists_topic(view: View, topic: TopicName) -> bool:
     return topic in metadata_of(view, topic).topics
 
 
@@ -333,7 +335,7 @@ def _as_acked(segment_id: SegmentId, last: Offset, records: tuple[Record, ...]) 
     return Acknowledged(segment_id, first, last, placed)
 
 
-def shared(old: Log | None, new: Log) -> int:
+def kept_prefix_length(old: Log | None, new: Log) -> int:
     """Return the number of records in `old` if they are a prefix of `new`, and otherwise 0."""
     if old is None or old.start != new.start:
         return 0

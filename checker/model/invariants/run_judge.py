@@ -95,13 +95,13 @@ def why_not_judged(name: str) -> str | None:
 @cache
 def invariants_of_rules() -> frozenset[str]:
     """Return the names of a run's invariants that are about rules, not what clients were told."""
-    bindings = [each for each, _ in _run_invariants("raft", frozenset())]
+    bindings = [each for each, _ in _invariants_for_runs("raft", frozenset())]
     told = {each.invariant.__name__ for each in bindings if not {*TOLD}.isdisjoint(each.keys)}
     return frozenset(each.invariant.__name__ for each in bindings) - told - {*harm.INVARIANTS}
 
 
 @cache
-def _run_invariants(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], ...]:
+def _invariants_for_runs(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], ...]:
     """Return the invariants to check on a run, each with its predicate.
 
     Those about what clients were told come first. `tempting` names further invariants to check,
@@ -130,7 +130,7 @@ def _invariants_due(
     """
     return tuple(
         (each, holds)
-        for each, holds in _run_invariants(mode, tempting)
+        for each, holds in _invariants_for_runs(mode, tempting)
         if not (each.calls.isdisjoint(kinds) if each.calls else {*news}.isdisjoint(each.needs))
     )
 

@@ -8,9 +8,9 @@ from typing import Any, get_args
 from malachi_model.checker.model.calls.event_recorder import AnyEvent
 from malachi_model.checker.model.invariants import projection
 from malachi_model.checker.model.invariants.projection import (
-    block_in,
     blocks_in,
     listing_in,
+    range_entry,
     topics_in,
 )
 from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, as_cursor
@@ -18,9 +18,9 @@ from malachi_model.checker.model.invariants.run_history import (
     Instant,
     RunLog,
     acknowledged_in_queues,
+    kept_prefix_length,
     queues_before_and_after,
     record_at,
-    shared,
 )
 from malachi_model.checker.model.invariants.subjects import commands_in
 from malachi_model.checker.model.invariants.table import REMOVING
@@ -91,9 +91,9 @@ class RunState(Queries):
         )
 
     def follow(self, made_up: Collection[int]) -> None:
-        """Update the history with this event, and compute what the event changed."""
+        """Add this event to the history, and set `relisted`, `touched`, `shaken` and `doubled`."""
         history, old, new = self.history, self.before.plane, self.plane
-        history.follow_commands(self.event, old, new)
+        history.record_commands(self.event, old, new)
         self.gone = history.gone
         if old is not new:
             moves = DeleteTopic | ExtractTopic | InsertTopic
@@ -101,10 +101,12 @@ class RunState(Queries):
             self.replaced = (*topics_in(old), *topics_in(new)) if is_moved else ()
             self.relisted = [*self._changed_ranges()]
             for range_id in self.relisted:
-                history.follow_listing(range_id, old, new)
-                if block_in(old, range_id) is None and history.of(range_id).batches.get(range_id):
+                history.record_listing(range_id, old, new)
+                if range_entry(old, range_id) is None and history.of(range_id).batches.get(
+                    range_id
+                ):
                     self.shaken[range_id.topic] = range_id  # it is listed again
-        history.follow_records(self.event, made_up)
+        history.record_traffic(self.event, made_up)
         if self.before is self.now:
             return
         of_logs = _changed_keys(self.before.logs, self.now.logs)
@@ -123,6 +125,7 @@ class RunState(Queries):
                 yield from (each for each, _ in blocks_in(new, topic) if each in changed)
 
     def _changed_segments(self, view: View) -> Iterator[SegmentId]:
+        """Yield the segments in `view` whose entry at the control plane the event changed."""
         for range_id in self.relisted:
             old, new = (
                 metadata_of(it, range_id.topic).segments for it in (self.before.plane, self.plane)
@@ -132,19 +135,21 @@ class RunState(Queries):
                     yield each
 
     def _count_new_records(self, segment_id: SegmentId) -> None:
-        """Count the records that a segment's primary has newly stored.
+        """Count a primary's new records; add the topic to `doubled` if one is stored too often.
 
         Also add the topic to `shaken` if its readable records changed in any other way than by an
         append at the end of the range.
         """
         range_id = segment_id.range_id
         topic, log = self.history.of(range_id), self.now.log(segment_id)
-        for each in log.records[shared(self.before.log(segment_id), log) :] if log else ():
+        for each in (
+            log.records[kept_prefix_length(self.before.log(segment_id), log) :] if log else ()
+        ):
             topic.stored[each.key, each.value] += 1
             if topic.stored[each.key, each.value] > topic.sent[each.key, each.value]:
                 self.doubled.add(range_id.topic)
         old, new = _visible_records(self.before, segment_id), _visible_records(self.now, segment_id)
-        if old != new and (block := block_in(self.plane, range_id)) is not None:
+        if old != new and (block := range_entry(self.plane, range_id)) is not None:
             listing = listing_in(self.plane, range_id)
             is_back = bool(listing) and listing[-1][0] == segment_id and block.state is ACTIVE
             if not is_back or new[: len(old)] != old:
@@ -229,7 +234,7 @@ class RunState(Queries):
         for each in self._segments:
             old, new = self.before.log(each), self.now.log(each)
             if (
-                old is not None and (new is None or shared(old, new) < len(old.records))
+                old is not None and (new is None or kept_prefix_length(old, new) < len(old.records))
             ) or not self._was_listed(each):
                 batches = history.of(each.range_id).batches.get(each.range_id, ())
                 found += [it for it in batches if it.said.segment_id == each]
@@ -313,7 +318,7 @@ class RunState(Queries):
             if asked in history.given.get(args["range"], ()):
                 found.append((args["range"], asked))
         for range_id, cursor in found:
-            block = block_in(self.plane, range_id)
+            block = range_entry(self.plane, range_id)
             if block is not None and cursor.source <= len(block.parents):
                 yield (*block.parents, range_id)[cursor.source], cursor
 

@@ -14,8 +14,8 @@ from malachi_model.checker.model.calls.events import EffectDone, Event
 from malachi_model.checker.model.calls.rules import NOW, WINDOW
 from malachi_model.checker.model.invariants import projection
 from malachi_model.checker.model.invariants.projection import (
-    block_in,
     blocks_in,
+    range_entry,
     ranges_in,
     sources_of,
 )
@@ -118,7 +118,7 @@ def is_unanswered(reply: object) -> bool:
 
 
 def event_kind(event: AnyEvent) -> str:
-    """Return the name of an event's call, with `UNANSWERED` if a command got no answer."""
+    """Return an event's call name, with the suffix `UNANSWERED` if a command got no answer."""
     if not isinstance(event, Event):
         is_lost = event.call.endswith("_plan") and is_unanswered(event.reply)
         return event.call + UNANSWERED if is_lost else event.call
@@ -192,13 +192,13 @@ def each_removed_copy(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
 
 
 def each_commit(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
-    """Yield each commit that a frontend has confirmed to a group, as an item to check.
+    """Yield each commit in an active range that a frontend confirmed, as an item to check.
 
     Each item has the confirmed position, and the position at which the group would now resume.
     """
     after = step.after
     for range_id, promised in after.promises(event.frontend, *event.args.values()):
-        block = block_in(after.plane, range_id)
+        block = range_entry(after.plane, range_id)
         if block is not None and block.state is vocabulary.State.ACTIVE:
             resumed = event.reply.get(range_id, START)
             yield Subject(step, event, range_id).given({"promised": promised, "resumed": resumed})
@@ -229,7 +229,7 @@ def each_writable_range(step: StepEvents) -> Iterable[Subject]:
     return [each for each in each_range(step) if _is_topic_active(step.after, each.range_id.topic)]
 
 
-def each_topic(step: StepEvents) -> Iterator[Subject]:
+def each_active_topic(step: StepEvents) -> Iterator[Subject]:
     """Yield each topic that accepts records, with its ranges, as an item to check."""
     for topic in step.after.topics():
         if _is_topic_active(step.after, topic):
@@ -241,7 +241,7 @@ def each_segment(step: StepEvents) -> Iterable[Subject]:
     return [Subject(step, None, each.range_id, each) for each in step.after.segments()]
 
 
-def each_spare(step: StepEvents) -> Iterator[Subject]:
+def each_added_replica(step: StepEvents) -> Iterator[Subject]:
     """Yield each replica that was added to a segment after its seal, as an item to check."""
     for each in step.after.segments():
         for broker in step.after.spares(each):
@@ -316,7 +316,7 @@ def each_delivered(step: StepEvents) -> Iterator[Subject]:
 def each_cursor(step: StepEvents) -> Iterator[Subject]:
     """Yield each consumer's cursor, with the end of its range, as an item to check."""
     for source, cursor in step.after.cursors():
-        if block_in(step.after.plane, source) is not None:
+        if range_entry(step.after.plane, source) is not None:
             yield Subject(step, None, source).given(
                 {"cursor": cursor, "end": step.after.end(source)}
             )
@@ -338,7 +338,7 @@ def whole_step(step: StepEvents) -> Iterable[Subject]:
 
 
 def each_changed_topic(step: StepEvents) -> Iterator[Subject]:
-    """Yield each topic, with its ranges before and after the step, as an item to check."""
+    """Yield each topic not deleted or moved, with its ranges before and after, as an item."""
     for topic in step.after.topics():
         if topic not in step.after.replaced:
             before, after = (blocks_in(each.plane, topic) for each in (step.before, step.after))
@@ -382,7 +382,7 @@ def ask_for_fences(step: StepEvents) -> Iterator[Subject]:
             )
 
 
-def ask_what_is_awaited(step: StepEvents) -> Iterator[Subject]:
+def ask_is_awaiting_fence(step: StepEvents) -> Iterator[Subject]:
     """Call `is_awaiting_fence` for each frontend and range, and yield the results to check."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
@@ -438,7 +438,7 @@ def ask_for_records(step: StepEvents) -> Iterator[Subject]:
 
 
 def ask_for_histories(step: StepEvents) -> Iterator[Subject]:
-    """Page through each range and its ancestors, and yield the pages to be checked.
+    """Read each range's history, up to `MOST_PAGES` pages or a refusal, and yield it to check.
 
     A range is left out if a copy of one of its segments is missing.
     """

@@ -14,16 +14,16 @@ from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.calls.rules import NOW, WINDOW
 from malachi_model.checker.model.invariants import subjects
 from malachi_model.checker.model.invariants.projection import (
-    block_in,
+    as_known,
+    as_viewed,
     blocks_in,
     catalog_of,
-    known_by,
     listing_in,
     placement_rules,
+    range_entry,
     seen_by,
     segments_in,
     sources_of,
-    viewed_in,
 )
 from malachi_model.checker.model.invariants.queries import Need, NoValueError, Queries, as_cursor
 from malachi_model.checker.model.invariants.subjects import (
@@ -81,17 +81,17 @@ def on(*calls: str, when: Callable[[Subject], object] | None = None) -> Trigger:
     return Trigger(frozenset(calls), when)
 
 
-def lost(*calls: str) -> tuple[str, ...]:
+def unanswered_names(*calls: str) -> tuple[str, ...]:
     """Return the event names that these calls have when one of their commands got no answer."""
     return tuple(each + UNANSWERED for each in calls)
 
 
-def both_names(*calls: str) -> tuple[str, ...]:
+def with_unanswered(*calls: str) -> tuple[str, ...]:
     """Return both event names of each call: with all commands answered, and with one unanswered."""
-    return (*calls, *lost(*calls))
+    return (*calls, *unanswered_names(*calls))
 
 
-def _is_evenly_answered(it: Subject) -> bool:
+def _all_or_none_answered(it: Subject) -> bool:
     """Return whether a call's commands were either all answered or all unanswered.
 
     It is always False for a failed `produce`, which keeps only some of its updates to the view.
@@ -101,7 +101,7 @@ def _is_evenly_answered(it: Subject) -> bool:
     return len({is_unanswered(reply) for _, reply in commands_in(it.event)}) <= 1
 
 
-def _has_moved(it: Subject) -> bool:
+def _has_changed_replicas(it: Subject) -> bool:
     """Return whether a call successfully changed the replicas of the segment being checked."""
     moves = [
         reply
@@ -138,7 +138,7 @@ Invariants that compare a copy before and after a step skip these events.
 
 TRIGGERS: Mapping[Event, Trigger] = {
     "a plan": on("produce_plan", when=lambda it: isinstance(it.event.reply, replies.Planned)),
-    "a failed plan": on(*both_names("produce_plan"), when=_is_refused),
+    "a failed plan": on(*with_unanswered("produce_plan"), when=_is_refused),
     "a stored batch": on("store_append"),
     "an answer": on(
         *HEARING, when=lambda it: it.event.call != "give_up" or "answer" in it.event.args
@@ -151,35 +151,37 @@ TRIGGERS: Mapping[Event, Trigger] = {
     "a passed window": on("wait"),
     "a closed log": on("store_fence"),
     "a recorded seal": on(*SEALING, when=_is_not_migrating),
-    "an unanswered seal": on(*lost(*SEALING)),
+    "an unanswered seal": on(*unanswered_names(*SEALING)),
     "an answered fence": on("record_fence", when=_is_not_migrating),
     "a settled fence": on("record_fence", when=lambda it: not it.event.effects),
-    "a refresh": on(*both_names("refresh")),
-    "a refresh alone": on(*both_names("refresh")),
+    "a refresh": on(*with_unanswered("refresh")),
+    "a refresh alone": on(*with_unanswered("refresh")),
     "a recovery": on("seed_range_state"),
     "a mute recovery": on("seed_unrecovered_range"),
     "a restart": on("restart"),
     "a search for a head": on("active_roll"),
-    "a reshape": on(*both_names(*RESHAPING)),
+    "a reshape": on(*with_unanswered(*RESHAPING)),
     "a refused reshape": on(*RESHAPING, when=_is_refused),
-    "a command": on(*both_names(*COMMANDING), when=_is_evenly_answered),
-    "a call": on(*COMMANDING, when=_is_evenly_answered),
-    "an unanswered call": on(*lost(*COMMANDING), when=_is_evenly_answered),
-    "a call to produce": on(*both_names("produce", "produce_plan")),
+    "a command": on(*with_unanswered(*COMMANDING), when=_all_or_none_answered),
+    "a call": on(*COMMANDING, when=_all_or_none_answered),
+    "an unanswered call": on(*unanswered_names(*COMMANDING), when=_all_or_none_answered),
+    "a call to produce": on(*with_unanswered("produce", "produce_plan")),
     "a commit": on("commit_offset"),
-    "a heal": on(*both_names("apply_heal_reply")),
+    "a heal": on(*with_unanswered("apply_heal_reply")),
     "news of brokers": on(
         "set_brokers", "set_broker_attributes", when=lambda it: not _is_refused(it)
     ),
     "a search for old segments": on("request_rolls", when=lambda it: "is_by_age" in it.event.args),
     "a late command": on("authority_command", when=lambda it: "is_late" in it.event.args),
     "a begun failover": on("failover_candidates"),
-    "a failover": on(*both_names("failover_plan")),
+    "a failover": on(*with_unanswered("failover_plan")),
     "an answered failover": on("failover_plan"),
     "a probe": on("store_probe"),
-    "an adopted fence": on(*both_names("orphaned_fence_plan")),
+    "an adopted fence": on(*with_unanswered("orphaned_fence_plan")),
     "a cut copy": on("store_cut"),
-    "a moved replica": on(*both_names("apply_heal", "apply_heal_reply"), when=_has_moved),
+    "a moved replica": on(
+        *with_unanswered("apply_heal", "apply_heal_reply"), when=_has_changed_replicas
+    ),
     "a removed copy": on("store_drop"),
     "a request for a page": on("read_consume"),
     "a page": on("read_consume", when=lambda it: isinstance(it.event.reply, Page)),
@@ -223,10 +225,10 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
             subjects.each_cursor, ("reader", "control", "past", "consumers"), ("cursor", "end")
         ),
         "seen": Each(subjects.each_frontend_range, ("frontends",), ("seen",)),
-        "broker": Each(subjects.each_spare, ("control", "spares"), ("broker",)),
+        "broker": Each(subjects.each_added_replica, ("control", "spares"), ("broker",)),
         "segment": Each(subjects.each_segment, ("control",)),
         "segment_id": Each(subjects.each_segment, ("control",)),
-        "blocks": Each(subjects.each_topic, ("control",), ("blocks",)),
+        "blocks": Each(subjects.each_active_topic, ("control",), ("blocks",)),
         "block: Range": Each(subjects.each_writable_range, ("control",)),
         "listing": Each(subjects.each_range, ("control",)),
     },
@@ -297,7 +299,7 @@ def _listed_range(it: Subject) -> Range:
 
     A sealed topic has none: its heads stay open until they are fenced (RNG-22).
     """
-    block, topic = block_in(it.after.plane, it.range_id), it.range_id.topic
+    block, topic = range_entry(it.after.plane, it.range_id), it.range_id.topic
     if block is None or metadata_of(it.after.plane, topic).topics[topic].state is Life.SEALED:
         raise NoValueError
     return block
@@ -343,7 +345,7 @@ def _listing_as_read(it: Subject) -> Listing:
     return listing_in(read.view, it.range_id)
 
 
-def _last_copies(it: Subject) -> Stored | None:
+def _segment_copies(it: Subject) -> Stored | None:
     """Return the copies of the segment being checked, or else of the range's last segment."""
     if it.segment_id is not None:
         return it.after.stored(it.segment_id)
@@ -374,12 +376,12 @@ def _readable_state(it: Subject) -> Seen:
 
 
 def _stored_records(it: Subject) -> object:
-    """Return the stored records of the range being read; raise NoValueError if in doubt.
+    """Return a read's stored records; raise NoValueError if it failed or its arguments are bad.
 
     If the call reads the range's history, the records of its ancestors are included.
     """
     args, front = it.event.args, it.event.before
-    is_known = block_in(front.view, it.range_id) is not None
+    is_known = range_entry(front.view, it.range_id) is not None
     if not is_known or _has_failed_read(it) or args.get("offset", 0) < 0 or args.get("max", 1) < 1:
         raise NoValueError
     if it.event.call == "read":
@@ -391,7 +393,7 @@ def _stored_records(it: Subject) -> object:
 
 
 def _domain_violations(it: Subject) -> object:
-    """Return a frontend's count of segments that are placed on too few racks.
+    """Return a frontend's count, by topic, of the segments that span too few failure domains.
 
     A search asks the frontend for it after the call.
     """
@@ -403,7 +405,8 @@ def _domain_violations(it: Subject) -> object:
 
 
 def _from_reads(*, name: str) -> ArgumentSource:
-    return of_call(lambda it: tuple(map(viewed_in, it.event.args[name])), "reads")
+    """Declare an invariant's argument that is the pending reads in the event's argument `name`."""
+    return of_call(lambda it: tuple(map(as_viewed, it.event.args[name])), "reads")
 
 
 VALUES: Mapping[str, ArgumentSource] = {
@@ -412,9 +415,9 @@ VALUES: Mapping[str, ArgumentSource] = {
     "after: Seen": of_range(lambda it: seen_by(it.event.after, it.range_id)),
     "seen": of_range(lambda it: seen_by(it.event.after, it.range_id)),
     "readable": of_range(_readable_state),
-    "before: Known": of_call(lambda it: known_by(it.event.before)),
-    "after: Known": of_call(lambda it: known_by(it.event.after)),
-    "known": of_call(lambda it: known_by(it.event.after)),
+    "before: Known": of_call(lambda it: as_known(it.event.before)),
+    "after: Known": of_call(lambda it: as_known(it.event.after)),
+    "known": of_call(lambda it: as_known(it.event.after)),
     "own listing": of_range(lambda it: segments_in(it.event.before.view, it.range_id.topic)),
     "owed": of_call(lambda it: len(it.event.after.rolling)),
     "wish": of_call(
@@ -431,7 +434,7 @@ VALUES: Mapping[str, ArgumentSource] = {
         lambda it: it["listing"] if effects_of(it.event, "command") else None
     ),
     "block: Range": of_range(_listed_range, "control"),
-    "block": of_range(lambda it: block_in(it.after.plane, it.range_id), "control"),
+    "block": of_range(lambda it: range_entry(it.after.plane, it.range_id), "control"),
     "segment": of_range(lambda it: entry_of(it["listing"], it.segment_id), "control"),
     "segment_id": of_range(lambda it: it.segment_id),
     "gone": of_call(lambda it: it.after.gone, "gone"),
@@ -454,7 +457,7 @@ VALUES: Mapping[str, ArgumentSource] = {
     "stored: Stored": of_range(
         lambda it: it.after.stored(it.segment_id) or _empty_copies(it["batch"]), "primaries"
     ),
-    "stored: Stored | None": of_range(_last_copies, "primaries"),
+    "stored: Stored | None": of_range(_segment_copies, "primaries"),
     "stored: copies": of_range(lambda it: it.after.copies(it.segment_id), "copies"),
     "replicas": of_range(lambda it: it.after.replicas(it.segment_id), "replicas"),
     "before: Replicas": of_range(lambda it: it.before.replicas(it.segment_id), "replicas"),
@@ -487,7 +490,7 @@ VALUES: Mapping[str, ArgumentSource] = {
     "window": from_argument("window", WINDOW),
     "retry_after": from_argument("retry_after", WINDOW),
     "read: Listing": of_range(_listing_as_read),
-    "read: Viewed": of_call(lambda it: viewed_in(it.event.args["read"])),
+    "read: Viewed": of_call(lambda it: as_viewed(it.event.args["read"])),
     # Pages
     "passage": of_range(_page_with_records, "control", "logs", "past"),
     "reads": of_call(lambda it: [each.asked[:2] for each in effects_of(it.event, "read")]),
@@ -551,18 +554,18 @@ class Overrides(NamedTuple):
     """For an invariant about a read-only call, how a search makes that call in each state."""
 
 
-def _is_of_sent_fence(it: Subject) -> bool:
+def _matches_pending_fence(it: Subject) -> bool:
     """Return whether no fence is pending in the range, or it is for the checked segment."""
     sent = it.event.before.fencing.get(it.range_id)
     return sent is None or sent.segment_id == it.segment_id
 
 
 def _is_valid_read(it: Subject) -> bool:
-    return block_in(it.event.before.view, it.range_id) is not None and it.event.args["max"] > 0
+    return range_entry(it.event.before.view, it.range_id) is not None and it.event.args["max"] > 0
 
 
 def _is_active(front: Frontend, range_id: RangeId) -> bool:
-    block = block_in(front.view, range_id)
+    block = range_entry(front.view, range_id)
     return block is not None and block.state is Life.ACTIVE
 
 
@@ -599,7 +602,7 @@ def _has_read_no_migration(it: Subject) -> bool:
 
 
 def _has_no_retired_position(it: Subject) -> bool:
-    """[RNG-24] Return whether all commits in a control plane read are for active ranges.
+    """[RNG-24] Return whether all commits in or since a refresh's read are for active ranges.
 
     This matters because replaying a commit removes the group's positions in split or merged ranges.
     """
@@ -636,8 +639,8 @@ HISTORIES = Each(subjects.ask_for_histories, ("reader",), ("pages", "stretch"))
 
 EXCEPTIONS: Mapping[str, Overrides] = {
     "a_fence_is_awaited_only_inside_its_window": Overrides(
-        trigger=on("awaiting_fence", when=_is_of_sent_fence),
-        asks=Each(subjects.ask_what_is_awaited, ("frontends",)),
+        trigger=on("awaiting_fence", when=_matches_pending_fence),
+        asks=Each(subjects.ask_is_awaiting_fence, ("frontends",)),
     ),
     "a_heal_is_answered_ok_only_if_every_command_took": Overrides(only=_is_not_garbled),
     "a_history_holds_what_is_listed": Overrides(

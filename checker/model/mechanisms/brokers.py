@@ -73,7 +73,7 @@ def _is_sent_to(broker: Broker, slot: Hashable) -> bool:
 
 
 def _stop_steps(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
-    """Yield the steps in which a broker stops and comes back; it never stops mid-operation.
+    """Yield the steps in which a broker stops, comes back, or comes back without its disk.
 
     A message on its way to the broker may find it down, or arrive once it is back.
     """
@@ -124,31 +124,38 @@ class _BrokerAppend:
         return f"s{self.segment_id.seq}"
 
     def steps(self) -> Iterator[Step]:
-        """Yield two append steps: a normal one, and a fault in which followers miss the batch."""
+        """Yield the normal append step and, if allowed, a fault in which followers miss it."""
         slot, brokers = self.slot, self.world.brokers
         writes = (slot, *(copy_name(broker, self.segment_id.seq) for broker in brokers))
         reads, name, sent = (*writes, *brokers), f"{slot} reaches {self.place}", {slot: self.takes}
-        yield step(name, "append", reads, writes, self.reach_all, sent, makes=APPEND)
+        yield step(name, "append", reads, writes, self.deliver_to_all, sent, makes=APPEND)
         if self.world.may(FaultKind.MISS):
             yield fault(
-                f"{name} short", "append short", reads, writes, self.reach_some, sent, makes=APPEND
+                f"{name} short",
+                "append short",
+                reads,
+                writes,
+                self.deliver_to_some,
+                sent,
+                makes=APPEND,
             )
 
     def takes(self, slot: Hashable) -> bool:
         """Return whether a batch is on its way to the segment."""
         return isinstance(slot, Sent) and slot.dispatch.segment_id == self.segment_id
 
-    def reach_all(self, slot: Sent, *parts: Hashable) -> Outcomes:
+    def deliver_to_all(self, slot: Sent, *parts: Hashable) -> Outcomes:
         """Deliver the batch to the primary, and through it to all followers that are up."""
         return self._append_outcomes(slot, parts, is_short=False)
 
-    def reach_some(self, slot: Sent, *parts: Hashable) -> Outcomes:
+    def deliver_to_some(self, slot: Sent, *parts: Hashable) -> Outcomes:
         """Deliver the batch to the primary, and let at least one live follower miss it."""
         return self._append_outcomes(slot, parts, is_short=True)
 
     def _append_outcomes(
         self, slot: Sent, parts: tuple[Hashable, ...], *, is_short: bool
     ) -> Outcomes:
+        """Return an append's distinct outcomes; with `is_short`, some live follower misses it."""
         logs, ups = halves_by_broker(self.world.brokers, parts)
         held, sent = Map({each: log for each, log in logs.items() if log}), slot.dispatch
         live = [each for each in sent.replica_set[1:] if ups[each]]
@@ -231,7 +238,9 @@ class _BrokerFence:
         yield step(f"{slot} closes {copy}", "close", reads, reads[:2], self.close, up, makes=FENCE)
         name, down = f"{slot} finds {self.broker} down", {**up, self.broker: is_down}
         reads = (self.name, slot, self.broker)
-        yield step(name, "fail fence", reads, reads[:2], self.bounce, down, makes=["forget_fence"])
+        yield step(
+            name, "fail fence", reads, reads[:2], self.fail_fence, down, makes=["forget_fence"]
+        )
 
     def is_for_broker(self, fence: Fence | None) -> bool:
         """Return whether the fence is on its way to the broker."""
@@ -244,7 +253,7 @@ class _BrokerFence:
         label = f"{self.name}'s fence closes s{self.seq} at {self.broker} at {end}"
         return [done(label, (Fence(fence.roll, Closed(end, byte_size)), log), calls)]
 
-    def bounce(self, front: Frontend, fence: Fence, _: bool) -> Outcomes:
+    def fail_fence(self, front: Frontend, fence: Fence, _: bool) -> Outcomes:
         """Fail the fence because the broker is down; the frontend stops waiting for it."""
         label = f"{self.name}'s fence of s{self.seq} finds {self.broker} down"
         calls = Recorder(self.rules, self.name)

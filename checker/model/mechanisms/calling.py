@@ -7,7 +7,7 @@ from functools import partial
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, Delivery, Rules
 from malachi_model.checker.model.invariants.subjects import commands_in
-from malachi_model.checker.model.invariants.table import both_names, lost
+from malachi_model.checker.model.invariants.table import unanswered_names, with_unanswered
 from malachi_model.checker.model.mechanisms.orders import (
     OTHER,
     Bind,
@@ -121,7 +121,7 @@ class _CallSteps:
     order: Order
 
     def steps(self) -> Iterator[Step]:
-        """Yield one step for each thing that can happen to the call's command.
+        """Yield the steps in which the call is answered or, if faults allow, lost or late.
 
         It may be answered, be lost, be applied without an answer, or arrive late. A call that sends
         no command has a single step.
@@ -141,13 +141,19 @@ class _CallSteps:
         if may(FaultKind.UNTOLD) or may(FaultKind.UNANSWERED):
             unheard = f"{rule_name} unheard"
             yield fault(
-                f"{slot} is unheard", unheard, told, told, self.unheard, due, makes=lost(call)
+                f"{slot} is unheard",
+                unheard,
+                told,
+                told,
+                self.unheard,
+                due,
+                makes=unanswered_names(call),
             )
         if may(FaultKind.LATENESS):
             late, free = (*told, "late"), {**due, "late": is_nothing}
             title = f"{slot} is late"
             kind = f"{rule_name} late"
-            yield fault(title, kind, late, late, self.late, free, makes=lost(call))
+            yield fault(title, kind, late, late, self.late, free, makes=unanswered_names(call))
 
     def call(self, front: Frontend, _: None, view: View, *reads: Reads) -> Outcomes:
         """Make the call; its commands reach the control plane and are answered."""
@@ -188,6 +194,7 @@ class _CallSteps:
     def _make_call(
         self, front: Frontend, plane: ControlPlane
     ) -> tuple[tuple[Frontend, Told, View], Recorder]:
+        """Make the call; return (new frontend, result, control plane), and the recorder."""
         calls = Recorder(self.rules, self.name)
         called, reply = run_order(self.world, calls, self.order, front, plane.tell)
         if isinstance(self.order, Sweep):
@@ -198,7 +205,7 @@ class _CallSteps:
 def run_order(  # noqa: PLR0911 - one case for each call
     world: World, rules: Rules, order: Order, front: Frontend, tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
-    """Make the frontend call that `order` describes; return the new frontend and the reply."""
+    """Make the call `order`, with `tell` to send commands; return the new frontend and reply."""
     match order:
         case Create(topic, bits):
             return rules.create_topic(front, topic, bits, tell)
@@ -264,7 +271,12 @@ def overlapping_refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
         told = (name, *seen) if rules.is_told_again else (name, reads)
         yield step(f"{name} begins to read", "read", seen, (reads,), refresh.read, free)
         yield step(
-            f"{name} refreshes", "install", told, told, refresh.install, makes=both_names("refresh")
+            f"{name} refreshes",
+            "install",
+            told,
+            told,
+            refresh.install,
+            makes=with_unanswered("refresh"),
         )
         if world.may(FaultKind.UNREAD):
             yield fault(f"{name} reads a part", "read part", seen, (reads,), refresh.part, free)

@@ -97,7 +97,7 @@ def awaits_page(consumer: Consumer) -> bool:
 
 
 def log_reader(logs: Logs, fails_at: int | None = None, absent: ReadReply = FAILING) -> ReadFun:
-    """Return a function that reads from the stores' logs; the read with index `fails_at` fails."""
+    """Return a reader of `logs`: read number `fails_at` fails, and a missing log gives `absent`."""
     places = count()
 
     def read(_: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> ReadReply:
@@ -180,7 +180,7 @@ class _ConsumerRules:
         return [] if recovered == front else [done("f1 recovers", (recovered,), calls)]
 
     def restart(self, front: Frontend, view: View, logs: Logs, troubles: Troubles) -> Outcomes:
-        """Restart the frontend, which reads the control plane and recovers its ranges.
+        """Restart the frontend and recover its ranges, if a restart is still allowed.
 
         Primaries may fail to answer.
         """

@@ -15,7 +15,7 @@ from typing import Any
 
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, Delivery, Rules, ignore_fenced_followers
-from malachi_model.checker.model.invariants.table import lost
+from malachi_model.checker.model.invariants.table import unanswered_names
 from malachi_model.checker.model.mechanisms.orders import describe
 from malachi_model.checker.model.mechanisms.refreshing import REFRESH
 from malachi_model.checker.model.mechanisms.rolling import FENCE, fence_log
@@ -138,13 +138,13 @@ class _DutySteps:
         return held is not None and isinstance(held, kind) and held.segment_id == self.segment_id
 
     def live_brokers(self, ups: Sequence[bool]) -> list[Broker]:
-        """Return the brokers that are up."""
+        """Return the brokers that are up; `ups` has a flag for each of `world.brokers`."""
         return [each for each, is_up in zip(self.world.brokers, ups, strict=True) if is_up]
 
     def sending_steps(
         self, rule_name: str, kind: type[Pass], decide: Decide, finish: Finish | None = None
     ) -> Iterator[Step]:
-        """Yield the two steps that end a coordinator's job by sending its commands.
+        """Yield the steps that send the commands which `decide` plans for a job of `kind`.
 
         In one step all commands are answered. In the other a command or its answer is lost, and a
         later job finds the unfinished work again.
@@ -157,7 +157,7 @@ class _DutySteps:
             unheard = f"{rule_name} unheard"
             title = f"{self.place}: {unheard}"
             rule = send.send_unanswered
-            yield fault(title, unheard, parts, parts, rule, busy, makes=lost(*makes))
+            yield fault(title, unheard, parts, parts, rule, busy, makes=unanswered_names(*makes))
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,7 +270,7 @@ class _FailoverDuty(_DutySteps):
         return self.begin(front, view, self.live_brokers(ups))
 
     def find_fenced(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
-        """Begin a failover that leaves out the primary, because a follower's copy is fenced."""
+        """Begin a failover without the primary, if fenced followers block the segment."""
         ups, copies = halves_by_broker(self.world.brokers, parts)
         segment = metadata_of(view, TOPIC).segments.get(self.segment_id)
         there = Map({broker: log for broker, log in copies.items() if log is not None})
@@ -315,7 +315,7 @@ class _FailoverDuty(_DutySteps):
         ]
 
     def give_up(self, held: FailingOver, front: Frontend, *ups: bool) -> Outcomes:
-        """Give up a failover if it waits for a stopped broker, or its segment is now sealed."""
+        """Give up a failover that awaits a stopped broker, or whose segment is not active."""
         down = {*held.asked} - {*self.live_brokers(ups)}
         if is_active(front, self.segment_id) and not any(map(held.waits_for, down)):
             return ()
@@ -343,7 +343,7 @@ class _Replacement(_DutySteps):
         yield fault(title, "replace", reads, reads[1:], self.replace, IDLE, makes=makes)
 
     def replace(self, _: None, front: Frontend, view: View) -> Outcomes:
-        """Send the segment's new replica set through the coordinator's frontend."""
+        """Give an active segment other replicas; one outcome for each allowed replica set."""
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
         if not is_active(installed, self.segment_id):
@@ -405,7 +405,7 @@ class _OrphanedFence(_DutySteps):
         return self.rules.orphaned_fence_plan(metadata_of(front.view, TOPIC), answers, NOW)
 
     def end_job(self, _: Probed, front: Frontend) -> Outcomes:
-        """End the coordinator's job if somebody else has sealed the segment meanwhile."""
+        """End the coordinator's job if its frontend no longer lists the segment as active."""
         if is_active(front, self.segment_id):
             return ()
         return [Outcome(f"the coordinator finds {self.place} sealed", (None,))]
@@ -442,7 +442,7 @@ class _Removal(_DutySteps):
 
     kind: type[Expiring | Scrubbing]
 
-    def is_next_condition(self, broker: Broker) -> Conditions:
+    def removal_condition(self, broker: Broker) -> Conditions:
         """Return a step condition: the coordinator's job may now remove this broker's copy."""
         return {"coordinator": partial(self._may_remove_at, broker)}
 
@@ -454,7 +454,7 @@ class _Removal(_DutySteps):
 
     def skip_step(self, broker: Broker, name: str) -> Step:
         """Return the step in which a broker is down, and so keeps its copy."""
-        parts, down = ("coordinator", broker), {**self.is_next_condition(broker), broker: is_down}
+        parts, down = ("coordinator", broker), {**self.removal_condition(broker), broker: is_down}
         return step(name, "leave copy", parts, parts[:1], partial(self.skip, broker), down)
 
     def skip(self, broker: Broker, held: Expiring | Scrubbing, _is_up: bool) -> Outcomes:
@@ -463,7 +463,7 @@ class _Removal(_DutySteps):
         return [Outcome(label, (held.without(broker),))]
 
     def removal_outcome(self, label: str, left: Pass, broker: Broker, copy: Copy) -> Outcome:
-        """Return the outcome in which a broker removes its copy."""
+        """Return the outcome in which a broker removes its copy; `left` is the remaining job."""
         calls = self.recorder()
         calls.add_outer("store_drop", segment=self.segment_id, broker=broker)
         return done(label, (left, self.rules.remove(copy)), calls)
@@ -498,13 +498,13 @@ class _SelfHealing(_Removal):
         yield from self.sending_steps("name", Healing, self.replica_commands, self.remaining_work)
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, broker, "control", *self.world.batch_variables)
-            up = {**self.is_next_condition(broker), broker: is_up}
+            up = {**self.removal_condition(broker), broker: is_up}
             clear = partial(self.delete_old_copy, broker)
             yield step(f"{copy} is scrubbed", "scrub", reads, reads[:2], clear, up, makes=DROP)
             yield self.skip_step(broker, f"{copy} is not there")
 
     def find(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """[HEA-27, HEA-28] Read the control plane, and begin healing if a replica is dead."""
+        """[HEA-27, HEA-28] Refresh, and begin to heal the sealed segment if a replica is dead."""
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
         metadata = metadata_of(installed.view, TOPIC)
@@ -531,7 +531,7 @@ class _SelfHealing(_Removal):
         return [done(label, (after, *(copies | {held.spare: copied}).values()), calls)]
 
     def give_up(self, held: Healing, *parts: Hashable) -> Outcomes:
-        """Stop healing if there is no live broker to copy from, or none to copy to."""
+        """Stop healing if no copy was made yet, and no live source or target is left."""
         if held.holders or self._copy_sources(held, parts):
             return ()
         return [Outcome(f"the coordinator cannot copy {self.place}", (None,))]
@@ -560,7 +560,7 @@ class _SelfHealing(_Removal):
         return [self.removal_outcome(label, None, broker, copy)]
 
     def _copy_sources(self, held: Healing, parts: tuple[Hashable, ...]) -> tuple[Broker, ...]:
-        """Return the live replicas that have a full copy; none if the target broker is down."""
+        """Return the live, unreplaced replicas with a full copy; none if the spare is down."""
         copies, ups = halves_by_broker(self.world.brokers, parts)
         return tuple(
             each
@@ -590,7 +590,7 @@ class _Retention(_Removal):
         yield step(title, "delist", read, listed, self.delist, busy, makes=["delete_segment"])
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, broker, "control")
-            up = {**self.is_next_condition(broker), broker: is_up}
+            up = {**self.removal_condition(broker), broker: is_up}
             remove = partial(self.remove, broker)
             yield step(
                 f"{copy} is removed", "remove copy", reads, reads[:2], remove, up, makes=DROP
@@ -598,7 +598,7 @@ class _Retention(_Removal):
             yield self.skip_step(broker, f"{copy} stays")
 
     def find(self, _: None, front: Frontend, view: View, *slots: Hashable) -> Outcomes:
-        """[HEA-19, HEA-20] Read the control plane, and begin removal if the segment has expired."""
+        """[HEA-19, HEA-20] Begin to remove the segment if it has expired and awaits no batch."""
         if self.is_awaited(slots):
             return ()
         calls = self.recorder()

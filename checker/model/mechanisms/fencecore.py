@@ -50,7 +50,7 @@ Acked = frozenset[int]
 
 
 def with_ack(pending: Pending, place: int, owner: int | None) -> Pending:
-    """Return a copy of `pending` in which frontend `owner` awaits the ack of record `place`."""
+    """Return `pending` with `owner` (a frontend, or None) awaiting the ack of record `place`."""
     return (*pending[:place], owner, *pending[place + 1 :])
 
 
@@ -85,12 +85,12 @@ def fencecore(frontends: int, segments: int, batches: int, *, has_defect: bool =
             "segments": f"at most {segments} segment{'s' * (segments != 1)}",
             "batches": f"{batches} batch{'es' * (batches != 1)} of one record for each frontend",
         },
-        limits=tuple(_limits(size)),
+        limits=tuple(_bound_detectors(size)),
         symmetries=tuple(_symmetries(size)),
     )
 
 
-def _limits(size: FenceCoreSize) -> Iterator[Limit]:
+def _bound_detectors(size: FenceCoreSize) -> Iterator[Limit]:
     for f in range(size.frontends):
         cached, sent, view, offset = f"cached f{f}", f"sent f{f}", f"view f{f}", f"next f{f}"
         yield Limit("batches", (cached, sent), partial(hits_batch_bound, size.batches))
@@ -99,6 +99,7 @@ def _limits(size: FenceCoreSize) -> Iterator[Limit]:
 
 
 def _symmetries(size: FenceCoreSize) -> Iterator[Symmetry]:
+    """Yield a symmetry for each two consecutive frontends, which can swap their numbers."""
     names = [name for name in _initial_state(size) if " f" in name]
     steps = [step.name for step in _steps(size)]
     for f in range(size.frontends - 1):
@@ -192,10 +193,10 @@ def _step(f: int, s: int, name: str, rule_name: str, reads: str, writes: str, ru
     `reads` and `writes` name state variables in short form, such as `view` for `view f0`.
     """
 
-    def parts(names: str) -> tuple[str, ...]:
-        return tuple(map(whole, names.split()))
+    def full_names(names: str) -> tuple[str, ...]:
+        return tuple(map(full_name, names.split()))
 
-    def whole(part: str) -> str:
+    def full_name(part: str) -> str:
         if part == "cp":
             return part
         if part in OF_CHANNELS:
@@ -203,8 +204,10 @@ def _step(f: int, s: int, name: str, rule_name: str, reads: str, writes: str, ru
         return f"{part} f{f}" if part in OF_FRONTENDS else f"{part} s{s}"
 
     first = reads.partition(" ")[0]
-    guard = Guard(parts(first), bool) if first in OF_CHANNELS else None  # it takes a message
-    return Step(name.format(f=f, s=s), rule_name, parts(reads), parts(writes), rule, guard)
+    guard = Guard(full_names(first), bool) if first in OF_CHANNELS else None  # it takes a message
+    return Step(
+        name.format(f=f, s=s), rule_name, full_names(reads), full_names(writes), rule, guard
+    )
 
 
 def _invariants(size: FenceCoreSize) -> Iterator[Law]:
@@ -259,7 +262,7 @@ def _at_most_one_active(cp: Segments) -> bool:
 def send(
     f: int, s: int, batches: int, cached: Cached, sent: int, offset: int, requests: int
 ) -> list[Outcome]:
-    """Let frontend `f` send an append to its cached segment.
+    """Let frontend `f` send an append to segment `s`, if it caches `s` and has a batch left.
 
     The outcome has new values for the state variables `sent`, `next` and `requests`.
     """
@@ -271,7 +274,7 @@ def send(
 def adopt(
     f: int, batches: int, cached: Cached, sent: int, view: Segments, offset: int
 ) -> list[Outcome]:
-    """Let frontend `f` cache the segment that its view lists as active.
+    """Let frontend `f` cache its view's active segment, if it caches none and has a batch left.
 
     The outcome has new values for the state variables `cached` and `next`.
     """
@@ -291,7 +294,7 @@ def register(
     offset: int,
     cp: Segments,
 ) -> list[Outcome]:
-    """Let frontend `f` try to register a new segment if its view lists no active one.
+    """Let frontend `f` try to open a segment if it knows no active one and has a batch left.
 
     The outcome has new values for the state variables `cp` (the control plane), `view` and
     `cached`.
@@ -314,7 +317,7 @@ def hits_batch_bound(batches: int, cached: Cached, sent: int) -> bool:
 def hits_segment_bound(
     limits: tuple[int, int], cached: Cached, sent: int, view: Segments, offset: int, cp: Segments
 ) -> bool:
-    """Return whether only the bound on segments keeps a frontend from opening a segment."""
+    """Return whether only the segment bound in `limits` (batches, segments) blocks an opening."""
     batches, most = limits
     is_at_the_end = bool(cp) and offset >= cp[-1].end
     is_all_sealed = all(segment.is_sealed for segment in (*view, *cp))
@@ -383,7 +386,7 @@ def refuse(
 
 
 def request_roll(f: int, cached: Cached, owed: Cached) -> list[Outcome]:
-    """Mark the frontend's cached segment as due for a roll.
+    """Mark the frontend's cached segment as due for a roll, unless a roll is pending.
 
     The outcome has a new value for the state variable `owed`, which holds the pending roll.
     """

@@ -51,7 +51,7 @@ Words = Iterator[tuple[str, Hashable]]
 
 
 def _state_formatter(words: Callable[[str, Hashable], Words]) -> Callable[[Parts], Parts]:
-    """Return a function that formats a state by applying `words` to each of its components."""
+    """Return a state formatter; `words(name, value)` yields each variable's (heading, text)."""
 
     def formatted(parts: Parts) -> Parts:
         return {key: said for name, value in parts.items() for key, said in words(name, value)}
@@ -60,6 +60,7 @@ def _state_formatter(words: Callable[[str, Hashable], Words]) -> Callable[[Parts
 
 
 def _join_or(words: Iterable[str], nothing: str, comma: str = ", ") -> str:
+    """Join `words` with the separator `comma`; return `nothing` if the result is empty."""
     return comma.join(words) or nothing
 
 
@@ -69,6 +70,7 @@ def short_name(segment_id: SegmentId) -> str:
 
 
 def _describe_one_range(name: str, value: Hashable) -> Words:
+    """Yield (heading, text) pairs for one state variable of a scope with a single range."""
     match value:
         case Frontend():
             yield from _describe_frontend(name, value)
@@ -96,6 +98,7 @@ def _describe_one_range(name: str, value: Hashable) -> Words:
 
 
 def _describe_copies(name: str, value: Hashable) -> Words:
+    """Yield (heading, text) pairs for one state variable of a scope that models each broker."""
     match value:
         case View():
             yield from _describe_one_range(name, value)
@@ -123,6 +126,7 @@ def _describe_copies(name: str, value: Hashable) -> Words:
 
 
 def _describe_ranges(name: str, value: Hashable) -> Words:
+    """Yield (heading, text) pairs for one state variable of a scope with splits or merges."""
     match value:
         case Frontend():
             yield f"{name} counters", _format_counters(value)
@@ -147,6 +151,7 @@ def _describe_ranges(name: str, value: Hashable) -> Words:
 
 
 def _describe_reader(name: str, value: Hashable) -> Words:
+    """Yield (heading, text) pairs for one state variable of a scope with a consumer."""
     match value:
         case Frontend() if name == "f1":
             yield "f1 counters", _format_counters(value)
@@ -164,12 +169,13 @@ def _describe_reader(name: str, value: Hashable) -> Words:
             yield "left" if isinstance(value, Left) else "may go wrong", _join_or(left, "nothing")
         case Consumer(range_id, cursor):
             yield "c1 reads", f"r{range_id.seq} at {cursor_text(cursor)}"
-            yield "c1 has under way", _format_page(value)
+            yield "c1 has under way", _format_pending_page(value)
         case _:
             yield from _describe_ranges(name, value)
 
 
 def _describe_calls(name: str, value: Hashable) -> Words:
+    """Yield (heading, text) pairs for one state variable of a scope without stores."""
     match value:
         case Frontend():
             yield f"{name} lists", format_view(value.view)
@@ -200,6 +206,7 @@ def _describe_calls(name: str, value: Hashable) -> Words:
 
 
 def _describe_clients(name: str, value: Hashable) -> Words:
+    """Yield (heading, text) pairs for one state variable of a scope with scripted clients."""
     match value:
         case Frontend():
             yield f"{name} counters", _format_counters(value)
@@ -350,7 +357,7 @@ def _records_text(records: Iterable[Record]) -> str:
 
 
 def format_log(log: Log) -> str:
-    """Format a log: its records, its start offset, and whether it is fenced."""
+    """Format a log: its record values, its start offset, and whether it is fenced."""
     held = _values_text(log.records) or "no record"
     return f"{held} from {log.start}{', fenced' if log.fenced else ''}"
 
@@ -364,6 +371,7 @@ def _format_logs(logs: Logs) -> str:
 
 
 def _format_batch(slot: Hashable, name_of: Callable[[SegmentId], str]) -> str:  # noqa: PLR0911
+    """Describe the state of a batch; `name_of` returns a segment's short name."""
     match slot:
         case Sent(dispatch, is_again):
             again = "again " if is_again else ""
@@ -437,7 +445,7 @@ def _format_job(held: FailingOver | Probed | Expiring | Healing | Scrubbing) -> 
             return f"{asked}; heard: {_join_or(heard, 'nothing')}"
 
 
-def _format_page(consumer: Consumer) -> str:
+def _format_pending_page(consumer: Consumer) -> str:
     if consumer.asked is None:
         return "nothing"
     answer = consumer.asked.answer

@@ -86,11 +86,11 @@ def goal(*kinds: str, name: str = "", **when: When) -> Callable[[Reached], Reach
     the goal.
     """
 
-    def marked(reached: Reached) -> Reached:
+    def register(reached: Reached) -> Reached:
         GOALS.append(GoalEntry(name or reached.__name__, reached, kinds, when))
         return reached
 
-    return marked
+    return register
 
 
 def scope_kind(world: World) -> str:
@@ -134,6 +134,7 @@ def _make_goal(row: GoalEntry, world: World, initial: Parts) -> Goal:
 
 
 def _variables_of_kind(kind: str, initial: Parts) -> tuple[str, ...]:
+    """Return the names of the state variables that a goal's argument of this `kind` stands for."""
     if kind not in SEVERAL:
         return () if kind == "world" else (kind,)
     found = (re.fullmatch(SEVERAL[kind], name) for name in initial)
@@ -243,7 +244,7 @@ def a_conflict_converges(view: View, fronts: Fronts) -> bool:
 
 
 def count_stale_rolls(fronts: Fronts) -> int:
-    """Return how many frontends have a pending roll for a segment other than their cached head."""
+    """Return how many frontends cache a head, and have a pending roll for another segment."""
     pairs = ((front.heads.get(RANGE), front.rolling.get(RANGE)) for front in fronts)
     return sum(bool(head and roll and roll.segment_id != head.id) for head, roll in pairs)
 
@@ -302,7 +303,7 @@ def a_store_holds_more_than_its_edge(view: View, copies: Copies | None) -> bool:
 
 @goal("control", "frontends", shared=lambda world: world.may(FaultKind.SILENCE))
 def nobody_knows_an_open_segment(view: View, fronts: Fronts) -> bool:
-    """[RNG-40] Return whether an active segment is in no frontend's view: its reply was lost."""
+    """[RNG-40] Return whether the range's active segment is in no frontend's view."""
     head = active_segment(metadata_of(view, TOPIC), RANGE)
     return head is not None and all(
         head[0] not in dict(seen_by(front, RANGE).listing) for front in fronts
@@ -315,7 +316,7 @@ def nobody_knows_an_open_segment(view: View, fronts: Fronts) -> bool:
     called=lambda world: len(world.readers) > 1,
 )
 def two_frontends_read_at_once(reads: tuple[Reading | Reads, ...]) -> bool:
-    """[RFR-4] Return whether two frontends have a read of the control plane under way."""
+    """[RFR-4] Return whether at least two frontends have a control plane read under way."""
     under_way = (
         bool(each.begun) if isinstance(each, Reads) else each.view is not None for each in reads
     )
@@ -424,7 +425,7 @@ def has_over_two_batches(world: World) -> bool:
     ),
 )
 def a_family_is_written_to(view: View) -> bool:
-    """[RNG-47, PRD-3] Return whether each newest child has a segment, and its parents records."""
+    """[RNG-47, PRD-3] Return whether the newest ranges have segments, and their parents records."""
     blocks = dict(listed_ranges(view))
     parents = {parent for block in blocks.values() for parent in block.parents}
     youngest = [each for each, block in blocks.items() if block.parents and each not in parents]
@@ -466,7 +467,7 @@ def every_batch_outlives_every_fault(faults: int, slots: Slots) -> bool:
 
 @goal("control", copied=lambda world: world.has_duty(Duty.FAILOVER))
 def a_failover_moves_the_head(view: View) -> bool:
-    """[HEA-11] Return whether a segment is sealed, and some segment's primary has changed."""
+    """[HEA-11] Return whether a segment is sealed, and any segment has a changed primary."""
     first = {segment_of(0): "b3", segment_of(1): "b1", segment_of(2): "b1"}
     listed = topic_listing(view)
     is_sealed = any(segment.state is State.SEALED for _, segment in listed)
@@ -485,7 +486,7 @@ def a_pass_is_behind(held: Pass, view: View) -> bool:
 
 
 def offsets_past_edge(view: View, copies: tuple[Log | None, ...]) -> Iterator[int]:
-    """Return how many offsets each copy of the first segment has past the sealed end.
+    """Yield by how many offsets each copy of the first segment extends past the sealed end.
 
     The number is negative for a shorter copy. The result is empty if the segment is not sealed.
     """
@@ -544,7 +545,7 @@ def a_page_lists_two_skips(consumer: Consumer) -> bool:
 
 @goal("control", "past", consumed=lambda world: world.future.expiries and world.future.shapes)
 def a_range_has_expired_whole(view: View, past: Past) -> bool:
-    """[RDG-22] Return whether a split or merged range once held records, and all have expired."""
+    """[RDG-22] Return whether a split or merged range once held records, and lists no segment."""
     return any(
         block.state is State.SEALED and acked_in(past, each) and not listing_in(view, each)
         for each, block in listed_ranges(view)
@@ -614,7 +615,7 @@ def a_view_shows_less_than_was_read(fronts: Fronts, reads: tuple[Reads, ...]) ->
 
 @goal("control", "reads", called=lambda world: world.readers)
 def a_read_is_older_than_the_control_plane(view: View, reads: tuple[Reads, ...]) -> bool:
-    """[RFR-3] Return whether the control plane has changed since a pending read began."""
+    """[RFR-3] Return whether a pending read of all vnodes differs from the control plane now."""
     return any(begun.view != view and not begun.unread for each in reads for begun in each.begun)
 
 

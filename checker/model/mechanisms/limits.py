@@ -121,7 +121,7 @@ def no_read_is_left(*readings: Reading) -> bool:
 
 
 def no_overlapping_read_is_left(*reads: Reads) -> bool:
-    """Return whether all control plane reads are used up, in a scope where reads may overlap."""
+    """Return whether all control plane reads are used up and finished, where they may overlap."""
     return all(each.left == 0 and not each.begun for each in reads)
 
 
@@ -150,8 +150,8 @@ def resend_predicate(
 ) -> Callable[[Frontend, Fence | None], bool]:
     """Return a predicate: whether a frontend would resend a fence that is still under way."""
 
-    def is_hit(front: Frontend, fence: Fence | None) -> bool:
+    def would_resend(front: Frontend, fence: Fence | None) -> bool:
         due = () if fence is None else rules.fences_to_send(front, NOW, WINDOW)[1]
         return any(roll.segment_id == segment_id for roll in due)
 
-    return is_hit
+    return would_resend

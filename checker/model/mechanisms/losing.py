@@ -71,7 +71,7 @@ class _Restart:
     batches: int
 
     def __call__(self, front: Frontend, reading: Reading, left: int, *rest: Hashable) -> Outcomes:
-        """Restart the frontend: keep only its options, and read the control plane anew."""
+        """Restart the frontend; `rest` holds its batches, its fences, and the control plane."""
         *own, view = rest
         assert isinstance(view, View)
         calls = Recorder(self.rules, self.name)
@@ -121,7 +121,7 @@ class _RetentionRule:
         left: int,
         *slots: Hashable,
     ) -> Outcomes:
-        """[HEA-20, RNG-20] Remove the segment and its copies, if it is oldest and may expire."""
+        """[HEA-20, RNG-20] Remove the oldest sealed segment, if it may expire and awaits no ack."""
         if copies is None or not is_oldest_sealed(front.view, self.segment_id):
             return ()
         if not self.rules.may_expire(front, self.segment_id) or any(

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, WINDOW, Delivery, Rules
-from malachi_model.checker.model.invariants.table import HEARING, lost
+from malachi_model.checker.model.invariants.table import HEARING, unanswered_names
 from malachi_model.checker.model.mechanisms.rule_variants import (
     ControlPlane,
     give_up_batch,
@@ -104,7 +104,7 @@ class BatchSteps:
                 written = (name, "control")
                 rule = self.open_unheard
                 opens = f"{slot} opens unheard"
-                makes = lost(*PLAN)
+                makes = unanswered_names(*PLAN)
                 yield fault(opens, "open unheard", self.told, written, rule, is_free, makes=makes)
         if not self.world.has_brokers:
             yield from append_steps(self.world, self.rules, slot)
@@ -214,6 +214,7 @@ class BatchSteps:
         return [done(label, (give_up_batch(calls, front, slot.dispatch), Failed()), calls)]
 
     def _may_plan(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
+        """Return whether the batch is new and all `earlier` ones began, or its hold is over."""
         if isinstance(slot, Held):
             is_waiting = self._awaits_fence(front, slot.segment_id)
             return self.rules.is_released(is_waiting, is_sealed(front, slot.segment_id))
@@ -225,6 +226,7 @@ class BatchSteps:
     def _plan_batch(
         self, front: Frontend, slot: Batch, plane: ControlPlane
     ) -> tuple[Frontend, Sent | Planned | Refusal, Recorder]:
+        """Return the new frontend, the sent batch or else the plan's reply, and the recorder."""
         calls = Recorder(self.rules, self.name)
         planned, reply = calls.produce_plan(front, TOPIC, self.records, plane.tell)
         world = self.world
@@ -237,6 +239,7 @@ class BatchSteps:
                 return planned, reply, calls
 
     def _hold_or_fail(self, front: Frontend, slot: Answered, end: Offset) -> tuple[str, Batch]:
+        """Return the trace label and new state of a batch that a fenced segment refused."""
         segment_id = slot.dispatch.segment_id
         label = f"{self.name} hears that {self.world.name_of(segment_id)} is sealed at {end}"
         if self.world.is_reshaped:

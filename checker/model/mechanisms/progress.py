@@ -58,7 +58,7 @@ That setting chooses the liveness properties that a scope is checked for.
 
 
 def with_liveness_goals(model: Model, world: World, findings: Collection[str] = ()) -> Model:
-    """Return the model with its scope's liveness goals added, tolerating the given findings."""
+    """Return the model with its scope's liveness goals and fairness, tolerating `findings`."""
     if world.settles is None:
         return model
     if world.settles not in FAIR:
@@ -164,7 +164,7 @@ def reshape_goals(world: World) -> Iterator[ProgressGoal]:
 
 
 def write_goals(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-39] Yield the liveness goals that no fence or stopped broker blocks writes for ever."""
+    """[ROL-39] Yield the liveness goals that writes resume, and that rolls by age finish."""
     segments = range(world.segments)
     copies = (copy_name(broker, seq) for seq in segments for broker in world.brokers)
     writable = ProgressGoal(
@@ -272,6 +272,7 @@ def _inevitable_goal(
     reached: Callable[..., bool],
     owed: Callable[..., bool] | None = None,
 ) -> ProgressGoal:
+    """Return the liveness goal that `reached` eventually holds; `owed` is its precondition."""
     return ProgressGoal(name, clause, sentence, "inevitable", reads, reached, owed)
 
 
@@ -306,7 +307,7 @@ def is_recovered(front: Frontend, *_parts: Hashable) -> bool:
 
 
 def may_recover(_front: Frontend, reading: Reading, faults: int) -> bool:
-    """[RFR-32] Return whether a refresh is still to come, and no fault is left to disturb it."""
+    """[RFR-32] Return whether a refresh is still allowed, and the fault budget is used up."""
     return faults == 0 and reading.left > 0
 
 

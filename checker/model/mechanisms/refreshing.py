@@ -101,7 +101,7 @@ class _RefreshRules:
         return [done(label, (recover_ends(calls, front, held), Reading(reading.left)), calls)]
 
     def fail_recovery(self, front: Frontend, reading: Reading) -> Outcomes:
-        """[RFR-29] Fail to learn the range's end: its active segment's primary does not answer."""
+        """[RFR-29] Get no answer on the range's end; no outcome if its last segment is sealed."""
         ((segment_id, segment),) = last_segments(front)
         if edge_of(segment) is not None:
             return ()
@@ -112,7 +112,7 @@ class _RefreshRules:
 
 
 def recover_ends(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Frontend:
-    """[RFR-29] Return the frontend after it has learned the end of each range in its view."""
+    """[RFR-29] Return the frontend after it learns its ranges' ends; `held` has primaries' logs."""
     ends = tuple((each[0], range_end(each, held)) for each in last_segments(front))
     return rules.recover(front, ends)
 
@@ -124,7 +124,7 @@ def last_segments(front: Frontend) -> Listing:
 
 
 def range_end(last: tuple[SegmentId, Segment], held: Mapping[SegmentId, Log]) -> Offset:
-    """Return a range's end: its last segment's sealed end, or else the end of the primary's log."""
+    """Return the end of a range's `last` segment: its edge, else its log's end, else its start."""
     segment_id, segment = last
     edge = edge_of(segment)
     if edge is not None:

@@ -6,7 +6,7 @@ from functools import partial
 
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, Delivery, RangeIds, Rules
-from malachi_model.checker.model.invariants.table import RESHAPING, lost
+from malachi_model.checker.model.invariants.table import RESHAPING, unanswered_names
 from malachi_model.checker.model.mechanisms.rolling import FENCE, fence_primary
 from malachi_model.checker.model.mechanisms.rule_variants import ControlPlane
 from malachi_model.checker.model.mechanisms.settings import FaultKind, World
@@ -88,10 +88,10 @@ class _ReshapeSteps:
         if self.world.may(FaultKind.SILENCE):
             record, reshape = partial(self.fail, self.seal), partial(self.fail, self.reshape)
             records = f"{name} records unheard"
-            lost_seal = lost("record_seal")
+            lost_seal = unanswered_names("record_seal")
             yield fault(records, "record unheard", told, told, record, closed, makes=lost_seal)
             reshapes = f"{name} reshapes unheard"
-            makes = lost(*RESHAPING)
+            makes = unanswered_names(*RESHAPING)
             yield fault(reshapes, "reshape unheard", told, told, reshape, free, makes=makes)
 
     def send_fence(self, front: Frontend, work: Reshaping) -> Outcomes:
@@ -178,7 +178,7 @@ class _SealOrphans:
     rules: Rules
 
     def __call__(self, view: View, *stores: Hashable) -> Outcomes:
-        """[HEA-15] Seal each fenced head segment at the end that its fence returned."""
+        """[HEA-15] Seal each fenced head segment at the end that its latch records."""
         metadata, held = metadata_of(view, TOPIC), primary_logs(self.world, stores)
         heads = (active_segment(metadata, range_id) for range_id in sorted(metadata.ranges))
         fenced = [

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from malachi_model.checker.model.calls.event_recorder import Recorder
 from malachi_model.checker.model.calls.rules import NOW, WINDOW, Delivery, Rules
-from malachi_model.checker.model.invariants.table import lost
+from malachi_model.checker.model.invariants.table import unanswered_names
 from malachi_model.checker.model.mechanisms.rule_variants import PAST, ControlPlane, offline_plane
 from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.stepping import (
@@ -93,7 +93,7 @@ class _FenceSteps:
         if world.may(FaultKind.SILENCE):
             unheard = self.record_unanswered
             title = f"{slot} is unheard"
-            makes = lost(*RECORD)
+            makes = unanswered_names(*RECORD)
             yield fault(title, "record unheard", told, told, unheard, closed, makes=makes)
         if world.may(FaultKind.FAILURE):
             yield fault(
@@ -123,7 +123,7 @@ class _FenceSteps:
         return [done(label, (answered, stored), calls)]
 
     def record(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
-        """[ROL-46] Record the fence's answer as a seal at the control plane."""
+        """[ROL-46] Record the fence's answer as a seal; no outcome if no command is needed."""
         plane = ControlPlane(self.rules, view)
         recorded, end, calls = self._record_answer(front, fence, plane)
         if not plane.was_asked:
@@ -195,7 +195,7 @@ class _FenceSteps:
 def fence_log(
     calls: Recorder, segment_id: SegmentId, log: Log, **known: object
 ) -> tuple[Log, Offset, ByteSize]:
-    """Fence a copy and record the event; return the new copy, its end and its size in bytes."""
+    """Fence a copy, record the event with details `known`, and return (copy, end, byte size)."""
     after, end, byte_size = calls.rules.fence(log)
     latch = Latch(end, byte_size)
     calls.add_outer("store_fence", latch, segment=segment_id, start_offset=log.start, **known)

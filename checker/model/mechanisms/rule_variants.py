@@ -40,7 +40,7 @@ def register_above_the_listed(view: View, request: Command) -> tuple[View, Comma
 
 
 def is_oldest_sealed(view: View, segment_id: SegmentId) -> bool:
-    """Return whether a segment is sealed, and is the oldest segment of its range in the view."""
+    """Return whether a segment is sealed, and is the first that the view lists for the topic."""
     listing = topic_listing(view)
     return bool(listing) and listing[0][0] == segment_id and edge_of(listing[0][1]) is not None
 

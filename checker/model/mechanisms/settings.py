@@ -191,7 +191,7 @@ class World:
     """
 
     def may(self, fault: FaultKind) -> bool:
-        """Return whether this kind of fault can happen at all."""
+        """Return whether the scope allows this kind of fault, and has a fault budget."""
         return self.faults > 0 and fault in self.kinds
 
     @property
@@ -356,14 +356,14 @@ class World:
                 "replicas": "one a segment, whose broker does not stop",
                 "memory": "no frontend restarts",
             }
-        batches = (", ".join(map(_format_count, counts)) or "none" for counts in self.batches)
+        batches = (", ".join(map(_record_count_text, counts)) or "none" for counts in self.batches)
         restarts = _join_by_name(
             sorted(self.restarts), map(self.restarts.get, sorted(self.restarts))
         )
         words = {
             "batches": _join_by_name(self.frontends, batches),
             "segments": f"at most {self.segments}",
-            "size roll": f"at {_format_count(self.roll_at)}" if self.roll_at else "none",
+            "size roll": f"at {_record_count_text(self.roll_at)}" if self.roll_at else "none",
             **({} if self.has_brokers else {"refreshes": refreshes}),
             "age rolls": ", ".join(self.sweepers) or "none",
             "fences": "for each frontend and segment one message under way",
@@ -426,16 +426,18 @@ def _format_parents(shape: tuple[int, ...]) -> str:
 
 
 def _batch_records(name: str, number: int, batch: int | str) -> tuple[vocabulary.Record, ...]:
+    """Return a batch's records; `batch` is their number, or the key of a single record."""
     if isinstance(batch, str):
         return (record_with_key(name, number, batch),)
     return tuple(record_of(name, number, each) for each in range(1, batch + 1))
 
 
-def _format_count(records: int | str) -> str:
+def _record_count_text(records: int | str) -> str:
     return f"{records} record{'' if records == 1 else 's'}"
 
 
 def _join_by_name(names: Iterable[str], words: Iterable[object]) -> str:
+    """Pair each name with its text, as in `f1: 2; f2: 0`."""
     return "; ".join(f"{name}: {said}" for name, said in zip(names, words, strict=True))
 
 

@@ -291,7 +291,7 @@ def with_invariants(
 def exempt_invariants(model: Model, world: World, rules: Rules) -> frozenset[str]:
     """Return the names of the invariants that `idle.toml` excludes from a scope."""
 
-    def has(what: str) -> bool:
+    def meets_condition(what: str) -> bool:
         kind, _, name = what.removeprefix("no ").partition(" ")
         found = {
             "mode": rules.is_raft,
@@ -304,12 +304,16 @@ def exempt_invariants(model: Model, world: World, rules: Rules) -> frozenset[str
         return found[kind] != what.startswith("no ")
 
     return frozenset(
-        law for row in _exemptions() if all(map(has, row["where"])) for law in row["laws"]
+        law
+        for row in _exemptions()
+        if all(map(meets_condition, row["where"]))
+        for law in row["laws"]
     )
 
 
 @cache
 def _exemptions() -> Sequence[Mapping[str, Sequence[str]]]:
+    """Return the rows of `idle.toml` that say which invariants are left out of which scopes."""
     rows: Sequence[Mapping[str, Sequence[str]]] = shipped_toml(
         "malachi_model.checker.model.scopes", "idle.toml"
     )["exempt"]

@@ -32,7 +32,7 @@ def step(
     *,
     makes: Iterable[str] = (),
 ) -> Step:
-    """Return a step whose rule runs only if the given conditions hold.
+    """Return a step that calls `rule` on the values of `reads` if all `conditions` hold.
 
     `makes` names the kinds of events that the step emits. The invariants about those events are
     checked on the step.
@@ -159,7 +159,7 @@ def owner_of(rule: Callable[..., object]) -> object:
 
 
 def with_owner(rule: Function, owner: object) -> Function:
-    """Return the method of `owner` that has the rule's name, with the rule's conditions."""
+    """Return `rule` bound to `owner` instead, keeping its conditions and partial arguments."""
     if isinstance(rule, ConditionalRule):
         return replace(rule, rule=with_owner(rule.rule, owner))
     if isinstance(rule, partial):

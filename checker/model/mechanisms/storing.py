@@ -62,7 +62,7 @@ class LogSlot:
         return held or Copies(Log(start), Log(start))
 
     def updated(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
-        """Return `held`, the value of this state variable, with a segment's copies replaced."""
+        """Return `held`, the value of this state variable, updated with a segment's copies."""
         return copies if self.segment_id is not None else held.set(segment_id, copies.primary)
 
 
@@ -74,7 +74,7 @@ def log_slots(world: World) -> tuple[LogSlot, ...]:
 
 
 def primary_logs(world: World, stores: tuple[Any, ...]) -> Mapping[SegmentId, Log]:
-    """Return the primary's log of each segment that has been written to or fenced."""
+    """Return the primary's log of each segment; `stores` are the values of `world.places`."""
     if world.is_reshaped:
         return dict(stores[0])
     return {segment_of(seq): held.primary for seq, held in enumerate(stores) if held is not None}

@@ -233,7 +233,7 @@ class FailingOver:
 
     @property
     def asking(self) -> truth.Asking:
-        """The fenced brokers and their answers, as the type that invariants take."""
+        """The brokers to fence and their answers so far, as the type that invariants take."""
         ends = tuple((each.broker, each.end_offset) for each in self.answers)
         return truth.Asking(self.segment_id, self.asked, self.failed, ends)
 
@@ -424,7 +424,7 @@ class Reads:
         return Reads(self.left - 1, (*self.begun, begun))
 
     def after(self, commands: tuple[Command, ...]) -> "Reads":
-        """Return a copy in which each read in progress has recorded `commands`.
+        """Return a copy in which `commands` are added to each pending read's `since`.
 
         These are the frontend's own commands that succeeded after the read began.
         """

@@ -91,7 +91,11 @@ def writer_steps(world: World, rules: Rules) -> Iterator[Step]:
     if world.future.own:
         parts = ("f1", "control", "logs", "left")
         yield Step(
-            "f1 reshapes", "reshape here", parts, parts, _LimitedChange("own", writer.reshape_here)
+            "f1 reshapes",
+            "reshape here",
+            parts,
+            parts,
+            _LimitedChange("own", writer.reshape_on_reader),
         )
 
 
@@ -203,12 +207,12 @@ class _TopicChanges:
         calls = Recorder(self.rules, "f2")
         return self._seal_and_reshape(calls, _refresh(calls, topic), left.shapes[0])
 
-    def reshape_here(self, topic: Topic, left: Left) -> Iterator[Outcome]:
+    def reshape_on_reader(self, topic: Topic, left: Left) -> Iterator[Outcome]:
         """Run a split or a merge on the consumer's frontend, whose view may be stale."""
         return self._seal_and_reshape(Recorder(self.rules, "f1"), topic, left.own[0])
 
     def expire(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """[HEA-22] Yield two outcomes for each expirable segment: its copies go, or they stay."""
+        """[HEA-22] Delist each expirable segment, once with and once without its copies."""
         for each in self._expirable_segments(topic.view):
             calls = Recorder(self.rules)
             after = topic._replace(view=calls.command_as_other(topic.view, DeleteSegment(each))[0])
@@ -221,7 +225,7 @@ class _TopicChanges:
             yield done(label, after, calls)
 
     def fail_over(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """[HEA-10] Seal a head at the end that a majority holds; its primary may hold more."""
+        """[HEA-10] Seal a head after its last acknowledged record; its primary may hold more."""
         for head in _heads_of(topic.view):
             start = metadata_of(topic.view, TOPIC).segments[head].start_offset
             end = max([start, *((each.offset or 0) + 1 for each in topic.past.get(head, ()))])

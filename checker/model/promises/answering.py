@@ -9,9 +9,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from malachi_model.checker.model.calls.events import Event
-from malachi_model.checker.model.invariants.projection import block_in, listing_in, sources_of
+from malachi_model.checker.model.invariants.projection import listing_in, range_entry, sources_of
 from malachi_model.checker.model.invariants.queries import as_cursor
-from malachi_model.checker.model.invariants.run_history import AckedBatch, RunLog, record_at, shared
+from malachi_model.checker.model.invariants.run_history import (
+    AckedBatch,
+    RunLog,
+    kept_prefix_length,
+    record_at,
+)
 from malachi_model.checker.model.invariants.run_state import RunState
 from malachi_model.checker.model.invariants.subjects import effects_of
 from malachi_model.spec.answers import Answer, Consumed, Holding, Receipt, Stream, Written
@@ -87,7 +92,12 @@ class ClientAnswers:
             old = [(None, state.before.logs.get(each))] if own is None else [*own.items()]
             now = copies.get(each, {})
             if any(
-                log and (it is None or it not in now or shared(log, now[it]) < len(log.records))
+                log
+                and (
+                    it is None
+                    or it not in now
+                    or kept_prefix_length(log, now[it]) < len(log.records)
+                )
                 for it, log in old
             ):
                 listed = self.history.of(each.range_id).batches.get(each.range_id, ())
@@ -102,7 +112,7 @@ class ClientAnswers:
                 yield Holding(fewest, len(segment.replica_set))
 
     def _produce_receipt(self, state: RunState) -> Receipt:
-        """Return the offsets that a produce reported, and those at which it really stored."""
+        """Return the offsets that a produce reported, and those where its records really are."""
         reported = (
             (each.range_id, offset)
             for each in state.event.reply.placements
@@ -132,10 +142,13 @@ class ClientAnswers:
             as_cursor(event.args["cursor"]),
             as_cursor(page.cursor),
         )
-        sources, block = sources_of(event.before, range_id), block_in(event.before.view, range_id)
+        sources, block = (
+            sources_of(event.before, range_id),
+            range_entry(event.before.view, range_id),
+        )
         assert block is not None, "it has sources"
 
-        def written(source: RangeId, record: Record) -> Written:
+        def as_written(source: RangeId, record: Record) -> Written:
             value = f"{source} {record.offset} {record.value!r}".encode()
             position = state.position(record.key, block.keyspace_size)
             return Written(
@@ -143,14 +156,14 @@ class ClientAnswers:
             )
 
         read = {
-            id(record): written(made.asked[1].range_id, record)
+            id(record): as_written(made.asked[1].range_id, record)
             for made in effects_of(event, "read")
             if isinstance(made.answer, Records)
             for record in made.answer.records
         }
         consumer = self._consumers.pop((range_id, asked), None) or ConsumerProgress()
         self._consumers[range_id, cursor] = consumer
-        new = [read.get(id(each)) or written(range_id, each) for each in page.records]
+        new = [read.get(id(each)) or as_written(range_id, each) for each in page.records]
         earlier = {each.value: each for each in new if each.value in consumer.given}
         earlier |= {it.value: it for each in new if (it := consumer.last.get(each.record.key))}
         order = set()
@@ -164,7 +177,7 @@ class ClientAnswers:
             (sources[it.source], it) for it in state.stream(event.before, range_id, asked, cursor)
         ]
         expired = frozenset(
-            written(*it) for it in ((s, p.record) for s, p in passed if self._has_expired(s, p))
+            as_written(*it) for it in ((s, p.record) for s, p in passed if self._has_expired(s, p))
         )
         stream = Stream(
             range_id,

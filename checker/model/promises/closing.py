@@ -37,7 +37,7 @@ def on_failover_began(observer: Observation, fact: facts.FailoverBegan) -> None:
 
 
 def on_fenced(observer: Observation, fact: facts.Fenced) -> None:
-    """Require a seal of the fenced segment; until then, other frontends may fail requests."""
+    """Record that a fence arrived, and require a seal; other frontends' requests may now fail."""
     history, own = observer.history, {(fact.who, fact.segment_id)}
     observer.note(fencing=history.fencing - own, closing=history.closing | own)
     require_seal(observer, fact.segment_id)
@@ -45,7 +45,7 @@ def on_fenced(observer: Observation, fact: facts.Fenced) -> None:
 
 
 def on_fence_ended(observer: Observation, fact: facts.FenceEnded) -> None:
-    """Record that a fence is no longer under way.
+    """Record that a fence is no longer under way, and whether its answer was recorded.
 
     If its sender hears of a failure although the segment is closed, that fault has left a trace.
     """

@@ -47,7 +47,7 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
 
 
 def extend_stream(observer: Observation, fact: facts.Consuming, got: facts.Pages) -> Stream:
-    """Add new pages to what a consumer has received from one range, and return all of it."""
+    """Record the pages `got` for a consumer's range, and return all that it has received there."""
     key = (fact.consumer, got.range_id)
     mark = observer.history.bookmarks.get(key, Bookmark())
     records = [one for page in got.pages for one in page.records]
@@ -87,7 +87,7 @@ def deleted_records(observer: Observation, ranges: Iterable[facts.Pages]) -> fro
 def mark_duplicates(
     observer: Observation, records: Iterable[Record], mark: Bookmark
 ) -> Iterator[Record]:
-    """Yield the delivered records, with a suffix on the value of each network duplicate."""
+    """Yield the records with a suffix on each network duplicate; `mark` has the earlier ones."""
     written = observer.history.written | observer.history.deleted
     duplicates = {(one.value, one.offset) for one in written if one.value.endswith(DUPLICATE)}
     if duplicates:

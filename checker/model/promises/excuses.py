@@ -24,11 +24,12 @@ class Excuse(NamedTuple):
 
 
 def _is_hit_by_fault(observer: Observation, name: str) -> bool:
+    """Return whether a fault has a lasting effect, or hit this frontend in the current step."""
     return observer.history.is_disturbed or (observer.has_failed and name == observer.name)
 
 
 def _is_overlapped(observer: Observation, name: str) -> bool:
-    """Return whether the frontend's view is stale, or another's fence awaits its seal."""
+    """Return whether the frontend's view is stale, or someone else's fence awaits its seal."""
     closing = observer.history.closing
     return observer.exposures[name].is_behind or any(who != name for who, _ in closing)
 
@@ -103,7 +104,7 @@ def may_fail(observer: Observation, name: str = "") -> bool:
 
 
 def excuse_pending(observer: Observation, *, everybody: bool = False) -> None:
-    """Allow pending produces to fail: at frontends that have an excuse, or at `everybody`."""
+    """Let pending produces fail at each frontend that may fail now, or at all if `everybody`."""
     for name, told in observer.exposures.items():
         if told.unexcused and (everybody or may_fail(observer, name)):
             observer.expose(name, unexcused=frozenset())
@@ -137,7 +138,7 @@ def on_changed(observer: Observation, fact: facts.Changed) -> None:
 
 
 def on_settled(observer: Observation, fact: facts.Settled) -> None:
-    """End the excuse of earlier faults. Each segment that had to be sealed must be so by now."""
+    """End the excuse of earlier faults, forget pending fences, and make required seals due now."""
     closed_by = observer.history.closed_by
     now = {each: fact.now for each, time in closed_by.items() if time is None}
     observer.note(closed_by=closed_by.update(now), is_disturbed=False)

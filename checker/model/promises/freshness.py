@@ -25,7 +25,7 @@ def on_read_began(observer: Observation, fact: facts.ReadBegan) -> None:
 
 
 def on_read_ended(observer: Observation, fact: facts.ReadEnded) -> None:
-    """Add the results of a finished refresh to the record of what the frontend knows."""
+    """End a pending control plane read; if it was installed, record what the frontend learned."""
     told = observer.exposure
     reading, held = told.reads[fact.number], told.versions
     observer.expose(observer.name, reads=told.reads.delete(fact.number))
@@ -100,7 +100,7 @@ def defer_records(observer: Observation, records: Iterable[Written]) -> None:
 
 
 def on_restarted(observer: Observation, fact: facts.Restarted) -> None:
-    """Reset the observer's record of what a frontend knows, after the frontend restarts.
+    """Reset what a restarted frontend knows, and stop requiring the seals that it may forget.
 
     A fence whose answer the frontend had not yet recorded counts as a lasting fault.
     """

@@ -13,7 +13,7 @@ from malachi_model.spec.vocabulary import Offset
 
 
 def on_requested(observer: Observation, fact: facts.Requested) -> None:
-    """Record each key's delivery order, and that the produce must succeed unless excused.
+    """Record the delivery order of a produce's records, and that it must succeed unless excused.
 
     They come after the acknowledged records of their key, and keep their order within the
     batch.
@@ -59,7 +59,7 @@ def on_stored(observer: Observation, fact: facts.Stored) -> None:
 
 
 def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
-    """Record that the frontend must deliver these records; give the invariants the receipt."""
+    """Record acknowledged records as due, and give the invariants the response and the offsets."""
     observer.answers.append(Response("", may_fail(observer), observer.is_wrong))
     history, told = observer.history, observer.exposure
     values = {each.value for each in fact.records}
@@ -114,6 +114,7 @@ def on_disks(observer: Observation, fact: facts.OnDisks) -> None:
 
 
 def _majority_margin(holding: Holding) -> tuple[int, int]:
+    """Return a sort key that puts first the record whose copies are furthest from a majority."""
     return 2 * holding.copies - holding.replication_factor, holding.copies
 
 

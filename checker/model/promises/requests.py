@@ -25,7 +25,7 @@ def on_turned_away(observer: Observation, fact: facts.TurnedAway) -> None:
 
 
 def on_aimed(observer: Observation, fact: facts.Aimed) -> None:
-    """Tell the invariants whether a batch goes to a segment that has refused this frontend."""
+    """If a segment has refused this frontend, tell the invariants whether the batch goes there."""
     if refusing := observer.exposure.refusing:
         observer.answers.append(Retry(fact.segment_id in refusing))
 
@@ -62,7 +62,7 @@ def on_set(observer: Observation, fact: facts.Set) -> None:
 
 
 def on_shown(observer: Observation, fact: facts.Shown) -> None:
-    """Tell the invariants each value that a lookup returned, and the allowed values.
+    """Tell the invariants each looked-up value and its allowed values; note the version seen.
 
     A keyspace, policy or position must not be older than the version that the frontend has been
     told.
@@ -90,7 +90,7 @@ def on_pruned(observer: Observation, fact: facts.Pruned) -> None:
 
 
 def on_counted(observer: Observation, fact: facts.Counted) -> None:
-    """Pass a frontend's count of segments on too few racks to the invariants.
+    """Give the invariants a frontend's count of segments on too few racks, and the true count.
 
     The count is not checked while the frontend's view may be stale, or after a fault.
     """

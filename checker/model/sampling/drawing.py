@@ -10,7 +10,7 @@ from typing import NamedTuple, TypeVar
 
 from malachi_model.checker.model.cluster.cluster import ACTS, Act
 from malachi_model.checker.model.cluster.ordered import RunStep
-from malachi_model.checker.model.cluster.scripts import acts_of, task_of
+from malachi_model.checker.model.cluster.scripts import acts_of, parse_task
 from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, UNRELIABLE, Script
 from malachi_model.checker.model.cluster.situation import about
 from malachi_model.checker.model.cluster.state import TOPIC
@@ -143,7 +143,7 @@ class Drawer:
         """Let a random frontend begin the act of a line, unless the run is over."""
         if line and not self._player.broken:
             line = line.replace("F", self._dice.pick(self._player.setup.frontends))
-            self._acts.append(ACTS[task_of(line, is_whole=False).name])
+            self._acts.append(ACTS[parse_task(line, is_whole=False).name])
             self._take(RunStep(len(self._acts), line))
 
     def _deliver(self) -> None:

@@ -11,7 +11,7 @@ from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.auditing import audit_lines
 from malachi_model.checker.model.cluster.cluster import Cluster
 from malachi_model.checker.model.cluster.ordered import RunStep, step_of
-from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import PAGES_OF_A_RUN, Script
 from malachi_model.checker.model.cluster.situation import Situation, Used
 from malachi_model.checker.model.cluster.state import Task
@@ -73,11 +73,11 @@ class Player(Cluster):
             self.play(step_of(self.messages[0].words))
         self.is_audited = not self.broken
         for line in tuple(audit_lines(self.situation())) if self.is_audited else ():
-            self.run_and_judge(task_of(line, is_whole=True))
+            self.run_and_judge(parse_task(line, is_whole=True))
             if self.broken:
                 return
 
-    def chooses(self, kind: str) -> bool:
+    def is_fault_chosen(self, kind: str) -> bool:
         """Return whether a fault of this kind hits here, and note it for the run's script."""
         if self._is_hit is None or not self._is_hit(kind):
             return False

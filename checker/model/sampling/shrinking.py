@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.ordered import RunStep
-from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.player import Played, Player
 
@@ -66,7 +66,7 @@ def _is_possible(step: RunStep, player: Player) -> bool:
     """Return whether a step's message is under way, or its act offers the step's line."""
     if not step.line:
         return step.take(player.messages)[1] != player.messages
-    offered = ACTS[task_of(step.line, is_whole=False).name].lines(player.situation())
+    offered = ACTS[parse_task(step.line, is_whole=False).name].lines(player.situation())
     return not {step.line, step.line.removesuffix(" at once")}.isdisjoint(offered)
 
 

@@ -9,7 +9,7 @@ from collections.abc import Collection, Hashable
 
 from malachi_model.checker.model.calls.rules import NOW, REFERENCE, Rules
 from malachi_model.checker.model.calls.todays_rules import OF_TODAY
-from malachi_model.checker.model.cluster.model import scripted, unmet_faults
+from malachi_model.checker.model.cluster.model import scripted_model, unreachable_faults
 from malachi_model.checker.model.cluster.scripts import mistakes_in
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import holes_with_invariants
@@ -107,7 +107,7 @@ def build_model(
         tolerance = tolerance_for(findings, rules, is_today=world.script.callers == "today")
         if world.script.steps:
             return model_of_run(name, world.script, rules, tolerance)
-        model = scripted(name, world.script, world.faults, rules, tolerance)
+        model = scripted_model(name, world.script, world.faults, rules, tolerance)
         is_plain = rules.repairs or world.script.acts
         return model if is_plain else with_invariants(model, world, rules, tempting, findings)
     steps = [step for behaviour in BEHAVIOURS for step in behaviour(world, rules)]
@@ -134,14 +134,14 @@ def reject_impossible_faults(name: str, world: World, rules: Rules) -> None:
 
     A script asks for a fault with a line of the form `..., but FAULT`.
     """
-    for task, possible in unmet_faults(world.script or Script(), world.faults, rules).items():
+    for task, possible in unreachable_faults(world.script or Script(), world.faults, rules).items():
         listed = ", ".join(map(repr, sorted(possible))) or "no fault"
         said = f"{task.words!r} happens in no run: this act can meet {listed}"
         raise error_at(name, task.fault, said)
 
 
 def _with_more_reads(step: Step, parts: tuple[str, ...]) -> Step:
-    """Return the step with `parts` added to its reads, if it can affect consumers.
+    """Return the step, also reading the state variables `parts` if it can affect consumers.
 
     Such a step stores records, or changes the control plane. The invariants need these variables to
     check it.

@@ -132,6 +132,7 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
 def _lost_coverage(
     old: Mapping[str, Counts], new: Mapping[str, Counts]
 ) -> Iterator[tuple[str, str]]:
+    """Yield (name, message) for each invariant, precondition or hole that no longer occurs."""
     for name, was in old.items():
         if name.startswith(HOLE):
             yield from () if name in new else [(name, f"{name} no longer shows")]
@@ -144,6 +145,7 @@ def _lost_coverage(
 def _changed_counts(
     old: Mapping[str, Counts], new: Mapping[str, Counts]
 ) -> Iterator[tuple[str, str]]:
+    """Yield (name, message) for each invariant or hole whose counts are new or have changed."""
     for name, now in new.items():
         if name not in old:
             yield name, f"{name} has no counts on record"

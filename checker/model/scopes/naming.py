@@ -187,7 +187,7 @@ def parse_name(name: str) -> ScopeName:
 
 
 def with_repairs(name: str, repairs: Collection[str]) -> str:
-    """Return the name of the same scope in the mode `raft`, with these repairs added."""
+    """Return the scope's name with these repairs added, and without a mode or store suffix."""
     world, _, _, settings, own = parse_name(name)
     chosen = [each for each in REPAIRS if each in own or each in repairs]
     left, more = [each for each in REPAIRS if each not in chosen], "," if settings else ":"
@@ -371,7 +371,7 @@ def with_name_settings(world: World | None, name: str) -> World | None:
 def with_setting(  # noqa: C901, PLR0911 - one case for each setting
     world: World, name: str, numbers: tuple[int, ...]
 ) -> World | None:
-    """Return `world` with one numeric setting changed, or None if the setting does not apply."""
+    """Return `world` with the setting `name` set to `numbers`, or None if it does not apply."""
     match name, numbers:
         case _, (number,) if world.is_read:
             return _with_budget(world, name, number)

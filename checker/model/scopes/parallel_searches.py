@@ -68,7 +68,7 @@ class Searches(ExitStack):
         self._said: set[str] = set()
 
     @cached_property
-    def _verdicts(self) -> VerdictCache | None:
+    def _verdict_cache(self) -> VerdictCache | None:
         """The cache of search results; None if it is off or, with a warning, unusable."""
         if not self.is_cached:
             return None
@@ -81,12 +81,12 @@ class Searches(ExitStack):
             return None
 
     @cached_property
-    def _watching(self) -> VerdictCache | None:
+    def _recording_cache(self) -> VerdictCache | None:
         """The cache or None; the first access prunes it and starts to record calls."""
-        if self._verdicts is not None:
+        if self._verdict_cache is not None:
             remove_oldest()
-            self.enter_context(self._verdicts.recording_calls())
-        return self._verdicts
+            self.enter_context(self._verdict_cache.recording_calls())
+        return self._verdict_cache
 
     def _warn_uncached(self, reason: str | None) -> None:
         """Warn that search results are not being cached; each reason is printed only once."""
@@ -95,26 +95,26 @@ class Searches(ExitStack):
             complain(f"verdicts are not cached: {reason}")
 
     def cached(self, job: Job) -> Report | None:
-        """Return a job's cached report or None, and remember the job's key for storing one."""
-        if self._verdicts is None:
+        """Return a job's cached report or None, and keep the job's cache key for a later write."""
+        if self._verdict_cache is None:
             return None
         try:
-            key = self._keys[job] = self._verdicts.key(job.build)
+            key = self._keys[job] = self._verdict_cache.key(job.build)
         except UnknownValueError as error:
             self._warn_uncached(str(error))
             return None
-        stored: Report | None = self._verdicts.read(key)
+        stored: Report | None = self._verdict_cache.read(key)
         return None if stored is None else replace(stored, is_cached=True)
 
     def run_job(self, job: Job, how: Callable[[Model], Report]) -> Report:
-        """Run a job in this process and return its report, caching it if `cached` was tried."""
+        """Search the job's model with `how`; cache the report if `cached(job)` came first."""
         report, reason = self._run_and_cache(job, how)
         self._warn_uncached(reason)
         return report
 
     def _run_and_cache(self, job: Job, how: Callable[[Model], Report]) -> tuple[Report, str | None]:
-        """Run a job; return its report, and the reason if the report could not be cached."""
-        verdicts, key = self._watching, self._keys.get(job)
+        """Search the job's model with `how`; return the report, and any reason not to cache it."""
+        verdicts, key = self._recording_cache, self._keys.get(job)
         if verdicts is None:
             return how(job.build()), None
         verdicts.clear_memos()
@@ -135,7 +135,7 @@ class Searches(ExitStack):
         if not all(jobs[at].is_small for at in left):
             _load_machine_code()
         # Done once, before the forks: watching begins, and a first model fills the common memos.
-        _ = self._watching, jobs[left[0]].build()
+        _ = self._recording_cache, jobs[left[0]].build()
         if len(batches) > MANY:
             import_module("malachi_model.checker.search.progress")
         with collector_paused():

@@ -76,6 +76,7 @@ TYPES = {str: "string", int: "natural number", bool: "boolean", dict: "table", l
 
 
 def _file() -> Path:
+    """Return the path of `scopes.toml`."""
     return Path(__file__).resolve().with_name("scopes.toml")
 
 
@@ -202,10 +203,12 @@ def _fixed_script_mistakes(script: Script, faults: int | None) -> Iterator[tuple
 def _unknown_words(
     kind: str, words: Collection[str], known: Collection[str]
 ) -> Iterator[tuple[str, str]]:
+    """Yield (word, error message) for each of `words` that is not in `known`."""
     return ((each, unknown(kind, each, known)) for each in words if each not in known)
 
 
 def _type_mistakes(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
+    """Yield (key, reason) for each key that `examples` lacks, or gives another type."""
     yield from _unknown_words("setting", table, examples)
     for key, value in table.items():
         if not _has_type_of(value, examples[key]):

@@ -45,7 +45,7 @@ def depth_mismatch_text(scope: Scope, report: Report) -> str:
 
 
 def record_sizes(reports: Mapping[str, Report]) -> list[str]:
-    """Record the sizes from complete searches of listed scopes, and return those scopes' names."""
+    """Write the reports' sizes to `scopes.toml` and `layers.txt`; return the scopes written."""
     path = FOLDER / "scopes.toml"
     tables = re.split(r"(?m)^(?=\[)", path.read_text("utf-8"))
     before, lines, recorded = _read_layers_file(), [HEADING], []

@@ -31,7 +31,7 @@ ADVICE = " into the header"
 
 
 def brief(text: str) -> str:
-    """Return text from the user's input for a report, cut off after `LONGEST` characters."""
+    """Return text for a report, cut after `LONGEST` characters and then followed by its length."""
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}... ({len(text):,} characters)"
 
 
@@ -145,7 +145,7 @@ class Anomalies:
         how: str,
         *related: Spot,
     ) -> None:
-        """Record that a reader saw an anomaly.
+        """Record a sighting of an anomaly; `how` describes it and cites the lines `related`.
 
         Observations with the same `kind` and the same `about`, usually the record, form one
         anomaly.
@@ -188,7 +188,7 @@ class Effort:
         self._left = self.FREE + self.PER_RECORD * records
 
     def spend(self, steps: int = 1) -> None:
-        """Subtract `steps` from the work budget. Raises TooMuchWorkError if it is overdrawn."""
+        """Subtract `steps` units from the work budget. Raises TooMuchWorkError if overdrawn."""
         self._left -= steps
         if self._left < 0:
             raise TooMuchWorkError
@@ -258,7 +258,7 @@ class HistoryVerdict:
             yield "no acknowledged record was delivered"
 
     def exit(self) -> Exit:
-        """Return the exit code. It is 0 only if an acknowledged record was delivered."""
+        """Return the exit code; 0 only without anomalies, truncation or reasons for doubt."""
         if self.anomalies:
             return Exit.BROKEN
         if self.cut:

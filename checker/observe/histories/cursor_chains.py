@@ -105,7 +105,7 @@ class PageStream:
     """The pages that were requested without a known cursor, by reader name and first record."""
 
     def note_commit(self, client: str, line: int) -> None:
-        """Note that a client begins to commit a position."""
+        """Note that a client begins a commit; only the last two such clients are kept."""
         others = [each for each in self.commits.items() if each[0] != client]
         self.commits = dict([*others[-1:], (client, line)])
 
@@ -147,7 +147,7 @@ class PageStream:
         got: CallOutcome,
         records: tuple[HistoryRecord, ...],
     ) -> None:
-        """Fill a page with the answer to its consume call, and link it to the page it continues."""
+        """Fill and link a page with the answer `got` to a consume call from cursor `origin`."""
         page.line, page.records, page.cursor = line, records, got.cursor
         if got.skipped == NEVER:
             page.gaps += (Excuse.UNCOUNTED,)
@@ -167,7 +167,7 @@ class PageStream:
                 own[START] = page
         elif page.cursor is not None:
             own[page.cursor] = anywhere[page.cursor] = page
-            self._note_dispute(page.cursor, page)
+            self._index_cursor(page.cursor, page)
 
     def _link_repeat(self, page: ReadPage) -> None:
         """Link a page that was requested without a cursor, if it repeats an earlier page.
@@ -197,7 +197,7 @@ class PageStream:
         if parent.reader == page.reader and (page.is_final or page.records):
             parent.is_end = False
 
-    def _note_dispute(self, cursor: str, page: ReadPage) -> None:
+    def _index_cursor(self, cursor: str, page: ReadPage) -> None:
         """Index a page by its cursor, and note if other records have led to that cursor too."""
         handed = self._handed.setdefault(cursor, page)
         if page.digest is None or self.promise.is_repeating:  # there a cursor is several places
@@ -409,7 +409,7 @@ class ReaderState:
         return Excuse.RESUMED in self.gaps or Excuse.OUTSIDE in self.gaps
 
     def excuse(self, copy: RecordCopy, page: ReadPage) -> Excuse | None:
-        """Return a valid reason why the reader lacks a record, such as retention, or None.
+        """Return why the reader may lack a record, or None; a counted skip is used up by this.
 
         If the reason is a page that reported how many records it skipped, one of those skips is
         used up.

@@ -71,7 +71,7 @@ def form_texts(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
 
 
 def form_at(text: str, start: int, end: int) -> tuple[str, int]:
-    """Return the text of the EDN value at index `start`, and its end index. Raises ValueError."""
+    """Return the EDN value at `start` as text, with long strings shortened, and its end index."""
     parts, copied, depth, stop, dropped = [], start, 0, end, 0
     for token in TOKEN.finditer(text, start, end):
         at, to = token.span()

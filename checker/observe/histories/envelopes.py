@@ -35,7 +35,7 @@ class LinePart(NamedTuple):
 
 
 def split_line(line: bytes, is_wanted: Callable[[Object], bool]) -> Iterator[LinePart]:
-    """Split a line into the wanted JSON objects and the remaining text.
+    """Split a line into the JSON objects that `is_wanted` accepts, and the remaining text.
 
     Any other object is opened, because each of its fields may hold the line that the tool printed.
     """
@@ -45,7 +45,7 @@ def split_line(line: bytes, is_wanted: Callable[[Object], bool]) -> Iterator[Lin
 def text_parts(
     text: str, is_wanted: Callable[[Object], bool], context: str, depth: int
 ) -> Iterator[LinePart]:
-    """Yield the wanted JSON objects in a text, and the pieces of other text around them."""
+    """Yield a text's wanted JSON objects and other pieces, opening at most `depth` wrappers."""
     text, at = COLOUR.sub("", text), 0
     while depth and (begun := OBJECT.search(text, at)):
         try:
@@ -70,7 +70,7 @@ def object_at(text: str, start: int) -> tuple[Object, int]:
 def object_parts(
     found: Object, is_wanted: Callable[[Object], bool], context: str, depth: int
 ) -> Iterator[LinePart]:
-    """Yield a JSON object if it is wanted, or else the objects and text nested in it."""
+    """Yield a JSON object if `is_wanted` accepts it, or else the objects and text nested in it."""
     if is_wanted(found):
         yield LinePart(found, context)
         return
@@ -104,7 +104,7 @@ class Writers:
         self._known: dict[str, dict[frozenset[str], str]] = {}
 
     def name(self, context: str, line: int, *, is_start: bool) -> str:
-        """Return the name of the tool that wrote a line, and remember it if it is new."""
+        """Return the name of the tool that wrote a line; `is_start` marks a startup event."""
         context = context and CHANGING.sub("", context)
         named = " ".join(map("".join, NAME.findall(context)))
         words, known = frozenset(WORD.findall(context)), self._known.setdefault(named, {})

@@ -139,7 +139,7 @@ class EndChecker:
             self._disputed.add(copy)
 
     def judge_unplaced(self) -> None:
-        """Note each undelivered record whose stream is unknown as missing or as excused.
+        """Note each required record of an unknown stream as missing or as excused.
 
         Such a record could be in any stream of its topic, so the final pages of all those streams
         are considered together.

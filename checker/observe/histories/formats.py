@@ -120,7 +120,7 @@ def detect_format(source: HistoryFile) -> Kind:
 
 
 def format_by_lines(source: HistoryFile) -> Kind | None:
-    """Return the format of the Kafka or Jepsen events among a file's lines; None if it has none.
+    """Return the most frequent format of Kafka or Jepsen events in a file; None if it has none.
 
     Raises HistoryError if several lines are of a second tool: they would not be judged.
     """
@@ -167,7 +167,7 @@ def format_by_object(source: HistoryFile, found: dict[str, Any]) -> Kind:
 
 
 def format_by_start(source: HistoryFile, text: str) -> Kind:
-    """Detect a file's format from its start, `text`, without parsing. Raises HistoryError.
+    """Detect a file's format from `text`, the start of its first value. Raises HistoryError.
 
     That value may be invalid, or longer than `text`.
     """
@@ -235,7 +235,7 @@ def format_for_tool(source: HistoryFile, tool: str) -> Kind:
 def judge_files(
     sources: Sequence[HistoryFile], *, is_complete: bool = False, tool: str | None = None
 ) -> HistoryVerdict:
-    """Judge a client history, detecting its format unless `tool` names it. Raises HistoryError."""
+    """Judge one client history, or several Kafka logs; `tool` overrides format detection."""
     kinds = [format_for_tool(source, tool) if tool else detect_format(source) for source in sources]
     if set(kinds) == {Kind.VERIFIABLE}:
         return kafka.judge(sources, is_complete=is_complete)

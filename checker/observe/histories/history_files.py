@@ -103,7 +103,7 @@ def join_lines(lines: Iterator[tuple[int, bytes]]) -> str:
 
 
 def array_entries(text: str) -> Iterator[tuple[int, Any]]:
-    """Yield the entries of a JSON array, one at a time. Raises UnreadableError."""
+    """Yield each JSON array entry with its line, raised where needed to keep numbers increasing."""
     at, counted, line, number = text.index("["), 0, 1, 0
     start, window = 0, text[:LINE_BYTES]
     while text[at : at + 1] != "]":

@@ -45,7 +45,7 @@ class Positions:
         self.commits.setdefault((group_of(asked), asked.cursor), Commits()).possible += 1
 
     def end(self, line: int, began: int, asked: CommitCall, outcome: anomalies.Outcome) -> None:
-        """Record the outcome of a commit call."""
+        """Record the outcome of a commit call that ran from line `began` to `line`."""
         group = group_of(asked)
         commits = self.commits[group, asked.cursor]
         if outcome == "fail":
@@ -62,7 +62,7 @@ class Positions:
         return self.own.get((asked.client.node, group_of(asked)), 0)
 
     def check_position(self, line: int, own: int, asked: Committed, cursor: str) -> None:
-        """Report an anomaly if a node answers with a wrong position for a consumer group.
+        """Report a wrong group position; `own` is the line of the node's last acked commit.
 
         It must have been committed, and no later commit at the same node may have replaced it.
         """

@@ -54,7 +54,7 @@ def traffic_sentence(verdict: anomalies.HistoryVerdict) -> str:
 
 
 def undecided_reasons(verdict: anomalies.HistoryVerdict) -> list[str]:
-    """Return the reasons why the verdict is undecided.
+    """Return the reasons why the verdict is undecided; none if the history is empty.
 
     If there are anomalies, a mere lack of evidence is not listed.
     """

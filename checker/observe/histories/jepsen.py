@@ -220,7 +220,7 @@ class JepsenHistory:
             raise ValueError(f"process {who} began {name} and ends {term_text(entry['f'])}")
         elif name in TRANSACTIONS:
             self._is_kafka = True
-            steps = steps_of(asked, entry)
+            steps = sends_and_polls(asked, entry)
             self._record_sends(Spot(began_line), began, asked, kind, steps, Spot(line))
             if kind != "ok" and name != "send":
                 self._forget_positions(who)
@@ -264,7 +264,7 @@ class JepsenHistory:
         steps: Sequence[Any],
         end: Spot | None,
     ) -> None:
-        """Count an operation's calls, and record its sends with any offsets that they got."""
+        """Count an operation's calls, and record each send among its `steps` with its offset."""
         names = {term_text(each[0]) for each in steps} or {term_text(asked["f"])}
         for name, op in (("send", "produce"), ("poll", "consume")):
             if name in names:
@@ -284,7 +284,7 @@ class JepsenHistory:
                 sent.ended = key.acknowledged = self._time
 
     def _record_polls(self, who: str, spot: Spot, began: int, kind: str, entry: Operation) -> None:
-        """Record the polls of an operation. After a failure, the process's position is unknown."""
+        """Record an operation's polls; forget positions after a failure or possible rebalance."""
         moved, reader = set(rebalanced_keys(entry)), client_of(entry)
         consumer = self._consumers[who]
         positions = consumer.positions
@@ -313,7 +313,9 @@ class JepsenHistory:
             try:
                 if (name := term_text(asked["f"])) in TRANSACTIONS:
                     self._is_kafka = True
-                    self._record_sends(Spot(line), began, asked, "info", steps_of(asked, {}), None)
+                    self._record_sends(
+                        Spot(line), began, asked, "info", sends_and_polls(asked, {}), None
+                    )
                 elif name not in KNOWN:
                     self._others.setdefault(name, line)
             except (LookupError, RecursionError, TypeError, ValueError):
@@ -363,11 +365,11 @@ def client_of(entry: Operation) -> HistoryClient:
 
 
 def is_operation(found: Object) -> bool:
-    """Return whether a JSON object in a log is an operation."""
+    """Return whether a JSON object in a log has the fields of a Jepsen operation."""
     return found.keys() >= {"type", "process"} and ("f" in found or "value" in found)
 
 
-def steps_of(asked: Operation, entry: Operation) -> list[Any]:
+def sends_and_polls(asked: Operation, entry: Operation) -> list[Any]:
     """Return the sends and polls of an operation, each with its result if the answer has one.
 
     Raises ValueError if the answer is about other steps than the request.
@@ -377,12 +379,14 @@ def steps_of(asked: Operation, entry: Operation) -> list[Any]:
     if not is_list and term_text(entry["type"]) != "ok":
         return list(steps)  # the value is an error
     for step, answer in zip(steps, answers, strict=False):
-        if describe_step(step) != describe_step(answer):
-            raise ValueError(f"it answers {describe_step(answer)}, and not {describe_step(step)}")
+        if describe_send_or_poll(step) != describe_send_or_poll(answer):
+            raise ValueError(
+                f"it answers {describe_send_or_poll(answer)}, and not {describe_send_or_poll(step)}"
+            )
     return [*answers, *steps[len(answers) :]]
 
 
-def describe_step(step: Sequence[Any]) -> str:
+def describe_send_or_poll(step: Sequence[Any]) -> str:
     """Describe a send or a poll without its result, as in `send KEY VALUE` or `poll`."""
     name = term_text(step[0])
     if name == "send":

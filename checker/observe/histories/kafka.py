@@ -110,7 +110,7 @@ def is_event(found: Object) -> bool:
 
 
 def is_record(found: Object) -> bool:
-    """Return whether an object has the fields of a sent or delivered record, and no others."""
+    """Return whether an object has a topic and a value, and only fields that a record may have."""
     return {"topic", "value"} <= found.keys() <= OF_RECORD
 
 
@@ -203,7 +203,7 @@ class Logs:
         return verdict
 
     def _place_failed_sends(self) -> None:
-        """Assign each send that ended with an error to the partition where its record was read."""
+        """Assign each unacknowledged send to the partition where its record was read, if any."""
         if not any(self.uncertain.values()):
             return
         known = {
@@ -352,7 +352,7 @@ class ClientLogParser:
         self._logs.open_topics |= self._topics or {None}
 
     def _on_rebalance(self, moved: list[Partition], *, is_assigned: bool) -> None:
-        """End the consumer's current read of each partition that a rebalance assigns or revokes."""
+        """End the reads of the `moved` partitions; the first assignment begins new ones."""
         self._revoked |= {each: self._runs.pop(each) for each in moved if each in self._runs}
         if is_assigned:
             self._revoked.clear()
@@ -361,7 +361,7 @@ class ClientLogParser:
             self._is_assigned = True
 
     def _record_stops(self, *, is_orderly: bool) -> None:
-        """Note where the consumer is in each of its partitions when its session ends."""
+        """Note where the consumer stopped in each partition, and clear its session's reads."""
         spot = Spot(self._line, self._source.label)
         is_orderly = is_orderly and not self._is_commit_refused
         for partition, run in (self._revoked | self._runs).items():

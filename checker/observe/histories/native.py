@@ -144,7 +144,7 @@ def parse_events(
     calls, count, faults = Calls(), -1, 0
     for number, found in lines:
         try:
-            event = parse_promise(found) if count < 0 else parse_event(found, calls)
+            event = parse_header(found) if count < 0 else parse_event(found, calls)
         except HistoryError as error:
             raise HistoryError(f"{name}, line {number}: {error}") from None
         if isinstance(event, int):
@@ -161,7 +161,7 @@ def parse_events(
     raise Cutoff(f"{name} was cut off: {said}")
 
 
-def parse_promise(header: object) -> Promise:
+def parse_header(header: object) -> Promise:
     """Parse the guarantees that the header of a history declares."""
     if not isinstance(header, dict) or header.get("format") != FORMAT:
         raise HistoryError(f"it is not a header of {FORMAT}")
@@ -331,21 +331,21 @@ def as_string(value: object) -> str:
 
 
 def parse_count(value: object, name: str) -> int:
-    """Return the value as a non-negative integer, or raise HistoryError."""
+    """Return the value of the field `name` if it is an integer >= 0, or raise HistoryError."""
     if type(value) is not int or value < 0:
         raise HistoryError(f"{name} is {quote(value)}, and not an integer of 0 or more")
     return value
 
 
 def parse_flag(value: object, name: str) -> bool:
-    """Return the value as a boolean, or raise HistoryError."""
+    """Return the value of the field `name` if it is a boolean, or raise HistoryError."""
     if not isinstance(value, bool):
         raise HistoryError(f"{name} is {quote(value)}, and neither true nor false")
     return value
 
 
 def parse_name(value: object, name: str) -> str:
-    """Convert a name, which may be a string or an integer, to a string. Raises HistoryError."""
+    """Return the value of the field `name`, a string or integer, as text. Raises HistoryError."""
     if not isinstance(value, str) and type(value) is not int:
         raise HistoryError(f"{name} is {quote(value)}, and neither a string nor an integer")
     return str(value)

@@ -164,7 +164,7 @@ def judge(
 
 
 def count_earlier(earlier: list[tuple[PartitionLog, int]], verdict: HistoryVerdict) -> None:
-    """Add to the verdict the delivered records that may be left over from an earlier test.
+    """Count as earlier, or note as unclear, the records that may be from an earlier test.
 
     They are left out if their topic is known to be used: one of its partitions has such records
     below an acknowledged one. Otherwise the log of their producer may be missing.
@@ -269,7 +269,7 @@ class PartitionJudge:
         return all(count <= len(self._unplaced.get(value, ())) for value, count in needed.items())
 
     def judge(self, everybody: list[Sighting]) -> None:
-        """Report the anomalies. Raises TooMuchWorkError."""
+        """Report the anomalies. With `everybody` (each reader's last line), unread means lost."""
         for run in self._log.runs:
             self._judge_run(run)
         self._judge_shared_offsets()
@@ -356,7 +356,7 @@ class PartitionJudge:
                     self._report("lost", each, self._first_sighting(last), how)
 
     def _judge_times(self) -> None:
-        """Report a record that was read before it was sent, or is stored after a later one.
+        """Report each record that was read before it was sent, or is stored after a later one.
 
         Offsets and times show this, whichever clients sent and read the records.
         """
@@ -431,7 +431,7 @@ class PartitionJudge:
             verdict.unread += is_open and not self._found.has("lost", each)
 
     def _report_lost(self, record: PartitionRecord, run: ReadRun, spot: Spot, where: str) -> None:
-        """Report a record that is missing at a place where a reader had to get it."""
+        """Report a record as lost; `where` says what the reader did instead of getting it."""
         self._effort.spend(Effort.KEPT)
         how, seen = f"is missing where {run.reader} {where}", record.seen
         if seen is None:
@@ -453,7 +453,7 @@ class PartitionJudge:
     def _report(
         self, kind: Kind, record: PartitionRecord, seen: Sighting, how: str, *related: Spot
     ) -> None:
-        """Report an anomaly of a record."""
+        """Report an anomaly of a record; `how` describes it and cites the lines `related`."""
         self._found.add(kind, record, self._affected_record(record), seen, how, *related)
 
 

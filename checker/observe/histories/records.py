@@ -54,7 +54,7 @@ class HistoryRecord:
     """
 
     def subject(self) -> AffectedRecord:
-        """Describe this record and its first sends as an `AffectedRecord`, for an anomaly."""
+        """Return this record with its first `SENDS` attempts, for the report of an anomaly."""
         return AffectedRecord(*self.name, tuple(each.send() for each in self.attempts[:SENDS]))
 
 
@@ -192,7 +192,7 @@ class Ledger:
 
 
 def link_batch(attempt: Attempt) -> None:
-    """Link each record of a produce call to the previous stored one with the same key."""
+    """Link each record of a produce call to the previous stored one of its key in that call."""
     last: dict[KeyQueue, RecordCopy] = {}
     for index, record in enumerate(attempt.records):
         copy = record.copies[0]

@@ -114,7 +114,7 @@ class StreamJudge:
         self._reading.followed[copy] = (*known, previous)
 
     def _judge_page(self, page: ReadPage) -> None:
-        """Check each record of a page against what its reader has received before."""
+        """Check a page's records, its cursor and, at the stream's end, that none is missing."""
         reading = self._reading
         for record in page.records:
             copy = reading.next_copy(record, page)
@@ -131,7 +131,7 @@ class StreamJudge:
         self._ends.check_end(page)
 
     def _judge_surplus(self, record: HistoryRecord, page: ReadPage) -> None:
-        """Judge a record that is delivered more often than it was sent."""
+        """Judge a delivery that no send explains: a duplicate, a phantom or an older record."""
         if record.copies and record.copies[0].begun < page.line:
             if not self._promise.is_repeating:
                 first = self._reading.got.get(record.copies[0])
@@ -252,7 +252,7 @@ class StreamJudge:
         self._report_anomaly("reordered", *about, *lines, about=other.record)
 
     def _compare_cursor(self, page: ReadPage, others: dict[int, ReadPage]) -> None:
-        """Note the records that this reader lacks, but others got before the same cursor."""
+        """Note the records that this reader lacks, but `others` got before the same cursor."""
         reading = self._reading
         self._effort.spend(len(others))
         for digest, last in others.items():
@@ -326,7 +326,7 @@ class StreamJudge:
         *lines: int,
         about: HistoryRecord | None = None,
     ) -> None:
-        """Report an anomaly of a record that a page shows."""
+        """Report an anomaly that a page shows, grouped under `about`; mark the key as blamed."""
         self._blamed.add(record.queue)
         related = map(anomalies.Spot, dict.fromkeys(lines))
         self._found.add(kind, about or record, record.subject(), page.sighting(), how, *related)

@@ -76,7 +76,7 @@ class AppendStream:
         """The open streams: the last one takes new appends, and the others wait for answers."""
 
     async def append(self, routed: Fields, records: Sequence[Fields]) -> None:
-        """Send records once. Raises CallError unless they are acknowledged."""
+        """Send records once to the range that `routed` names. Raises CallError unless acked."""
         async with self._lock:
             while True:
                 if not self._opened or self._opened[-1].is_ended:

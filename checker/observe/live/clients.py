@@ -48,7 +48,7 @@ class TopicClient(ABC):
 
     @abstractmethod
     async def produce(self, name: str, records: Sequence[Fields]) -> None:
-        """Send records once. Raises CallError unless all are acknowledged."""
+        """Send records once as the client `name`. Raises CallError unless all are acknowledged."""
 
     @abstractmethod
     def reader(self, name: str) -> TopicReader:
@@ -62,7 +62,7 @@ class TopicClient(ABC):
         """
 
     @abstractmethod
-    async def take_turn(self, name: str, most: int) -> None:
+    async def consume_in_group(self, name: str, most: int) -> None:
         """Read a few pages as a member of the consumer group, and commit the new position.
 
         The read starts at the group's committed position. Raises CallError.

@@ -153,7 +153,7 @@ class Connection:
         self._streams = {own: each for own, each in self._streams.items() if each != on_push}
 
     def close(self, why: str) -> None:
-        """Close the connection. The outcome of each pending call is then unknown."""
+        """Close the connection, fail its pending calls and streams, and delay reconnecting."""
         if self.ended:
             return
         self.ended = why
@@ -237,7 +237,7 @@ class LiveNode:
 
     @property
     def is_backing_off(self) -> bool:
-        """Return whether a connection to this node failed, and it is too early to retry."""
+        """Whether a connection has ended, and a new login is under way or not yet allowed."""
         is_whole = not any(each.ended for each in self._connections.values())
         return not is_whole and (self._lock.locked() or self.login_at > monotonic())
 
@@ -368,7 +368,7 @@ class Nodes:
         return self.known[target]
 
     def next(self) -> LiveNode:
-        """Return the next node in round-robin order, skipping nodes that await a reconnect."""
+        """Return the next node in turn, skipping those that are backing off unless all are."""
         ready = [each for each in self.in_use if not each.is_backing_off] or self.in_use
         return ready[next(self._turns) % len(ready)]
 

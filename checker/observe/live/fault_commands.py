@@ -80,7 +80,7 @@ class ScheduledFault(NamedTuple):
 
 
 def schedule(plan: FaultPlan, seed: int) -> Iterator[ScheduledFault]:
-    """Yield an endless schedule of faults; every kind occurs once before any is repeated."""
+    """Yield an endless schedule: each round has every fault of the plan once, in random order."""
     random = Random(seed)  # noqa: S311 - the same seed has to give the same schedule
     while True:
         for fault in random.sample(plan.faults, len(plan.faults)):
@@ -151,7 +151,7 @@ def _is_text(value: object) -> bool:
 
 
 async def run_command(command: str, seconds: float, variables: Mapping[str, str]) -> None:
-    """Run a shell command with these variables, and without the password. Raises FaultError.
+    """Run a shell command with `variables` set; kill it after `seconds`. Raises FaultError.
 
     The command runs in its own session, so that Ctrl-C does not interrupt the undoing of a fault.
     Its output goes to a file, because a pipe would stay open as long as any node that the command
@@ -221,7 +221,7 @@ class Faults:
         return [each for each in names if not self.done[each] and each not in self._failed]
 
     async def run(self, seed: int, seconds: float, stop: asyncio.Event) -> None:
-        """Inject faults until `stop` is set. The first one begins within a third of `seconds`."""
+        """Inject faults until `stop` is set or an undo fails; the first within `seconds` / 3."""
         for number, turn in enumerate(schedule(self._plan, seed)):
             if await is_set_within(stop, turn.after if number else min(turn.after, seconds / 3)):
                 return

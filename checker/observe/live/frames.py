@@ -354,7 +354,7 @@ def success_frame(layout: WireLayout, correlation: int, fields: Fields) -> bytes
 
 
 def error(correlation: int, reason: str) -> bytes:
-    """Return the frame of an error."""
+    """Return an error response frame for the request with this correlation id."""
     return with_length(RESPONSE.pack(correlation, 1) + ERROR.write({"reason": reason}))
 
 

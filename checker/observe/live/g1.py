@@ -48,7 +48,7 @@ class G1(clients.TopicClient):
     async def fetch(
         self, name: str, node: LiveNode, most: int, cursor: str | None, **how: object
     ) -> tuple[list[Fields], str | None]:
-        """Fetch a page, recording the call in the history; return its records and next cursor."""
+        """Fetch a page; return its records and next cursor. `how` goes into the history."""
         group = how.get("group")
         origin = text_of(cursor) if cursor is not None else None if group else START
         asked = {"stream": clients.WHOLE, "from": origin, **how}
@@ -70,7 +70,7 @@ class G1(clients.TopicClient):
         nodes = enumerate(self.nodes.in_use, 1)
         return [CursorReader(self, f"{clients.AUDITOR} {number}", node) for number, node in nodes]
 
-    async def take_turn(self, name: str, most: int) -> None:
+    async def consume_in_group(self, name: str, most: int) -> None:
         """Read from the group's committed position, and commit the new one, at one node."""
         node, cursor = self.nodes.next(), None
         for _ in range(clients.PAGES):

@@ -178,7 +178,7 @@ class G3(clients.TopicClient):
 
     # The group
 
-    async def take_turn(self, name: str, most: int) -> None:
+    async def consume_in_group(self, name: str, most: int) -> None:
         """Join the group, read and commit a few pages of each assigned range, and leave."""
         node, member = self.nodes.next(), {"group": GROUP, "member": "member"}
         assigned = await self.ask(node, ApiKey.JOIN_GROUP, **member)
@@ -196,7 +196,7 @@ class G3(clients.TopicClient):
     async def _read_and_commit(
         self, name: str, node: LiveNode, generation: int, routes: Routes, route: Route, most: int
     ) -> None:
-        """Read a few pages of a range from the group's position, and commit after each."""
+        """Read up to `PAGES` pages of a range from the group's position; commit after each."""
         about = {"group": GROUP, "stream": f"range-{route.number}"}
         token, position = await self._committed_position(name, routes, route, about)
         for _ in range(clients.PAGES):

@@ -50,7 +50,7 @@ def html(result: LiveResult) -> str:
     symptoms = result.diagnosis.symptoms.values()
     shown = [each for same in symptoms for each in same[:LIVES]]
     timeline = Timeline(result.history, result.ran.seconds, [each.anomaly for each in shown])
-    step = _round_step(timeline.seconds / 6)
+    step = _axis_interval(timeline.seconds / 6)
     return render_page(
         "malachi_model.checker.observe.live",
         result=result,
@@ -94,8 +94,8 @@ def _symptom_marks(same: Sequence[Incident], seconds: float) -> tuple[str, list[
     return caption, [each / WIDTH * seconds for each in sorted(places)]
 
 
-def _round_step(least: float) -> float:
-    """Round up to the nearest 1, 2 or 5 times a power of ten, as a step for a chart's axis."""
+def _axis_interval(least: float) -> float:
+    """Round up to the nearest 1, 2 or 5 times a power of ten, to space the ticks of an axis."""
     unit = 10.0 ** floor(log10(least))
     return next(each * unit for each in (1, 2, 5, 10) if each * unit >= least)
 
@@ -109,7 +109,7 @@ def _throughput_chart(timeline: Timeline) -> Chart:
         ]
         for outcome, label in (("ok", "succeeded"), ("fail", "refused"), ("lost", "unknown"))
     }
-    step = _round_step(max(1, *(max(each) for each in series.values())) / 4)
+    step = _axis_interval(max(1, *(max(each) for each in series.values())) / 4)
     ticks = [(at / 4, f"{at * step:,g}") for at in range(5)]
     shares = {name: [each / step / 4 for each in values] for name, values in series.items()}
     return _chart("Throughput: calls a second", shares, ticks)
@@ -138,7 +138,7 @@ def _latency_chart(timeline: Timeline) -> Chart:
 def _chart(
     title: str, shares: Mapping[tuple[str, str], Values], ticks: list[tuple[float, str]]
 ) -> Chart:
-    """Return a chart of series whose values are fractions of its height."""
+    """Return a chart; `shares` maps (label, style) to values as fractions of its height."""
     lines = [(label, style, _svg_path(values)) for (label, style), values in shares.items()]
     return Chart(title, lines, [(round(HEIGHT * (1 - at), 1), label) for at, label in ticks])
 

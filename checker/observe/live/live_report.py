@@ -50,7 +50,7 @@ class LiveResult:
 
     @property
     def exit(self) -> Exit:
-        """The exit code. It is 0 only if every reader reached the end and every fault was tried."""
+        """The exit code: 0 only for a complete run without anomalies, problems or doubts."""
         if self.verdict.anomalies:
             return Exit.BROKEN
         if self.ran.problems:

@@ -80,12 +80,12 @@ class RunFacts:
 
 async def detect_generation(node: LiveNode, topic: str) -> Generation:
     """Detect a node's protocol generation by trying requests, as it does not send its version."""
-    if not await _serves_key(node, ApiKey.CLUSTER_STATE, topic):
+    if not await _knows_api_key(node, ApiKey.CLUSTER_STATE, topic):
         return "G1"
-    return "G2" if await _serves_key(node, ApiKey.FETCH, topic) else "G3"
+    return "G2" if await _knows_api_key(node, ApiKey.FETCH, topic) else "G3"
 
 
-async def _serves_key(node: LiveNode, key: ApiKey, topic: str) -> bool:
+async def _knows_api_key(node: LiveNode, key: ApiKey, topic: str) -> bool:
     """Return whether a node knows an API key, by sending a request with it."""
     try:
         await node.ask(key, topic=topic, cursor=None, group=None, member=None, max=1, wait_ms=0)
@@ -94,7 +94,9 @@ async def _serves_key(node: LiveNode, key: ApiKey, topic: str) -> bool:
     return True
 
 
-async def _prepare(nodes: Nodes, recorder: HistoryRecorder) -> tuple[Generation, TopicClient]:
+async def _log_in_and_create_topic(
+    nodes: Nodes, recorder: HistoryRecorder
+) -> tuple[Generation, TopicClient]:
     """Log in and create the topic; return the generation and a client. Raises CommandError."""
     for each in nodes.in_use:
         await each.check()
@@ -122,7 +124,7 @@ async def run(
     """Test a cluster, and write the history. Raises CommandError if the run cannot begin."""
     nodes = Nodes(addresses, access)
     recorder = HistoryRecorder(history, settings.topic, settings.rate, access.quoted)
-    preparing = asyncio.create_task(_prepare(nodes, recorder))
+    preparing = asyncio.create_task(_log_in_and_create_topic(nodes, recorder))
     try:
         while not (await asyncio.wait([preparing], timeout=TICK))[0]:
             if watcher.is_interrupted():

@@ -120,7 +120,7 @@ class Timeline:
             self.errors[asked["op"], outcome, answer["error"]] += 1
 
     def _tracked_records_in(self, line: Fields) -> Iterator[RecordLife]:
-        """Yield the `RecordLife` of each record in a history line that has an anomaly."""
+        """Yield the `RecordLife` of each anomaly whose record occurs in this history line."""
         for record in line.get("records", ()) if self.lives else ():
             yield from self._by_value.get(record["value"], ())
 
@@ -134,7 +134,7 @@ class Timeline:
             life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
 
     def _note_end(self, number: int, asked: Fields, outcome: str, answer: Fields) -> None:
-        """Add the end of a call to each tracked record that it concerns."""
+        """Add a call's end to the records it concerns, with at most `DELIVERIES` plain reads."""
         seconds = answer["time"] / 1000
         for life in self._tracked_records_in(asked):
             error = f" ({answer['error']})" if "error" in answer else ""
@@ -163,7 +163,7 @@ class Timeline:
         self._fault_moments.append(RecordEvent(number, line["time"] / 1000, said, "fault"))
 
     def _add_faults(self, life: RecordLife) -> None:
-        """Add the faults that were in effect between a record's sending and its anomaly."""
+        """Add the first few fault events between a record's sending and its anomaly, and sort."""
         first = min((each.line for each in life.moments), default=0)
         before = sum(each.line < first for each in self._fault_moments)
         since = self._fault_moments[before - before % 2 :]

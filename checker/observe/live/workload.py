@@ -43,7 +43,9 @@ class Workload:
         jobs: list[Callable[[], Awaitable[object]]] = [
             *(partial(self._produce, f"producer {at}") for at in range(1, PRODUCERS + 1)),
             *(partial(self._consume, each) for each in self._consumers),
-            lambda: self._client.take_turn(f"member {next(turns)}", self._random.choice(PAGES)),
+            lambda: self._client.consume_in_group(
+                f"member {next(turns)}", self._random.choice(PAGES)
+            ),
         ]
 
         async def repeat(job: Callable[[], Awaitable[object]]) -> None:
@@ -72,7 +74,7 @@ class Workload:
         await self._send(name, "record", keys)
 
     async def _send(self, name: str, noun: str, keys: list[str]) -> list[str]:
-        """Send a new value for each key, and return them. If that raises, note them as doubtful."""
+        """Send a new value, starting with `noun`, for each key; on failure mark them doubtful."""
         values = [f"{noun} {next(self._numbers)}{self._text}" for _ in keys]
         records = [
             {
@@ -107,7 +109,7 @@ class Workload:
         readers = [*self._consumers, *self._client.auditors()]
         ends = await asyncio.gather(*(self._catch_up(each, markers) for each in readers))
         if others := errors - {NO_TOPIC}:
-            said = self._quoted(min(others))
+            said = self._masked_error(min(others))
             self.gaps.append(f"the end is not known: a marker was not acknowledged ({said})")
             return
         if errors:
@@ -162,7 +164,7 @@ class Workload:
     async def _read_to_end(
         self, reader: TopicReader, markers: set[str], late: set[str], *, is_at_end: bool
     ) -> None:
-        """Make a reader's final reads, until a page is empty; on failure add a note to `gaps`."""
+        """Await the `late` values, then make final reads to an empty page, or note a gap."""
         if markers <= reader.got:
             is_at_end = await self._catch_up(reader, late)
         deadline = monotonic() + self._patience
@@ -174,7 +176,7 @@ class Workload:
             if before < len(reader.got) <= self._sent:
                 deadline = monotonic() + self._patience
             await asyncio.sleep(REST)
-        why = f" ({self._quoted(reader.error)})" if reader.error else ""
+        why = f" ({self._masked_error(reader.error)})" if reader.error else ""
         self.gaps.append(f"{reader.name} could not read to the end{why}")
 
     async def _read_next(self, reader: TopicReader, *, is_final: bool = False) -> bool:
@@ -186,6 +188,6 @@ class Workload:
             reader.error = str(error)
             return False
 
-    def _quoted(self, error: str) -> str:
+    def _masked_error(self, error: str) -> str:
         """Return an error's text, shortened and with the password masked."""
         return text_of(self._client.nodes.access.quoted(error))

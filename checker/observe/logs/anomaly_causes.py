@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls.recording_codecs import form_of
+from malachi_model.checker.model.calls.recording_codecs import codec_for
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.calls.wire_codecs import key_text
 from malachi_model.checker.observe.histories.anomalies import Anomaly
@@ -25,7 +25,7 @@ from malachi_model.checker.observe.logs.stamps import EMPTY, read_stamp
 from malachi_model.spec.vocabulary import ConsumeCursor, SegmentId
 from malachi_model.spec.words import rank_of
 
-POSITION = form_of(ConsumeCursor)
+POSITION = codec_for(ConsumeCursor)
 FOLLOWED = 20
 """The most anomalies of a client history whose cause is looked for in the event log."""
 SIGHTINGS = 50
@@ -161,7 +161,7 @@ class Tracer:
                             )
 
     def with_causes(self) -> Iterator[TracedAnomaly]:
-        """Yield each anomaly with its cause. Call this after the log is judged."""
+        """Yield the first `FOLLOWED` anomalies with their causes, once the log is judged."""
         for trail in self._trails:
             at, found = trail.position, cause_of(trail, self._judge.report.impossible)
             found, where = found or guess_cause(trail, self._judge.report), ""

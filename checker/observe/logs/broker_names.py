@@ -39,7 +39,7 @@ class BrokerNames:
         self._is_met = False
 
     def rename(self, line: Line) -> bool:
-        """Rewrite an event's broker names in place; return whether any but `node` was changed."""
+        """Turn an event's broker names into strings; return whether any outside `node` changed."""
         self._is_met, kind = False, KIND_OF[line["event"]]
         if type(node := line.get("node", "")) is not str:
             line["node"] = self._name_of(node)

@@ -98,7 +98,7 @@ class Consumers:
             self._read.popitem(last=False)
 
     def note_ranges(self, event: LogEvent) -> None:
-        """Note the key bounds and ancestors of an event's ranges, and warn if views disagree."""
+        """Note the keys and ancestors of an event's child ranges, and warn if views disagree."""
         if "before" not in event.fields:
             return
         for range_id, one in stamp_before(event).ranges.items():

@@ -94,7 +94,7 @@ class UnloggedCalls(NamedTuple):
 
 @cache
 def unlogged_calls(kinds: frozenset[str]) -> UnloggedCalls:
-    """Return the kinds of calls that are not in `kinds`, with the state that they may change."""
+    """Return the kinds of calls outside the logged `kinds`, and the state that they may change."""
     parts = (
         frozenset(part for kind, parts in table.items() if kind not in kinds for part in parts)
         for table in (SETS, RAISES, CLEARS)
@@ -103,7 +103,7 @@ def unlogged_calls(kinds: frozenset[str]) -> UnloggedCalls:
 
 
 def calls_between(last: Counts, now: Counts, may: UnloggedCalls) -> Counts:
-    """Count the unlogged calls of each kind between two events; infinite if it is unknown."""
+    """Subtract two events' counts of unlogged calls, by kind; infinite where it is unknown."""
     made = {}
     for kind in may.kinds:
         if number := now.get(kind, inf) - last.get(kind, -inf):
@@ -395,7 +395,7 @@ class LastStamps:
                 yield found._replace(path=f"{key_text(other[1])} was sealed, and {found.path}")
 
     def remember(self, after: Stamp, place: EventPlace, *, is_new_view: bool) -> None:
-        """Remember the logged state after a call."""
+        """Store the logged state after a call; beyond `RANGES` ranges, drop the oldest."""
         self._views += is_new_view
         self._journal = None if after.journal is None else (after.journal, place)
         views, counts = self._views, self._counts
@@ -411,7 +411,7 @@ class LastStamps:
             self._ranges.popitem(last=False)
 
     def places(self, stamp: Stamp) -> tuple[EventPlace, ...]:
-        """Return the last event that changed each range of a logged state; only the latest two."""
+        """Return the two latest events that changed a range of this logged state."""
         known = {self._ranges[each].place for each in stamp.ranges if each in self._ranges}
         return tuple(sorted(known)[-2:])
 

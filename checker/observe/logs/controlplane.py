@@ -99,7 +99,7 @@ class CommandLog:
         return shown.segments
 
     def _compare_snapshot(self, event: LogEvent, index: int, shown: Metadata) -> None:
-        """Check that a snapshot lists the same segments as the replay at its index."""
+        """Report the first segment in which a snapshot differs from the replay at its index."""
         known = self.versions.get(index)
         if known is None or known.metadata is None:
             return

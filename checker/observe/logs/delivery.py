@@ -79,7 +79,7 @@ class Duties:
             self.refreshes[vnode] = VnodeRead(event.place, entry, earliest)
 
     def note_acknowledged(self, range_id: RangeId, new: Top) -> None:
-        """Note an offset that the frontend has acknowledged."""
+        """Note an offset that the frontend has acknowledged, if it is the range's highest."""
         duty = self.of(range_id)
         if duty.own is None or duty.own.offset < new.offset:
             self._keep(range_id, duty._replace(own=new))
@@ -111,7 +111,7 @@ class SegmentAcks(NamedTuple):
     """The recent ones, by offset. One is left out if a higher offset was acknowledged earlier."""
 
     def add(self, new: Top) -> None:
-        """Add an acknowledgement to `steps`, unless an offset as high was acknowledged earlier."""
+        """Add an acknowledgement and drop those it supersedes, unless one supersedes it."""
         steps = self.steps
         begin = end = bisect_left(steps, new.offset, key=OFFSET)
         if end < len(steps) and steps[end].place.time <= new.place.time:
@@ -236,7 +236,7 @@ def is_record_due(record: Top, omission: Omission, duty: RangeDuty, margin: floa
 
 
 def shows_reads(event: LogEvent) -> bool:
-    """Return whether a page's event lists its reads in `effects`, or has no records anyway."""
+    """Return whether a page's event lists its reads in `effects`, or the page has no records."""
     match event.fields.get("reply"):
         case {"ok": [] | [[], *_]}:
             return True
@@ -247,7 +247,7 @@ def shows_reads(event: LogEvent) -> bool:
 def omissions_of(
     event: LogEvent, seen: LoggedCall, parents: tuple[RangeId, ...], *, is_certain: bool
 ) -> Iterator[Omission]:
-    """Yield the stretches of offsets that a page omits, in its range and in the ancestors.
+    """Yield each interval of offsets that a page omits, in its range and in the ancestors.
 
     `is_certain` says that `parents` are the ancestors in the frontend's own view.
     """

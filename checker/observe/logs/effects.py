@@ -8,7 +8,7 @@ from typing import Any
 from malachi_model.checker.conform.variants import Repairs
 from malachi_model.checker.model.calls import environment, recorded_calls
 from malachi_model.checker.model.calls.environment import CommandAnswer, CommandEffect, Effect
-from malachi_model.checker.model.calls.recording_codecs import form_of
+from malachi_model.checker.model.calls.recording_codecs import codec_for
 from malachi_model.checker.model.calls.terms import Term, field, fields, text, whole, wrong_value
 from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import Line, LogEvent, records_of
@@ -21,7 +21,7 @@ from malachi_model.spec.replies import Failed, Records, Sealed, Unexpected
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, ByteSize, Offset, PolicyName, SegmentId
 
-POLICY = form_of(vocabulary.TopicPolicy | None)
+POLICY = codec_for(vocabulary.TopicPolicy | None)
 policy_of = log_format.with_cache(POLICY.decode)
 TO_STORE: dict[str, Any] = {"primary": text, "segment": log_format.segment_of}
 REQUESTS = {

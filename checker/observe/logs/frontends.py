@@ -119,7 +119,7 @@ class FrontendLog:
             self.forget()
 
     def _judge_stamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
-        """Judge a call whose event includes the frontend's states before and after it."""
+        """Judge a call with logged states before and after, and the change since the last."""
         call = (
             event.prepared
             if type(event.prepared) is StampedCall
@@ -197,7 +197,7 @@ class FrontendLog:
     def _try_alternatives(
         self, event: LogEvent, seen: LoggedCall, front: Frontend, before: Stamp, check: StateCheck
     ) -> Outcome:
-        """Judge a call that differs from the reference, and count it if it is still allowed.
+        """Judge a call that differs from the reference; if allowed, report it as a variation.
 
         The log does not show which offset counters are only guesses, so several possibilities are
         tried.
@@ -299,7 +299,7 @@ class FrontendLog:
     def _report_mismatch(
         self, event: LogEvent, law: str, found: Mismatch, others: tuple[EventPlace, ...]
     ) -> None:
-        """Report a mismatch as a violation of an invariant."""
+        """Report a mismatch as a violation of `law`; `others` are the related events."""
         about = frozenset(log_format.ids_named_by(event.fields))
         self._report.reject(LogViolation(event.place, law, found.clause, str(found), others, about))
 

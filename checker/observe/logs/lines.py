@@ -142,7 +142,7 @@ class Numbering:
         return True
 
     def _check_time_order(self, event: LogEvent, last: LastEvent) -> bool:
-        """Report an event that is much older than its node's last one; return whether it is.
+        """Report an event far older than its node's last unnumbered one; return whether it is.
 
         This is for events without a sequence number.
         """
@@ -309,7 +309,7 @@ class LogFile:
             )
 
     def _read_footer(self, number: int, footer: Line) -> bool:
-        """Process the footer of a log, and return whether all events before it are present."""
+        """Check a footer, reset the event count, and return whether no event is missing."""
         due = None if footer.get("events") is None else count(footer["events"], "footer.events")
         counted, self._count, self._has_footer = self._count, 0, True
         is_whole = not (self._has_damage or self._unfit) if due is None else due == counted
@@ -324,7 +324,7 @@ class LogFile:
         return is_whole
 
     def _report_unmatched(self) -> None:
-        """Report text that no rule of the mapping matched, as it may be a damaged event."""
+        """Report text that no mapping rule matched, if the file has had a footer."""
         if self._unfit and self._has_footer:
             said = "text here fits no rule, and may be a damaged event: name other text in the"
             said += " mapping's `skip`, or give the footer the number of events"
@@ -427,7 +427,7 @@ def is_logger_suffix(behind: str) -> bool:
 
 
 def has_other_encoding(raw: bytes) -> bool:
-    """Whether a line has another encoding than its file, as in files joined with `cat`."""
+    """Return whether a line seems to be binary, or in another encoding than its file."""
     if raw.isascii():
         return False
     said = raw.decode(errors="replace")
@@ -452,7 +452,7 @@ def why_invalid(raw: bytes, error: orjson.JSONDecodeError) -> str:
 
 
 def batches_of(path: Path, size: int, stream: RawIOBase | None = None) -> Iterator[Batch]:
-    """Yield the lines of a file or of standard input in batches. Raises CommandError."""
+    """Yield a file's numbered lines in batches, one JSON object per line. Raises CommandError."""
     try:
         source = Path("/dev/stdin") if path == STANDARD_INPUT else path
         yield from one_object_per_line(read_batches(stream or source, size=size))
@@ -466,7 +466,7 @@ def events_from_files(
     mapping: LogMapping | None = None,
     streams: Mapping[Path, RawIOBase] | None = None,
 ) -> Iterator[LogEvent]:
-    """Yield the events of several files, merged by time. Each file's events keep their order.
+    """Yield the events of several files, merged by time and without repeated events.
 
     `streams` has the content of each path that is already open.
     """

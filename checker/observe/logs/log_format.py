@@ -13,7 +13,7 @@ from orjson import dumps, loads
 
 from malachi_model.checker.model.calls import recorded_calls, terms
 from malachi_model.checker.model.calls.environment import Mode
-from malachi_model.checker.model.calls.recording_codecs import RANGE, form_of
+from malachi_model.checker.model.calls.recording_codecs import RANGE, codec_for
 from malachi_model.checker.model.calls.repairs import repairs_in, rules_with
 from malachi_model.checker.model.calls.rules import view_with_own_command
 from malachi_model.checker.model.calls.terms import MalformedError, count, items, text, whole
@@ -135,7 +135,7 @@ def parse_header(line: Line) -> LogHeader:
     if "segment_max_bytes" in line:
         header.segment_max_bytes = count(line["segment_max_bytes"], "segment_max_bytes")
     if line.get("vnodes"):
-        tokens = form_of(tuple[tuple[VnodeId, int], ...]).decode(line["vnodes"], "vnodes")
+        tokens = codec_for(tuple[tuple[VnodeId, int], ...]).decode(line["vnodes"], "vnodes")
         header.ring = vnodes.sharded(tokens)
     return header
 
@@ -223,7 +223,7 @@ class Unshown(str):
 
 
 def with_placeholders(record: Line) -> Line:
-    """Return a logged record with placeholders for its key and value if it lacks them."""
+    """Return a logged record, with placeholders in place of a missing key or value."""
     key, value = f"hash {record.get('hash')}", f"{record.get('size')} bytes"
     return {"key": Unshown(key), "value": Unshown(value), **record}
 
@@ -268,9 +268,9 @@ def record_of(term: terms.Term, name: str) -> vocabulary.Record:
     if shown.get("headers", ()) is None:
         del shown["headers"]
     if given.get("hash") is None:
-        plain: vocabulary.Record = form_of(vocabulary.Record).decode(shown, name)
+        plain: vocabulary.Record = codec_for(vocabulary.Record).decode(shown, name)
         return plain
-    record: vocabulary.Record = form_of(vocabulary.Record).decode(
+    record: vocabulary.Record = codec_for(vocabulary.Record).decode(
         {"key": None, "value": "", **shown}, name
     )
     key, value = map(with_placeholders(given).get, ("key", "value"))
@@ -307,7 +307,7 @@ def command_of(term: terms.Term, name: str) -> Command:
             ids = range_id_of(range_id, name), segment_of(segment_id, name)
             return RegisterSegment(*ids, brokers_of(replicas, name), Offset(whole(start, name)))
         case _:
-            found: Command = form_of(Command).decode(term, name)
+            found: Command = codec_for(Command).decode(term, name)
             return found
 
 
@@ -319,11 +319,11 @@ def parse_listed_segment(term: terms.Term, name: str) -> tuple[SegmentId, Segmen
     given = terms.fields(term, name)
     start = Offset(whole(terms.field(given, "start_offset", name), name))
     known = {each: given.get(each) for each in ("id", "range_id", "replica_set", "state")}
-    one, segment = form_of(tuple[SegmentId, Segment]).decode({**known, "start_offset": 0}, name)
+    one, segment = codec_for(tuple[SegmentId, Segment]).decode({**known, "start_offset": 0}, name)
     return one, replace(segment, start_offset=start)
 
 
-brokers_of: Reader[tuple[Broker, ...]] = with_cache(form_of(tuple[Broker, ...]).decode)
+brokers_of: Reader[tuple[Broker, ...]] = with_cache(codec_for(tuple[Broker, ...]).decode)
 command_reply_of = with_cache(recorded_calls.ANSWERS["command"])
 
 
@@ -338,7 +338,7 @@ def parse_roll(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSO
             range_id = range_id_of(term.get("range_id"), f"{name}.range_id")
             return Roll(range_id, one, Broker(primary), Offset(start), term["fence_sent_at"])
         case _:
-            found: Roll = form_of(Roll).decode(term, name)
+            found: Roll = codec_for(Roll).decode(term, name)
             return found
 
 

@@ -81,7 +81,7 @@ class EventLogJudge:
         return self._frontends[node].options if node in self._frontends else None
 
     def _catch_malformed(self, take: Callable[[LogEvent], None], event: LogEvent) -> None:
-        """Pass an event to `take`. If it is malformed, report that and treat it as lost."""
+        """Call `take(event)`; if it is malformed, report that and distrust the node's state."""
         try:
             take(event)
         except (MalformedError, RecursionError) as error:
@@ -107,7 +107,7 @@ class EventLogJudge:
         else:
             found = log.judge_entry(event)
         if log.index > last and (not found or line.get("previous", log.index - 1) != last):
-            self.segments.miss_commands(since, event.place.time)
+            self.segments.note_missing_commands(since, event.place.time)
         if found:
             self.segments.note_entry(event, vnode, *found)
 
@@ -192,7 +192,7 @@ class EventLogJudge:
             self._collect_answers(event, seen, frontend.duties)
 
     def _note_duties(self, event: LogEvent, seen: LoggedCall, frontend: FrontendLog) -> None:
-        """Note a frontend's refresh or recovery, which obliges it to deliver newer records."""
+        """Note the call's time and, for a refresh or recovery, what reads must now deliver."""
         if seen.op in INSTALLS:
             indexes, entries = indexes_read(event), {}
             for vnode in {*event.header.ring.vnodes} - {*seen.args.get("unreachable", ())}:
@@ -258,7 +258,7 @@ class EventLogJudge:
                 )
 
     def _collect_answers(self, event: LogEvent, seen: LoggedCall, duties: Duties) -> None:
-        """Collect the answers that a logged call got from stores and the control plane.
+        """Pass to `Segments` the answers that a call got from stores and the control plane.
 
         `Segments` compares them with what those nodes logged themselves.
         """
@@ -290,7 +290,7 @@ class EventLogJudge:
 
 
 def installs_unchanged(event: LogEvent) -> bool:
-    """Return whether a call installs the view unchanged; a repair may keep newer parts instead."""
+    """Return whether an `open` or `put_cache` installs its view as read, unaltered by repairs."""
     return event.name == "open" or "install" not in dict(rules_with(event.header.repairs).around)
 
 

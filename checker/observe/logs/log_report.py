@@ -66,14 +66,14 @@ class LogViolation(NamedTuple):
     about: frozenset[RangeId | SegmentId] = frozenset()
 
     def lines(self, word: str) -> Iterator[str]:
-        """Yield the lines of the human-readable report."""
+        """Yield this violation's report lines; `word` labels it "impossible" or "harm"."""
         yield f"{self.place}: {word}"
         yield f"  {self.text}"
         yield f"  {self.clause}: {sentence_of(self.clause)}"
         yield from (f"  contradicts {each}" for each in self.contradicts)
 
     def content(self) -> dict[str, object]:
-        """Return the content of the JSON report."""
+        """Return this violation as an object of the JSON report."""
         said = {name: getattr(self, name) for name in ("law", "clause", "text")}
         others = [each._asdict() for each in self.contradicts]
         return {"event": self.place._asdict(), **said, "contradicts": others}
@@ -166,7 +166,7 @@ class LogReport:
         self.margin = max(self.margin, 2 * (header.skew or 0))
 
     def register_node(self, role: str, place: EventPlace, header: LogHeader) -> None:
-        """Record a node under its role, and the role's event kinds that its header omits."""
+        """Record a node under its role (up to `KEPT`), and the event kinds its header omits."""
         if len(self.nodes.setdefault(role, set())) < KEPT:
             self.nodes[role].add(place.node)
         # Of the replicated log, one whole replica is enough.
@@ -187,7 +187,7 @@ class LogReport:
         self.variations[place.name] = Variation(min(first, place), times + 1, allowance)
 
     def _keep(self, sort: str, kept: list[LogViolation], found: LogViolation) -> None:
-        """Count a violation, keep it if it is among the earliest, and announce it."""
+        """Count and announce a violation; insert it in `kept`, which holds the earliest `KEPT`."""
         self.counts[sort] += 1
         insort(kept, found, key=lambda each: each.place)
         del kept[KEPT:]
@@ -267,7 +267,7 @@ class LogReport:
         return worst(codes)
 
     def lines(self, most: int = TOLD, required: Collection[str] = ()) -> Iterator[str]:
-        """Yield the lines of the human-readable report. `required` has the names in `--require`."""
+        """Yield the text report, with at most `most` impossible events; see `--require`."""
         for each in self.impossible[:most]:
             yield from each.lines("impossible")
         for each in self.harm[:TOLD]:
@@ -328,6 +328,6 @@ class LogReport:
 
 
 def nodes_phrase(role: str, nodes: set[str]) -> str:
-    """List the nodes with one role, such as store, so that the user can see if a log is missing."""
+    """Return the number of nodes with a role and up to ten names, as in `2 stores (b1, b2)`."""
     names = sorted(nodes)[:TOLD] + ["..."] * (len(nodes) > TOLD)
     return f"{counted(len(nodes), role)} ({', '.join(names)})"

@@ -17,7 +17,7 @@ from malachi_model.checker.conform.ways import PossibleState, cut_at_known_end, 
 from malachi_model.checker.model.calls import environment
 from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments
 from malachi_model.checker.model.calls.environment import Backend, CommandEffect, Effect, ReadEffect
-from malachi_model.checker.model.calls.operations import OPERATIONS, with_changes
+from malachi_model.checker.model.calls.operations import OPERATIONS, with_repair_changes
 from malachi_model.checker.model.calls.recorded_calls import REQUESTS, reply_writer, write_reply
 from malachi_model.checker.model.calls.terms import Term
 from malachi_model.checker.observe.logs.log_format import KIND_OF, Unshown, with_placeholders
@@ -95,7 +95,7 @@ def reply_term(op: str, reply: object) -> Term:
 
 
 def first_mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
-    """Return the first difference in the fields that two JSON values share, or None."""
+    """Return the first difference of two JSON values, or None; objects compare by shared keys."""
     if allowed == observed or isinstance(allowed, Unshown) != isinstance(observed, Unshown):
         return None
     if isinstance(observed, dict) and observed.get("hash") is not None:
@@ -167,7 +167,7 @@ def replay_on_reference(front: Frontend, seen: LoggedCall) -> Answered | None:
     replay, call = Replay(seen), CALLS[seen.op]
     try:
         if repairs := seen.repairs.demanded:
-            repaired = with_changes(OPERATIONS[seen.op], repairs)
+            repaired = with_repair_changes(OPERATIONS[seen.op], repairs)
             found = repaired.run(front, {**call.later, **seen.args}, replay)
         else:
             found = call.run(front, seen.args, replay)
@@ -177,7 +177,7 @@ def replay_on_reference(front: Frontend, seen: LoggedCall) -> Answered | None:
 
 
 def exact_match(front: Frontend, seen: LoggedCall, check: StateCheck | None) -> Frontend | None:
-    """Return the frontend after a logged call if it matches the reference exactly, else None."""
+    """Return the frontend after a call if effects, reply and `check` of state match, else None."""
     found = replay_on_reference(front, seen)
     if found is None:
         return None
@@ -231,7 +231,7 @@ def allowed_behaviours(front: Frontend, seen: LoggedCall) -> Iterator[ways.Behav
     """Yield every allowed behaviour of a logged call, given the answers that it received."""
     authority = seen.authorities[0] if seen.authorities else front.view
     world = Backend(seen.mode, authority, policies=seen.policies, repairs=seen.repairs.of_plane)
-    asked = ways.CallInput(OPERATIONS[seen.op], seen.args, tuple(faults_from_log(seen)), EPOCH)
+    asked = ways.CallInput(OPERATIONS[seen.op], seen.args, tuple(injected_answers(seen)), EPOCH)
     repairs = seen.repairs
     if seen.op not in READS.calls:
         yield from ways.allowed_behaviours(
@@ -254,8 +254,8 @@ def allowed_behaviours(front: Frontend, seen: LoggedCall) -> Iterator[ways.Behav
     yield from (ways.Behaviour((), got, front) for _, got in reads if isinstance(got, Refusal))
 
 
-def faults_from_log(seen: LoggedCall) -> Iterator[environment.Injected]:
-    """Yield the logged answers to commands and batches as `Injected`, for a simulation."""
+def injected_answers(seen: LoggedCall) -> Iterator[environment.Injected]:
+    """Yield the logged answers to commands and batches as `Injected`; further requests fail."""
     for kind in ("command", "replicate"):
         answers = (got for effect, got in seen.effects if environment.KINDS[type(effect)] == kind)
         for at, got in enumerate(answers):
@@ -273,7 +273,7 @@ Reads = Sequence[tuple[ReadEffect, ReadReply]]
 def replay_read(
     reads: Reads, knows: Frontend | None, asked: ways.CallInput, front: Frontend, world: Backend
 ) -> ways.Behaviour:
-    """Run a read call against simulated stores that hold the records that the log shows."""
+    """Replay a read call on the logged `reads`; with `knows`, they end at its offset counter."""
     stores = LoggedStores(world, reads, knows)
     return stores.way(asked.operation, *asked.operation.run(front, asked.args, stores))
 
@@ -293,7 +293,7 @@ class LoggedStores(ways.PredictionEffects):
     def read(
         self, broker: Broker, segment_id: vocabulary.SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Answer a read with the logged answer of any replica for this offset.
+        """Answer a read from any replica's logged answer; if none fits, record it and fail.
 
         Records take precedence over an `eof` or a failure.
         """

@@ -151,7 +151,7 @@ class LogMapping:
         return not said or bool(self.skip and self.skip.fullmatch(said))
 
     def skips_event(self, value: Line | None, raw: bytes) -> bool:
-        """Return whether the `skip` pattern matches a line other than the footer."""
+        """Return whether there is a `skip` pattern and it skips this line; never for a footer."""
         return bool(self.skip) and not is_footer(value) and self.skips(raw.decode(errors="replace"))
 
     def has_unmatched_text(self, value: Line | None, raw: bytes) -> bool:
@@ -169,7 +169,7 @@ class LogMapping:
         return not (self.skips(said[:start]) and self.skips(said[end:]))
 
     def lines_of(self, value: Line | None, raw: bytes) -> list[Item]:
-        """Convert a log line to its events; a record that is not an event gives an empty object."""
+        """Convert a raw line and its JSON `value` to events or errors; `{}` stands for no event."""
         if value and is_footer(value):
             return [value]
         if self.is_otlp:

@@ -59,7 +59,7 @@ class OffsetSpan(NamedTuple):
 
 
 def widen_span(spans: dict[str, OffsetSpan], new: OffsetSpan) -> None:
-    """Extend the offset span of the store that appended a batch so that it covers the batch."""
+    """Widen the span in `spans` of the store that logged `new`, so that it covers `new` too."""
     old = spans.get(new.place.node, new)
     spans[new.place.node] = OffsetSpan(min(old.start, new.start), max(old.end, new.end), new.place)
 
@@ -173,7 +173,7 @@ def permanent_losses(facts: SegmentFacts, margin: float) -> Iterator[Loss]:
 
 
 def signs_of_loss(facts: SegmentFacts, margin: float) -> Iterator[tuple[EventPlace, str]]:
-    """Yield each event that suggests consumers lost a record, but could also be harmless."""
+    """Yield each event that suggests, but does not prove, a lost record, with a description."""
     expiry = facts.deleted.time - margin if facts.deleted else inf
     if facts.unanswered and facts.unanswered[1].time < expiry:
         yield facts.unanswered[1], f"its primary answers eof for offset {facts.unanswered[0]}"
@@ -195,7 +195,7 @@ def signs_of_loss(facts: SegmentFacts, margin: float) -> Iterator[tuple[EventPla
 
 
 def conflicting_appends(facts: SegmentFacts) -> Iterator[tuple[EventPlace, str]]:
-    """Yield each acknowledged append at whose offsets the primary may have other records."""
+    """Yield (event, text) where a non-primary's acknowledged offsets overlap another store's."""
     for (store, own), (other, span) in product(facts.confirmed.items(), facts.appended.items()):
         is_shared = store != other and max(own.start, span.start) < min(own.end, span.end)
         if is_shared and facts.listed and store != facts.listed[0]:

@@ -111,7 +111,7 @@ class Segments:
         They wait until the control plane's log has been read up to the time of the loss.
         """
 
-    def miss_commands(self, since: float, until: float) -> None:
+    def note_missing_commands(self, since: float, until: float) -> None:
         """Record that the commands between two times are missing from the log."""
         self._gaps.append((since, until))
         if len(self._gaps) > GAPS:
@@ -183,9 +183,9 @@ class Segments:
                     self._raise_edge(one.range_id, facts.sealed[0])
                 self.claim(event, one, "length", length)
             case commands.DeleteSegment(one), Ok():
-                self._delete_segment(event, one)
+                self._note_segment_deleted(event, one)
             case commands.DeleteTopic(topic), Ok():
-                self._delete_topic(event, topic)
+                self._note_topic_deleted(event, topic)
             case _, Created(ranges):
                 self._note_new_ranges(event, command, ranges)
             case _:
@@ -214,7 +214,7 @@ class Segments:
         while len(self._created) > SEGMENTS:
             self._created.popitem(last=False)
 
-    def _delete_segment(self, event: LogEvent, one: SegmentId) -> None:
+    def _note_segment_deleted(self, event: LogEvent, one: SegmentId) -> None:
         """Note that the control plane deleted a segment."""
         facts = self.facts_of(one, event.until)
         is_over = facts.deleted and facts.registered and facts.registered[1] < facts.deleted
@@ -224,7 +224,7 @@ class Segments:
         if facts.sealed and facts.sealed[0] == self._edges.get(one.range_id):
             del self._edges[one.range_id]  # the control plane forgets that edge too
 
-    def _delete_topic(self, event: LogEvent, topic: str) -> None:
+    def _note_topic_deleted(self, event: LogEvent, topic: str) -> None:
         """Note that the control plane deleted a topic with all its segments."""
         self.consumers.end(topic)
         for one, facts in self._facts.items():
@@ -232,7 +232,7 @@ class Segments:
                 facts.deleted = facts.deleted or event.place
 
     def note_drop(self, event: LogEvent, segment_id: SegmentId) -> None:
-        """Record that a store removed or truncated its copy of a segment."""
+        """Record that a store dropped a known segment, if its log has every append and copy."""
         if segment_id in self._facts and event.header.kinds >= GROWING:
             self.facts_of(segment_id, event.until).dropped[event.node] = event.place
 
@@ -295,7 +295,7 @@ class Segments:
         self.claim(event, segment_id, "stored", last + 1)
 
     def note_eof(self, event: LogEvent, read: ReadEffect) -> None:
-        """Record that a primary answered `eof` for an offset that it should hold.
+        """Record an `eof` answer if it came from the primary, for an offset that it should hold.
 
         This is only a sign of loss, because a new primary may still catch up.
         """
@@ -411,7 +411,7 @@ class Segments:
             self._claims.popleft()
 
     def _may_be_decided_later(self, claim: ReportedAnswer, doubt: str) -> bool:
-        """Return whether later log lines may still confirm or refute a reported store answer.
+        """Return whether later lines may decide a claim; `doubt` is why it is undecided now.
 
         While this `claim` waits, all claims after it in the queue wait too.
         """
@@ -470,7 +470,7 @@ class Segments:
             self._judge_losses(*pair)
 
     def _report_or_defer(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
-        """Report a segment's permanent loss, or defer it until later commands have been read."""
+        """Report a segment's proven permanent loss, or defer it until later commands are read."""
         self._suspects.discard(segment_id)
         margin = self._report.margin
         loss = next(permanent_losses(facts, margin), None)
@@ -576,7 +576,7 @@ class Segments:
         found = sorted(facts.omitted.items(), reverse=True) if facts.registered else []
         for is_due, omitted in found:
             omission = omitted.omission
-            if is_due and self._was_unexpired(facts, omission):
+            if is_due and self._is_proven_unexpired(facts, omission):
                 # One page may omit records of several segments.
                 if not facts.is_told and all(each.place != omission.page for each in report.harm):
                     report.add_harm(delivery.omission_violation(segment_id, omitted))
@@ -587,7 +587,7 @@ class Segments:
         for place, text in signs[:1]:
             report.add_hint("sign", LossHint(place, segment_id.range_id, text))
 
-    def _was_unexpired(self, facts: SegmentFacts, omission: Omission) -> bool:
+    def _is_proven_unexpired(self, facts: SegmentFacts, omission: Omission) -> bool:
         """Return whether the log proves that a segment had not expired when a page was read.
 
         The replica that logs commands may learn of a deletion later than a frontend does.

@@ -179,7 +179,7 @@ def policies_named(name: TopicName, views: Iterable[View]) -> list[PolicyName]:
 def state_mismatch(
     event: LogEvent, call: StampedCall, begun: Frontend, front: Frontend
 ) -> Mismatch | None:
-    """Return the mismatch between the logged state after a call and the reference's, or None."""
+    """Compare the logged state after a call with `front`, the reference's result from `begun`."""
     seen, before, after = call.seen, call.before, call.after
     if front is begun and after is before:
         return None
@@ -211,7 +211,7 @@ def state_mismatch(
 
 
 def stamp_mismatch(due: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mismatch | None:
-    """Return the first difference between the expected and the logged state, or None."""
+    """Return where stamp `after` first differs from `due`; `clause` maps a field to its clause."""
     pairs: list[tuple[Any, ...]] = [
         (
             key_text(each),

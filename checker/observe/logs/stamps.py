@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.calls import json_schemas, terms
 from malachi_model.checker.model.calls.json_schemas import COUNT, FLAG, WHOLE, WORD, array
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
-from malachi_model.checker.model.calls.recording_codecs import RANGE, form_of
+from malachi_model.checker.model.calls.recording_codecs import RANGE, codec_for
 from malachi_model.checker.model.calls.terms import field, fields, items, text, wrong_value
 from malachi_model.checker.model.calls.wire_codecs import Schema, memoize
 from malachi_model.checker.observe.logs import log_format
@@ -157,7 +157,7 @@ def local_fields(front: Frontend, one: RangeId) -> tuple[Any, ...]:
 
 
 def stamp_of(front: Frontend, selection: StampSelection) -> Stamp:
-    """Return the selected ranges and topics of a frontend's state, as an event would log them."""
+    """Return the stamp (logged state) of the selected ranges and topics of a frontend."""
     ranges, topics = {}, {}
     for range_id, ids in selection.ranges.items():
         known = metadata_of(front.view, range_id.topic)
@@ -295,8 +295,8 @@ def required_segments(
 
 # How a stamp is written
 
-TOPIC = form_of(vocabulary.Topic | None)
-COMMITTED = form_of(Map[vocabulary.Group, Positions])
+TOPIC = codec_for(vocabulary.Topic | None)
+COMMITTED = codec_for(Map[vocabulary.Group, Positions])
 
 
 @lru_cache(KEPT)
@@ -383,7 +383,7 @@ def read_row(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
         case "block":
             parents = tuple(log_format.range_id_of([range_id.topic, each], name) for each in row[4])
             return Range(
-                row[0], row[1], max(row[2], 1), form_of(State).decode(row[3], name), parents
+                row[0], row[1], max(row[2], 1), codec_for(State).decode(row[3], name), parents
             )
         case _:
             state = State.ACTIVE if row[2] is None else State.SEALED
@@ -459,7 +459,7 @@ def stamp_schema() -> Schema:
         return {"description": said, "type": "array", **shape}
 
     number, brokers = json_schemas.or_null(WHOLE), array(WORD)
-    block = (COUNT, COUNT, COUNT, form_of(State).schema, array(COUNT))
+    block = (COUNT, COUNT, COUNT, codec_for(State).schema, array(COUNT))
     listed = row_schema(f"{ROWS['segments']}, and optionally moves", WHOLE, WHOLE, number, brokers)
     of_range = {
         "range": RANGE.used(),

@@ -70,7 +70,7 @@ class StoreJudge:
         """The time from which the log has every event of this store."""
 
     def lose(self, event: LogEvent) -> None:
-        """Note a gap in the log before this event: any known copy may have changed unseen."""
+        """Note that events are missing before this one, so any known copy may have changed."""
         self._unsure = set(self._copies)
         self.since = event.until
 
@@ -97,7 +97,7 @@ class StoreJudge:
         return after
 
     def _check_change(self, event: LogEvent, before: CopyState, after: CopyState) -> None:
-        """Count a change of a copy, and report it if the reference's store cannot make it."""
+        """Check that the reference's store can change a copy so; count and report the result."""
         if not event.header.kinds & {"append", "fence"}:
             self._report.tally["stores", "a copy may have been removed unseen"] += 1
             return

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import combinations
 from string import ascii_lowercase
 
-from malachi_model.checker.model.cluster.state import GROUPS, POLICIES, place, range_name
+from malachi_model.checker.model.cluster.state import GROUPS, POLICIES, range_name, segment_name
 from malachi_model.checker.observe.simulation.implementations import BROKERS
 from malachi_model.checker.observe.simulation.schedule import OF_NODES, WORK, Dice
 from malachi_model.checker.observe.simulation.simulator import RACKS, WINDOW, Simulation
@@ -85,12 +85,12 @@ class Actions:
         yield from (f"{self._produce_line(name, dice)} and waits", f"{name} fences")
 
     def consume(self, name: str, dice: Dice) -> Lines:
-        """Let a consumer ask for its next pages."""
+        """Let a random consumer read one page of a random topic."""
         most, topic = dice.pick((1, 2, 3, 8)), dice.pick(self.cluster.setup.topics)
         yield f"{dice.pick(CONSUMERS)} reads a page of {most} in {topic} through {name}"
 
     def fetch(self, name: str, dice: Dice) -> Lines:
-        """Read at a few offsets near the starts of segments."""
+        """Read near the start of a random segment, up to three times."""
         listed = sorted(self.listed.segments.items())
         for _, segment in [dice.pick(listed) for _ in listed[:3]]:
             yield self._read_line(name, segment, dice)
@@ -103,7 +103,7 @@ class Actions:
             yield f"{what} is read through {name}"
 
     def commit(self, name: str, dice: Dice) -> Lines:
-        """Let a consumer look up its group's position, read a page, and commit the new position."""
+        """Query a frontend, let a consumer read a page, and commit its position in one range."""
         one = dice.pick(self.active_ranges)
         yield f"{name} is asked"
         yield f"{CONSUMERS[0]} reads a page of 1 in {one.topic} through {name}"
@@ -135,7 +135,7 @@ class Actions:
     # Operators
 
     def split(self, name: str, dice: Dice) -> Lines:
-        """Split a range that covers more than one key position.
+        """Split a random range wider than one key position, if its number is below `RANGES`.
 
         Sometimes a write races with the split, or a merge follows it.
         """
@@ -152,7 +152,7 @@ class Actions:
                 yield from self.merge(name, dice)
 
     def merge(self, name: str, dice: Dice) -> Lines:
-        """Merge two ranges, usually the two halves of one key interval (buddies)."""
+        """Merge two random active ranges, usually halves of one key interval, if there are any."""
         blocks, is_careless = self.listed.ranges, dice.one_in(8)
         pairs = [
             f"{range_name(one)} and {range_name(other)}"
@@ -181,7 +181,7 @@ class Actions:
         if not listed:
             return
         segment_id, segment = dice.pick([*listed, *listed[-1:] * len(listed)])
-        replicas, where = segment.replica_set, place(segment_id)
+        replicas, where = segment.replica_set, segment_name(segment_id)
         spare = [each for each in self.cluster.live if each not in replicas]
         if dice.one_in(4) and self.cluster.run.schedule.shape.is_defensive:
             self.emptied[segment_id] = replicas
@@ -200,7 +200,7 @@ class Actions:
                     one for one, log in self.cluster.copies(each).items() if log.records
                 )
                 replicas = old if set(holders) <= set(old) else holders
-                yield f"{name} tries to move {place(each)} to {' '.join(replicas)}"
+                yield f"{name} tries to move {segment_name(each)} to {' '.join(replicas)}"
 
     def migrate(self, _name: str, dice: Dice) -> Lines:
         """Mark a topic as migrating to another control plane shard, and later cancel that."""
@@ -211,7 +211,7 @@ class Actions:
     # Coordinators and brokers
 
     def sweep(self, name: str, dice: Dice) -> Lines:
-        """[HEA-24] Roll the segments that are too old."""
+        """[HEA-24] Roll a random topic's segments above a random age, then send the fences."""
         age, topic = dice.pick((0, 50)), dice.pick(self.cluster.setup.topics)
         yield f"{name} sweeps what is {age} old in {topic}"
         yield from (1 + dice.below(12), f"{name} fences")
@@ -285,8 +285,8 @@ class Actions:
         if segment is None or log is None or broker not in segment.replica_set:
             return
         if (edge := edge_of(segment)) is not None and log.start < edge < log.end:
-            others = (each for each in segment.replica_set if each != broker)
-            yield f"{name} tries to move {place(segment_id)} to {' '.join((broker, *others))}"
+            replicas = " ".join((broker, *(it for it in segment.replica_set if it != broker)))
+            yield f"{name} tries to move {segment_name(segment_id)} to {replicas}"
             yield self._read_line(name, segment, dice)
 
     def _announce_brokers(self, dice: Dice) -> Lines:

@@ -19,7 +19,7 @@ from malachi_model.checker.observe.simulation.client_history import Clients
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.implementations import Crashed, LocalMember, Member
 from malachi_model.checker.observe.simulation.known_failures import short_path
-from malachi_model.checker.observe.simulation.monitor import judge_events
+from malachi_model.checker.observe.simulation.monitor import check_invariants
 from malachi_model.checker.observe.simulation.run_types import ClientHarm, RequestOutcome, SeedRun
 from malachi_model.checker.observe.simulation.schedule import (
     SEED,
@@ -106,7 +106,7 @@ def harm_kinds(run: SeedRun) -> set[str]:
 
 
 def harm_beyond_reference(run: SeedRun, controls: int = 0) -> ClientHarm | None:
-    """Return the harm that clients suffer in a run, but not when the reference replays it.
+    """Return a run's first harm that a replay by the reference lacks, or else worse service.
 
     Any mismatch shifts later events, and so may hit a hole of the protocol by chance. To rule that
     out, the reference replays the run `controls` more times with slightly different timing, and
@@ -126,7 +126,7 @@ def harm_beyond_reference(run: SeedRun, controls: int = 0) -> ClientHarm | None:
 
 
 def worse_service(run: SeedRun, twin: SeedRun) -> ClientHarm | None:
-    """Return the first request whose outcome differs in `twin`, as harm, if `run` fares worse.
+    """Return as harm the first request ranked differently in `twin`, if it is worse in `run`.
 
     `twin` is the same schedule, played by the reference.
     """
@@ -164,7 +164,7 @@ def remedies_for(run: SeedRun, harm: ClientHarm) -> list[str]:
         """Return whether the harm remains when this implementation runs every frontend."""
         twin = replay_with(run, member)
         if harm.kind in all_invariants():
-            judge_events(twin, [member] * run.schedule.shape.frontends)
+            check_invariants(twin, [member] * run.schedule.shape.frontends)
         return harm.kind in twin.reported if harm in run.isolated else bool(twin.harm)
 
     if run.schedule.shape.repairs or not is_harmed(LocalMember()):
@@ -274,7 +274,7 @@ class Campaign:
             with self.coverage.measuring():
                 schedule = schedule_of(self.seed, self.shape)
                 run = play(schedule, self.members, self.coverage, needs_steps=needs_steps)
-            judge_events(run, self.members)
+            check_invariants(run, self.members)
             # What is new after many runs is rare, and worth more than what the first ones reach.
             departs = percent_before_mismatch(run)
             worth = (self.coverage.score - score + 200 * (departs > kept)) * turn
@@ -344,7 +344,7 @@ class Campaign:
     def _reproduce(
         self, failure: SeedFailure, schedule: Schedule, *, needs_steps: bool = False
     ) -> SeedFailure | None:
-        """Play a schedule, and return its failure if it has the cause and the harm of `failure`."""
+        """Play a schedule; return its failure if cause and harm equal `failure`'s, else None."""
         wanted = failure.harm
         run = play(schedule, self.members, until_departure=wanted is None, needs_steps=needs_steps)
         if failure_signature(run) != failure_signature(failure.run):
@@ -353,7 +353,7 @@ class Campaign:
             return SeedFailure(run, None, failure.seeds)
         if run.departure is None:
             if wanted.kind in all_invariants():
-                judge_events(run, self.members)
+                check_invariants(run, self.members)
             harm = run.reported.get(wanted.kind)
             # Harm that no known hole explains must not shrink to harm that one does explain.
             if harm and (harm.invariant != wanted.invariant or (harm.holes and not wanted.holes)):

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.model.cluster.cluster import values_of
+from malachi_model.checker.model.cluster.cluster import records_text
 from malachi_model.checker.model.cluster.state import range_named
 from malachi_model.checker.model.promises import facts
 from malachi_model.checker.model.promises.facts import Fact
@@ -70,20 +70,20 @@ class Clients:
                 case facts.Acting(name):
                     self._name = name
                 case facts.Requested(topic, records):
-                    number = self._produce(f"a producer at {self._name}", topic, records)
+                    number = self._add_produce(f"a producer at {self._name}", topic, records)
                     request = PendingProduce(number, records, len(records))
                     self._producing |= {each.value: request for each in records}
                 case facts.Acknowledged(records) | facts.Refused(records):
                     self._answer_produce(records, is_ok=isinstance(fact, facts.Acknowledged))
                 case facts.Stored(segment_id, records, is_duplicate=True):
                     # A store cannot tell a duplicate from a retry, so it is one more attempt.
-                    self._produce("the network", segment_id.range_id.topic, records)
+                    self._add_produce("the network", segment_id.range_id.topic, records)
                 case facts.Consuming():
                     for got in fact.ranges:
                         self._consume(fact, got)
                 case facts.Fetched(range_id, offset, records):
                     what = f"the read of {key_text(range_id)} at offset {offset}"
-                    self._log_outcome(what, f"has {values_of(records)}", len(records))
+                    self._log_outcome(what, f"has {records_text(records)}", len(records))
                 case facts.Responded(what, error):
                     outcome = f"fails with {error}" if error else "succeeds"
                     self._log_outcome("the request" if what == "it" else what, outcome, not error)
@@ -99,12 +99,12 @@ class Clients:
         self.history.append(line | fields)
         return number
 
-    def _end(self, number: int, outcome: str, **fields: object) -> None:
-        """Add the outcome of a request to the history."""
+    def _add_response(self, number: int, outcome: str, **fields: object) -> None:
+        """Add the response (`ok`, `fail` or `lost`) to request `number` to the history."""
         self.history.append({outcome: number, "time": self._time, **fields})
 
     def _log_outcome(self, request: str, outcome: str, *rank: float) -> None:
-        """Record a client request's outcome, for comparison with a run of the reference.
+        """Record a request's outcome in `served`, with a `rank` that is higher if better.
 
         Requests that belong to no action of the schedule are skipped.
         """
@@ -112,7 +112,7 @@ class Clients:
             request = f"{request} at {self._name}"
             self.served[self._action, request] = RequestOutcome(self._time, request, outcome, rank)
 
-    def _produce(self, client: str, topic: TopicName, records: tuple[Record, ...]) -> int:
+    def _add_produce(self, client: str, topic: TopicName, records: tuple[Record, ...]) -> int:
         """Add the start of a produce to the history, and return the request's number."""
         return self._add_request(client, "produce", topic, records=records_json(records))
 
@@ -123,8 +123,8 @@ class Clients:
                 continue
             request.left, request.is_ok = request.left - 1, request.is_ok and is_ok
             if not request.left:
-                self._end(request.number, "ok" if request.is_ok else "lost")
-                what = f"the write of {values_of(request.records)}"
+                self._add_response(request.number, "ok" if request.is_ok else "lost")
+                what = f"the write of {records_text(request.records)}"
                 outcome = "is acknowledged" if request.is_ok else "fails"
                 note = Note(self._time, f"{what} at {self._name} {outcome}")
                 self.notes.setdefault(self._steps, []).append(note)
@@ -140,11 +140,11 @@ class Clients:
             asked: dict[str, Any] = {"stream": stream, "from": cursor_json(cursor), **final}
             number = self._add_request(client, "consume", fact.topic, **asked)
             if page is None:
-                self._end(number, "fail")
+                self._add_response(number, "fail")
                 break
             passed, cursor = [each.offsets for each in page.skips], page.cursor
             skipped = "unknown" if None in passed else sum(each or 0 for each in passed)
-            self._end(
+            self._add_response(
                 number,
                 "ok",
                 records=records_json(page.records),
@@ -156,7 +156,7 @@ class Clients:
         request = (
             f"the read of {stream} from {cursor_json(got.asked)} by {fact.consumer or 'somebody'}"
         )
-        outcome = f"has {values_of(records)} and {counted(skips, 'skip')}"
+        outcome = f"has {records_text(records)} and {counted(skips, 'skip')}"
         # An error hides nothing, so it is better than an empty page only if records are owed.
         self._log_outcome(
             request, "fails" if got.error else outcome, len(records), skips, not got.error
@@ -174,9 +174,9 @@ class Clients:
                 number = self._add_request(
                     group, "commit", topic, cursor=cursor_json(value), **about
                 )
-                self._end(number, "ok" if fact.is_confirmed else "lost")
+                self._add_response(number, "ok" if fact.is_confirmed else "lost")
                 continue
-            self._end(
+            self._add_response(
                 self._add_request(group, "committed", topic, **about),
                 "ok",
                 cursor=cursor_json(value),

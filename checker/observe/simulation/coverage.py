@@ -48,7 +48,7 @@ def first_match_test(node: ast.AST) -> ast.If | None:
 def insert_markers(
     function: ast.FunctionDef, file: str, lines: list[str], found: list[CoveragePoint]
 ) -> None:
-    """Insert a coverage marker at the start of each branch of a function, and add it to `found`."""
+    """Insert a marker at a function's entry and in each branch; append its point to `found`."""
 
     def marker(line: int, way: str, cited: str = "") -> ast.expr:
         """Register a point of coverage, and return the call that marks it as reached."""

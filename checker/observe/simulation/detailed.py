@@ -98,7 +98,7 @@ class DetailedSimulation(Simulation):
     def _install_and_note(
         self, install: Function, front: Frontend, read: PendingRead, *tell: object
     ) -> object:
-        """Call `install`, and remember from which control plane snapshot its view came."""
+        """Remember which control plane snapshot `read` came from; then call `install` on it."""
         self._installed = self._reads.get(id(read.view), (None, None))[1]
         return install(front, read, *tell)
 
@@ -107,7 +107,7 @@ class DetailedSimulation(Simulation):
         self.flush_changes(is_in_call=self._is_in_call)
         self.run.steps.append(run_types.Note(self.time, text))
 
-    def was_read(self, view: View) -> View:
+    def on_view_read(self, view: View) -> View:
         """Record a read of the control plane, and return a new copy of the view that was read.
 
         The copy's Python `id` later links a call's argument to this read.
@@ -121,9 +121,9 @@ class DetailedSimulation(Simulation):
         self.run.steps.append(read)
         return own
 
-    def happen(self, happening: Happening) -> None:
-        """Buffer a change of the control plane or a store, to be added to the run's steps."""
-        super().happen(happening)
+    def emit(self, happening: Happening) -> None:
+        """Handle a happening; also buffer it if it is a command, a reply or a store's change."""
+        super().emit(happening)
         if isinstance(happening, Applied | Replied | Copied):
             self.happenings.append(happening)
 

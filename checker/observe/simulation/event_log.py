@@ -10,7 +10,7 @@ from malachi_model.checker.model.calls import environment, recorded_calls
 from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.calls.environment import CommandAnswer
 from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, write_reply
-from malachi_model.checker.model.calls.recording_codecs import SEGMENT, form_of
+from malachi_model.checker.model.calls.recording_codecs import SEGMENT, codec_for
 from malachi_model.checker.model.cluster.state import BITS, POLICIES
 from malachi_model.checker.observe.logs import stamps
 from malachi_model.checker.observe.logs.continuity import COUNTED, SETS
@@ -36,11 +36,11 @@ class Unlogged:
         self._counts: Counter[tuple[object, str | None]] = Counter()
 
     def count(self, life: object, name: str) -> None:
-        """Count one event that the log leaves out."""
+        """Count one omitted event for `life`, the pair of a node and its incarnation."""
         self._counts[life, COUNTED.get(name)] += 1
 
     def field(self, life: object) -> Line:
-        """Return the field `unlogged` for a frontend's next event.
+        """Return the field `unlogged` for the next event of `life`, a (node, incarnation).
 
         It counts the calls that the log has omitted since the frontend last started.
         """
@@ -131,12 +131,15 @@ def fields_of(step: Step) -> Line:
     if isinstance(step, CallRecord):
         return fields_of_call(step)
     if isinstance(step, PlaneEntry):
-        entry = {"command": form_of(Command).encode(step.command), "reply": write_reply(step.reply)}
+        entry = {
+            "command": codec_for(Command).encode(step.command),
+            "reply": write_reply(step.reply),
+        }
         return {"vnode": step.vnode, "index": step.number, **entry}
     assert isinstance(step, run_types.StoreStep), "no other step is an event"
     found: Line = {"segment": SEGMENT.encode(step.segment_id)}
     if step.name == "append":
-        records = form_of(tuple[Record, ...]).encode(step.records)
+        records = codec_for(tuple[Record, ...]).encode(step.records)
         found |= {"count": len(step.records), "reply": write_reply(step.reply), "records": records}
     elif step.log and step.name == "fence":
         found["reply"] = write_reply(step.log.latch)
@@ -201,5 +204,5 @@ def with_hashes(term: Any, position: PositionFun) -> Any:  # noqa: ANN401 # any 
         return term
     if "key" not in term:
         return {key: with_hashes(each, position) for key, each in term.items()}
-    record = form_of(Record).decode(term, "record")
+    record = codec_for(Record).decode(term, "record")
     return term | {"hash": position(record.key, 1 << BITS), "size": encoded_size(record)}

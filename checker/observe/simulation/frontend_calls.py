@@ -165,7 +165,7 @@ class SimulatedFrontend:
     def _resume_judging(
         self, run: run_types.SeedRun, op: str, before: list[Frontend], made: CallOutput
     ) -> None:
-        """Resume judging a frontend after a known failure, from the state that it reports."""
+        """Reset the allowed states after a known failure; note if no state is reported."""
         if CALLS[op].is_query or isinstance(made.reply, Crashed):
             self.allowed = before
         elif made.front is not None and self.member.is_local:

@@ -201,7 +201,7 @@ class AdapterMember:
     def _exchange(
         self, message: Message, due: Collection[str], effects: Environment | None = None
     ) -> Message:
-        """Send a message to the adapter, serve its requests, and return its reply."""
+        """Send a message, serve the adapter's requests, and return its reply of a type in `due`."""
         self._number += 1
         answer = None if effects is None else lambda asked: self._answer(effects, asked)
         try:

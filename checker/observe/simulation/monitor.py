@@ -31,8 +31,8 @@ def why_not_in_cluster(name: str) -> str | None:
     return why_not_judged(name)
 
 
-def judge_events(run: SeedRun, members: Sequence[Member]) -> None:
-    """Add the first broken invariant to `run.harm`, unless the run has a mismatch or harm.
+def check_invariants(run: SeedRun, members: Sequence[Member]) -> None:
+    """Add the first broken invariant to `run.harm`, unless it has a mismatch, harm or repairs.
 
     Isolated harm does not count here, because it causes no other violation.
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from malachi_model.checker.conform import phrases
 from malachi_model.checker.model.calls.recorded_calls import write_reply
 from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.model.cluster.cluster import values_of
+from malachi_model.checker.model.cluster.cluster import records_text
 from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.stamps import FIELDS, local_fields
 from malachi_model.checker.observe.simulation import run_types
@@ -79,9 +79,9 @@ def store_step_in_words(step: run_types.StoreStep) -> str:
     name, broker, end = key_text(step.segment_id), step.broker, step.log and step.log.end
     if step.name == "append":
         if isinstance(step.reply, Refusal):
-            return f"{broker} refuses {values_of(step.records)}: {name} is fenced at {end}"
+            return f"{broker} refuses {records_text(step.records)}: {name} is fenced at {end}"
         copied = f", and sends to {' '.join(sorted(step.reached))}" if step.reached else ""
-        return f"{broker} stores {values_of(step.records)} in {name} up to {end}{copied}"
+        return f"{broker} stores {records_text(step.records)} in {name} up to {end}{copied}"
     if step.name == "fence":
         return f"{broker} fences {name} at {end}"
     if step.name == "drop":
@@ -97,7 +97,7 @@ def call_in_words(step: run_types.CallRecord) -> str:
         for name, each in step.args.items()
         if name not in left_out
     )
-    said = phrases.reply_in_words(step.reply, values_of)
+    said = phrases.reply_in_words(step.reply, records_text)
     if said is None:
         said = in_brief(encode_reply(step), 120)
     return "; ".join(
@@ -106,7 +106,7 @@ def call_in_words(step: run_types.CallRecord) -> str:
 
 
 def changes_in_words(step: run_types.CallRecord) -> Iterator[str]:
-    """Yield a phrase for each range in which a call changed the frontend's state."""
+    """Yield a phrase for each range whose counter, head, roll, fence or recovery a call changed."""
     if step.before is None or step.after is None or step.op == "open":
         return
     for one in sorted({*step.after.offsets, *step.after.sequences}):
@@ -124,4 +124,4 @@ def changes_in_words(step: run_types.CallRecord) -> Iterator[str]:
 
 def brief(one: object) -> str:
     """Format a value briefly for the printed run."""
-    return phrases.format_for_report(one, values_of)
+    return phrases.format_for_report(one, records_text)

@@ -32,7 +32,7 @@ They change nothing, and neither clients nor stores see their replies.
 def _case_of_steps(
     run: SeedRun, heading: Heading, played: Iterable[RunStep], *, has_replicas: bool
 ) -> CallCase:
-    """Convert events of a run to a case file that lists their calls."""
+    """Convert the `played` steps to a case of calls, up to any that a case cannot express."""
     world, ring = run.begun, run.begun.authority.ring
     tokens = tuple((vnode, token) for token, vnode in ring) if len(ring) > 1 else None
     is_bound = any(each.event.call == "bind_topic_policy" for each in run.events)

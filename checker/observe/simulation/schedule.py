@@ -123,7 +123,7 @@ class Dice:
         return self.below(many) == 0
 
     def hits(self, fault: str, times: float = 1) -> bool:
-        """Decide at random whether a fault happens.
+        """Return True if `fault` is enabled and a draw falls below `times` the fault rate.
 
         A random number is used up even if this fault is disabled, unless all faults are.
         """

@@ -8,7 +8,7 @@ from typing import Any
 
 from malachi_model.checker.model.cluster import refreshing
 from malachi_model.checker.model.cluster.auditing import Service
-from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.state import BITS, record_named
 from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.simulation.actions import ACTIONS, CONSUMERS, Actions, Lines
@@ -35,7 +35,7 @@ def play(
     until_departure: bool = False,
     needs_steps: bool = True,
 ) -> SeedRun:
-    """Play a schedule with these implementations as its frontends.
+    """Play a schedule with `members` as frontends; `until_departure` stops at a mismatch.
 
     Without `needs_steps`, a run of the reference alone records no steps, which is faster.
     """
@@ -81,7 +81,7 @@ def open_frontends(cluster: Simulation) -> None:
     """Open each frontend on the current state of the control plane."""
     cluster.facts.clear()
     for name in cluster.setup.frontends:
-        cluster.turn_to(name)
+        cluster.switch_to(name)
         with suppress(AbortedError):
             refreshing.start(cluster)
     cluster.judge("")
@@ -101,7 +101,7 @@ def _continue_action(cluster: Simulation, lines: Lines, dice: Dice, action: int)
         if isinstance(line, int):
             cluster.schedule(line, partial(_continue_action, cluster, lines, dice, action), dice)
             return
-        cluster.step(task_of(line, is_whole=False), dice.fork(), action)
+        cluster.step(parse_task(line, is_whole=False), dice.fork(), action)
 
 
 def client_history_lines(run: SeedRun) -> Iterator[dict[str, Any]]:
@@ -113,7 +113,7 @@ def client_history_lines(run: SeedRun) -> Iterator[dict[str, Any]]:
 
 
 def end_faults(actions: Actions) -> None:
-    """End the faults, and restore the racks, policies and replica sets that operators changed."""
+    """End the faults, outwait clock jumps, and restore the racks, policies and replica sets."""
     cluster = actions.cluster
     cluster.note(CALM)
     setup, first = cluster.setup, cluster.setup.frontends[0]

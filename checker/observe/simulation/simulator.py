@@ -16,7 +16,7 @@ from malachi_model.checker.model.calls.rules import RAFT, REFERENCE
 from malachi_model.checker.model.cluster import producing
 from malachi_model.checker.model.cluster.events import Traced
 from malachi_model.checker.model.cluster.monitors import Monitors
-from malachi_model.checker.model.cluster.scripts import task_of
+from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import UNRELIABLE
 from malachi_model.checker.model.cluster.state import (
     OTHER,
@@ -196,13 +196,13 @@ class Simulation(Traced):
     def run_lines(self, *lines: str) -> None:
         """Run script lines without faults, delivering each one's messages before the next."""
         for line in lines:
-            self.step(task_of(line, is_whole=True), Dice(0))
+            self.step(parse_task(line, is_whole=True), Dice(0))
 
     def step(self, task: Task, dice: Dice, action: int = 0) -> None:
         """Run one task, check what clients saw during it, and schedule its messages."""
         self._dice, self.is_whole, self.has_failed, self.possible = dice, task.is_whole, False, []
         if self.time != self.surroundings.now:
-            self.surround(now=Millis(self.time))
+            self.set_surroundings(now=Millis(self.time))
         if task.name in SHOWN:
             self.note(task.words)
         pending = [task]
@@ -227,17 +227,17 @@ class Simulation(Traced):
         short, long = dice.below(6), dice.below(250)
         if not dice.hits("delay", 2):
             return 1 + short
-        self.disturb()
+        self.report_disruption()
         return 1 + long
 
     def _set_timers(self, rung: int = 0) -> None:
-        """[ROL-42] Set timers that retry produces waiting for a fence, up to `RINGS` times."""
+        """[ROL-42] Set a retry timer for each frontend with held produces; `rung` counts tries."""
         for name in sorted({each[0] for each in self.callers.held} - self._timers):
             self._timers.add(name)
             self.schedule(WINDOW, partial(self._fire_timer, name, rung + 1), Dice(0))
 
     def _fire_timer(self, name: str, rung: int) -> None:
-        """Retry a frontend's waiting produces, and set the next timer if one is left."""
+        """Retry a frontend's held produces; set timers again if try `rung` is below `RINGS`."""
         self.step(Task(producing.release.__name__, name, ()), Dice(0))
         self._timers.remove(name)
         if rung < RINGS:
@@ -246,7 +246,7 @@ class Simulation(Traced):
     # Long runs
 
     def is_check_due(self, work: str) -> bool:
-        """Count one request for a check that scans all records; return whether to run it now.
+        """Count a request for the costly check named `work`; return whether to run it now.
 
         With n times `FEW` records, it runs every n-th time. The final check of a run always
         includes it, and so finds any lasting harm.
@@ -279,7 +279,7 @@ class Simulation(Traced):
 
     # Faults
 
-    def goes_wrong(self, kind: str, phrase: str) -> bool:
+    def injects_fault(self, kind: str, phrase: str) -> bool:
         """Decide at random whether a fault happens; if so, add it to the run's description."""
         if kind not in CHANCES or not self._dice.hits(*CHANCES[kind]):
             return False
@@ -288,7 +288,7 @@ class Simulation(Traced):
         self.note(f"at {self.name}, {phrase}")
         self.scripted.append(phrase)
         self.say(phrase)
-        return super().goes_wrong(kind, phrase)
+        return super().injects_fault(kind, phrase)
 
     # Calls and steps
 
@@ -318,7 +318,7 @@ class Simulation(Traced):
         """Do nothing; this hook is called after the tasks of each step."""
 
     def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
-        """Check what clients saw in a step against their guarantees, and record each violation."""
+        """Check a step's facts against client guarantees and repairs; `words` names the step."""
         facts, self.facts = self.facts, []
         if len(facts) <= 1:  # only who acts
             return

@@ -78,7 +78,7 @@ def replies_to(command: Command) -> tuple[CommandReply, ...]:
 
 
 def reply_guarantee(command: Command, reply: CommandReply) -> tuple[Any, ...]:
-    """Return what a control plane's reply guarantees, as an invariant and its arguments.
+    """Return what a reply guarantees, as the tuple (invariant, *arguments).
 
     The result is empty if the reply guarantees nothing.
     """
@@ -443,6 +443,7 @@ def failover_is_decided(scene: Scene) -> None:
     live, failed = _any_health_beliefs(scene, segment_id, replicas)
 
     def answers() -> Iterator[FenceAnswer]:
+        """Yield, each twice, valid fence answers of any replicas and of one other broker."""
         for broker in (*AnySubset(scene, "heard is replica", replicas), stray):
             name = f"answer {(*replicas, stray).index(broker)}"
             answer = FenceAnswer(broker, any_integer(f"{name}.end"), any_integer(f"{name}.bytes"))

@@ -109,6 +109,7 @@ def _smt_literal(value: int) -> str:
 
 @lru_cache(maxsize=1 << 16)
 def _smt_sum(parts: Parts) -> str:
+    """Return a sum of unknowns, given as (name, coefficient) pairs, as an SMT-LIB term."""
     terms = [
         text if times == 1 else f"(* {_smt_literal(times)} {text})"
         for name, times in parts

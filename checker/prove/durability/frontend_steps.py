@@ -99,6 +99,7 @@ class AnyFrontend:
         )
 
     def _lazy_optional_entry(self, name: str, make: Callable[[], Any]) -> Any:  # noqa: ANN401 - any field
+        """Return a map that, when first read, is empty or has `make()` for the single range."""
         return lazy_map(name, RANGE, lambda _: make() if self.scene.may(f"it has {name}") else None)
 
     def head(self, name: str = "head") -> Head:
@@ -207,14 +208,16 @@ def produce_waits(scene: Scene) -> None:
     """
     caller, batch, answers = AnyFrontend(scene), scene.batch(), list[ReplicateReply]()
 
-    def replicate(sent: Dispatch) -> ReplicateReply:
+    def claim_and_answer_batch(sent: Dispatch) -> ReplicateReply:
         scene.claim_dispatch(sent, batch)
         end = any_integer("answer.offset")
         ways: tuple[ReplicateReply, ...] = (Appended(end), Sealed(end), TIMEOUT)
         answers.append(scene.pick("the primary answers", *ways))
         return answers[-1]
 
-    after, reply = scene.rules.produce(caller.front, TOPIC, batch, replicate, caller.answer_command)
+    after, reply = scene.rules.produce(
+        caller.front, TOPIC, batch, claim_and_answer_batch, caller.answer_command
+    )
     caller.claim_invariant(after)
     if isinstance(reply, Produced):
         part, count = invariant.a_batch_is_acknowledged_where_it_was_written, symbolic_len(batch)
@@ -263,7 +266,7 @@ def fences_are_sent(scene: Scene) -> None:
 
 
 def head_is_closed_by_hand(scene: Scene) -> None:
-    """Prove the step in which an operator asks a frontend how to fence the active segment.
+    """Prove the step in which an operator gets the `Roll` to fence a frontend's head.
 
     An operator does that before a split, for example.
     """

@@ -44,7 +44,7 @@ class ClaimSolver:
         self._cores: defaultdict[Formula, list[frozenset[str]]] = defaultdict(list)
 
     def counterexample(self, facts: dict[str, None], claims: Iterable[Formula]) -> Valuation | None:
-        """Return values that satisfy all `facts` but break one of the `claims`, or None."""
+        """Return values that satisfy all `facts` (an ordered set) but break a claim, or None."""
         left = [
             claim
             for claim in dict.fromkeys(claims)
@@ -78,6 +78,8 @@ class ClaimSolver:
         return self._parsed[text]
 
     def _evaluator_for(self, model: z3.ModelRef) -> Valuation:
+        """Return a function that evaluates an SMT-LIB term in `model`; a formula gives 0 or 1."""
+
         def value_of(text: str) -> int:
             value = model.eval(self._parse(f"(= {text} {text})").arg(0), model_completion=True)
             return int(z3.is_true(value)) if z3.is_bool(value) else int(value.as_long())

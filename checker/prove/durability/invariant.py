@@ -83,7 +83,7 @@ Claim = tuple[Part, Formula]
 
 def acknowledged_records_stay_on_a_majority(it: Lifetime) -> Formula:
     """[ROL-32] Until a segment expires, two of its three replicas hold all acknowledged records."""
-    return implies(_is_retained(it), _majority_has_acknowledged(it, it.replicas))
+    return implies(_is_retained(it), _majority_holds_acknowledged(it, it.replicas))
 
 
 def acknowledged_records_are_listed_below_the_edge(it: Lifetime) -> Formula:
@@ -283,7 +283,7 @@ def a_move_keeps_a_majority(it: Lifetime, replicas: Brokers, moves: int | None) 
         _is_fenced_against_writes(it),
         are_replicas(replicas),
         moves is None or ascending(moves, it.moves),
-        implies(all_of(is_current, _is_retained(it)), _majority_has_acknowledged(it, replicas)),
+        implies(all_of(is_current, _is_retained(it)), _majority_holds_acknowledged(it, replicas)),
     )
 
 
@@ -335,7 +335,7 @@ def _is_fenced_against_writes(it: Lifetime) -> Formula:
     return any_of(primary, all_of(*followers))
 
 
-def _majority_has_acknowledged(it: Lifetime, brokers: Brokers) -> Formula:
+def _majority_holds_acknowledged(it: Lifetime, brokers: Brokers) -> Formula:
     holders = (
         all_of(copy.is_stored, equal(copy.start, it.start), ascending(it.acknowledged, copy.end))
         for copy in map(it.copy_at, brokers)

@@ -99,14 +99,14 @@ def any_value(field: str, name: str) -> Any:  # noqa: ANN401 - of any field
         marks.name = name
         return marks
 
-    def make(draw: Draw) -> Any:  # noqa: ANN401 - as above
+    def draw_entry(draw: Draw) -> Any:  # noqa: ANN401 - as above
         if not draw.pick(f"it has {name}", (False, True)):
             return None
         number, segment_id = any_integer(name), SegmentId(RANGE, any_integer(f"{name}.seq"))
         pairs = {"fencing": Fencing(segment_id, number), "closed": (segment_id, number)}
         return pairs.get(field, number)
 
-    return (LazyMap if field in {"fencing", "closed"} else _AnyCounter)(name, RANGE, make)
+    return (LazyMap if field in {"fencing", "closed"} else _AnyCounter)(name, RANGE, draw_entry)
 
 
 def has_no_other_range(value: Iterable[RangeId]) -> bool:
@@ -121,7 +121,7 @@ def _reference_function(name: str) -> Callable[..., Frontend]:
 
 
 def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], object]) -> None:
-    """Run any helper in `HELPERS`, and record the goal that it changes only its listed fields."""
+    """Run any of `HELPERS`; claim it changes only its listed fields. `head` makes any `Head`."""
     name = scene.pick("the helper", *HELPERS)
     helper = HELPERS[name]
     unread = ("options", "journal", *(() if helper.reads_view else ("view",)))
@@ -146,7 +146,7 @@ def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], objec
 
 
 def _helper_stub(helper: HelperSpec, front: Frontend, *given: Any) -> Frontend:  # noqa: ANN401 - see `HelperSpec`
-    """Return the frontend with arbitrary changes that `helper` allows; claim valid arguments."""
+    """Return the frontend with any change that `helper` allows; claim its arguments are valid."""
     made = active_draw().made
     scene = cast("Scene", made["scene"])
     made["calls"] = call = cast("int", made.get("calls", 0)) + 1

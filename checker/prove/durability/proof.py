@@ -116,12 +116,14 @@ class _StepResults:
             )
 
     def _next_counterexample(self, facts: dict[str, None], scene: Scene) -> Valuation | None:
+        """Return values that break a claim whose condition is not yet refuted, or None."""
         left = (claim for part, claim in scene.claims if part not in self.refuted)
         return self.judge.counterexample(facts, left)
 
     def _record_counterexamples(
         self, label: str, path: CodePath[Any], facts: dict[str, None]
     ) -> None:
+        """Store in `refuted` a counterexample for each further condition that a path breaks."""
         scene: Scene = path.outcome[0]
         # A step assumes only what it needs. A counterexample should fulfil the rest too.
         for seq in scene.named.values():
@@ -150,6 +152,7 @@ def _run_step(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
 
 
 def _path_facts(path: CodePath[Any], scene: Scene) -> dict[str, None]:
+    """Return a path's assumptions and branch conditions as an ordered set of SMT-LIB texts."""
     assumed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
     of_path = map(formula_of, (*path.domain, *path.condition))
     facts: tuple[Formula, ...] = (*scene.assumed, *assumed, *of_path)

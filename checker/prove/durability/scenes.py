@@ -127,13 +127,14 @@ def _from_hashable(value: Any) -> Any:  # noqa: ANN401 - whatever was spelled
 
 @lru_cache(maxsize=1 << 12)
 def _condition_formula(part: Part, spelled: object) -> Formula:
-    """Return the cached formula of `part` for hashable arguments, the segment's number first."""
+    """Return the formula of the condition `part`; `spelled` is (seq, *args), made hashable."""
     seq, *given = _from_hashable(spelled)
     return part(lifetime_of(seq), *given)
 
 
 @lru_cache(maxsize=1 << 10)
 def _distinct_brokers(name: str, count: int) -> tuple[tuple[Broker, ...], Formula]:
+    """Return `count` symbolic brokers, and the formula that says that they all differ."""
     brokers = tuple(cast("Broker", AnyBroker(name, unknown(f"{name}.{n}"))) for n in range(count))
     return brokers, invariant.are_different(broker_numbers(brokers))
 
@@ -160,7 +161,7 @@ class Scene:
     @property
     def picked(self) -> list[str]:
         """A description of each choice made on this execution path, for a counterexample."""
-        return [f"{name}: {_describe_option(option)}" for name, option in self._picks]
+        return [f"{name}: {_describe_picked_option(option)}" for name, option in self._picks]
 
     def pick(self, name: str, *options: Value) -> Value:
         """Return one of the options; the proof explores a separate execution path for each."""
@@ -217,7 +218,7 @@ class Scene:
         return it
 
     def segment(self, name: str, *, is_active: bool) -> Segment:
-        """Return a segment with unknown numbers, as the control plane or a view might list it."""
+        """Return an arbitrary active or sealed segment; assume only that its replicas differ."""
         return _any_segment(name, self.brokers(f"{name}.replica"), is_active=is_active)
 
     def entries(self, name: str) -> list[Listed]:
@@ -465,6 +466,7 @@ def precondition_of(
 
 @lru_cache(maxsize=1 << 8)
 def _cached_segment_facts(spelled: object) -> tuple[Formula, ...]:
+    """Return a segment's invariant formulas; `spelled` is (seq, *brokers), made hashable."""
     seq, *brokers = _from_hashable(spelled)
     return tuple(
         formula for _, formula in invariant.segment_facts(lifetime_of(seq), tuple(brokers))
@@ -480,7 +482,7 @@ def _any_segment(name: str, replicas: tuple[Broker, ...], *, is_active: bool) ->
     return MovedSegment(RANGE, replicas, start, State.SEALED, length, size, opened, sealed, moves)
 
 
-def _describe_option(option: object) -> str:
+def _describe_picked_option(option: object) -> str:
     match option:
         case bool():
             return "yes" if option else "no"
@@ -491,7 +493,7 @@ def _describe_option(option: object) -> str:
         case SegmentId():
             return str(option.seq)
         case tuple():
-            return _describe_option(option[0])
+            return _describe_picked_option(option[0])
         case _:
             kind = option if isinstance(option, type) else type(option)
             return str(option) if kind in {str, int} else kind.__name__

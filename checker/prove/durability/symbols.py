@@ -201,6 +201,7 @@ class RunList(SymbolicLength):
         return RunList(*runs)
 
     def _absolute_index(self, index: int | None, default: int) -> int:
+        """Return a slice bound counted from the start; `default` if it is None."""
         if index is None:
             return default
         return index if index >= 0 else index + self.size
@@ -216,12 +217,13 @@ def _slice_run(run: RecordRun, low: int, high: int) -> RecordRun:
     return record_run(run.serial + low, high - low, None if offset is None else offset + low)
 
 
-def _symbolic_tuple(values: Iterable[object] = ()) -> object:
+def _tuple_or_run_list(values: Iterable[object] = ()) -> object:
     found = tuple(values)
     return RunList(*runs_of(found)) if found and isinstance(found[0], RecordRun) else found
 
 
 def _symbolic_enumerate(values: Iterable[object], start: int = 0) -> object:
+    """Act like `enumerate`, but go through a `RunList` by groups of records."""
     return values.enumerated(start) if isinstance(values, RunList) else enumerate(values, start)
 
 
@@ -232,7 +234,7 @@ def symbolic_records() -> Iterator[None]:
     Only the reference's modules `producing` and `store` are patched.
     """
     for module in (producing, store):
-        vars(module).update(tuple=_symbolic_tuple, enumerate=_symbolic_enumerate)
+        vars(module).update(tuple=_tuple_or_run_list, enumerate=_symbolic_enumerate)
     try:
         yield
     finally:

@@ -61,7 +61,7 @@ def _test_file(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
 
 
 def _test_lines(hole: Hole, status: Status, run: HarmfulRun) -> Iterator[str]:
-    """Yield the lines of the ExUnit test for one finding."""
+    """Yield one finding's ExUnit test, after a comment on its symptom and its repairs."""
     said = [
         f"A user sees: {SEEN_AS[status.finding]}.",
         f"In Malachi: {status.note}. More: `malachi-model findings {status.finding}`.",

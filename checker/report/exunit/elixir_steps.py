@@ -182,7 +182,7 @@ def _operator_lines(task: Task) -> Iterator[str]:
 
 
 def _is_answered_next(task: Task, later: Sequence[Task]) -> bool:
-    """Return whether a node's request is answered in the very next step.
+    """Return whether the next task in `later` answers a node's request `task`.
 
     Consumers' reads in `later` are ignored. It is also true if the request is the last step.
     """
@@ -211,7 +211,7 @@ def _roll_lines(run: HarmfulRun, task: Task, later: Sequence[Task]) -> Iterator[
 
 
 def _reaches_option(run: HarmfulRun, task: Task) -> str:
-    """Return the option `reaches:`, the followers that a batch or fence reaches; empty if all."""
+    """Return the option `reaches:`, the followers that a fault spares; empty without a fault."""
     if not task.fault:
         return ""
     if task.fault == "it misses every follower":
@@ -223,7 +223,7 @@ def _reaches_option(run: HarmfulRun, task: Task) -> str:
 
 
 def _assertion_lines(run: HarmfulRun, lines: Sequence[str]) -> Iterator[str]:
-    """Yield the Elixir lines for a run's last step, with the assertion that fails there."""
+    """Yield the Elixir assertion that fails at a run's last step, whose own code is `lines`."""
     last = run.moments[-1]
     if last.task.name == "produce" and any(each in run.broken for each in FAILURES):
         yield from ("", f"assert {lines[-1]} == :ok")

@@ -6,11 +6,11 @@ from functools import partial
 from typing import NamedTuple
 
 from malachi_model.checker.model.cluster.judging import JudgedRule
-from malachi_model.checker.model.cluster.model import scripted
+from malachi_model.checker.model.cluster.model import scripted_model
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import Task
 from malachi_model.checker.model.cluster.stepping import configuration_of
-from malachi_model.checker.model.defects.seeding import build_without
+from malachi_model.checker.model.defects.seeding import build_without_laws
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.promises.facts import Fact
@@ -52,8 +52,8 @@ def shortest_run(scope: str) -> HarmfulRun | None:
     world = settings_named(scope)
     assert world is not None, f"{scope} names a world"
     assert world.script is not None, f"{scope} is a script"
-    build = partial(scripted, scope, world.script, world.faults, rules_of(scope), WATCHFUL)
-    model = build_without(build, UNSEEN)
+    build = partial(scripted_model, scope, world.script, world.faults, rules_of(scope), WATCHFUL)
+    model = build_without_laws(build, UNSEEN)
     report = search(model)
     if report.stopped_by is not None:
         raise KeyboardInterrupt
@@ -69,7 +69,7 @@ def _script_steps(model: Model, trace: Trace) -> Iterator[ScriptStep]:
     for move in trace.moves:
         rule = rules[move.step]
         assert isinstance(rule, JudgedRule), "it is a step of the cluster"
-        ways = rule.ways_from([parts[name] for name in rule.space.names])
+        ways = rule.outcomes_from([parts[name] for name in rule.space.names])
         *_, option, done = next(each.move for each in ways if each.outcome.label == move.label)
         assert option is not None, "a written script has no audit step"
         assert done is not None, "a written script has no audit step"

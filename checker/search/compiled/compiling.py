@@ -107,6 +107,7 @@ def translate_to_ir(source: str, constants: Mapping[str, object], called: set[st
 
 
 def _define(name: str, parameters: Sequence[str], body: str, *, is_called: bool) -> str:
+    """Return the LLVM IR definition of a function: exported if `is_called`, else inlined."""
     linkage, inlined = ("", "") if is_called else ("internal", "alwaysinline")
     given = ", ".join(f"i64 %{each}" for each in parameters)
     return f"define {linkage} i64 @kernel.{name}({given}) {inlined} {ATTRIBUTES} {{\n{body}\n}}"
@@ -266,6 +267,7 @@ class FunctionTranslator:
         return no
 
     def _begin_block(self, label: str) -> str:
+        """Jump to a new basic block named `label`, start it, and return the label."""
         self.lines += [f"br label %{label}", f"{label}:"]
         return label
 
@@ -274,6 +276,7 @@ class FunctionTranslator:
 
 
 def _elements(node: ast.expr) -> Sequence[ast.expr]:
+    """Return the elements of a tuple expression, or else the expression alone in a list."""
     return node.elts if isinstance(node, ast.Tuple) else [node]
 
 

@@ -296,7 +296,7 @@ def find_slot_from(place: int, table: int, last: int, row: int, masks: int, who:
 
 
 def emit_successors(context: int, row: int, information: int, target: int) -> int:
-    """Apply a step's cached outcomes to a state, and write the successors at address `target`.
+    """Write the successors from a step's cached outcomes at `target`, except redundant ones.
 
     `information` comes from the cache entry, and encodes the number and position of the outcomes.
     Returns the address after the last successor.
@@ -367,7 +367,7 @@ def append_pair(context: int, pairs: int, count: int, index: int, who: int) -> N
 
 
 def expand(context: int) -> int:
-    """Generate the successors of a range of states from cached outcomes, and list cache misses.
+    """Generate successors from cached outcomes until a buffer fills, and list the cache misses.
 
     Each group of steps is looked up for a whole block of states before the next group is:
     neighbouring states share most of their keys, so the slots stay in the processor's cache.
@@ -434,7 +434,7 @@ def has_outcomes(information: int) -> bool:
 
 
 def answer_misses(context: int) -> int:
-    """Generate the successors that `expand` skipped because their outcomes were not cached.
+    """Generate the successors that `expand` skipped at cache misses, until a buffer fills.
 
     Call this once Python has cached them. It begins at the cache miss with index FIRST.
     """
@@ -455,7 +455,7 @@ def answer_misses(context: int) -> int:
 
 
 def collect(context: int) -> int:
-    """Reserve a cache slot for each distinct miss, and list these keys for Python to evaluate.
+    """Reserve a cache slot for each distinct miss while there is room, and list the new keys.
 
     Begins at the miss with index FIRST.
     """
@@ -496,7 +496,7 @@ def reserve_slot(
 
 
 def take_in(context: int) -> int:
-    """Add each input state to the visited set unless it is there, beginning at index FIRST.
+    """Add the new input states to the visited set, from index FIRST until its index is full.
 
     To hide memory latency, the loop works on three states at once. It prefetches the index entry
     for one, prefetches the stored state for another, and compares the third. A state is left to
@@ -593,7 +593,7 @@ def copy_state(target: int, row: int) -> None:
 
 
 def ask(context: int) -> int:
-    """Look up the cached results of the invariants and goals for a range of states.
+    """Check a range of states against the cached results of the invariants and goals.
 
     Lists the cache misses, and the states that break an invariant or reach a goal. These states are
     also counted for each invariant and goal.
@@ -618,7 +618,7 @@ def count_state(context: int, information: int) -> None:
 
 
 def tally_misses(context: int) -> int:
-    """Count the states that missed the cache and turned out to break an invariant or reach a goal.
+    """Add the cache misses that break an invariant or reach a goal to the counts of states.
 
     Call this once Python has filled in their results.
     """
@@ -668,7 +668,7 @@ def index_log(context: int) -> int:
 
 
 def rebuild(context: int) -> int:
-    """Rehash the entries of an old result cache into a new, empty one.
+    """Rehash the entries of an old result cache into a new one, dropping those with no result.
 
     ROWS holds the old cache's address, and LAST its number of slots.
     """
@@ -687,7 +687,7 @@ def rebuild(context: int) -> int:
 
 
 def match(context: int) -> int:
-    """List the states that match a bit pattern, such as those where a step reads given values.
+    """List the states from index FIRST to LAST whose masked bits equal a given pattern.
 
     The arguments KEY and MASKS point to the pattern, and to the mask of the bits to compare.
     """
@@ -756,7 +756,7 @@ def lay_out(context: int) -> int:
 
 
 def split(context: int) -> int:
-    """List the results of single steps that are still needed for new cache entries of groups.
+    """List the keys of single steps that must be evaluated before their groups can be cached.
 
     A group of steps shares one cache entry, which is built from the entries of its steps. The
     argument IN points to the groups' new keys. This loop runs twice: for the steps' guards, and

@@ -114,6 +114,7 @@ def _assign_words(widths: Sequence[int], words: int) -> list[int] | None:
 
 
 def _build_layout(widths: Sequence[int], placed: Sequence[int], words: int) -> BitLayout:
+    """Return the layout in which variable `i` has `widths[i]` bits in the word `placed[i]`."""
     shifts, taken = [], [0] * words
     for width, word in zip(widths, placed, strict=True):
         shifts.append(taken[word])

@@ -164,7 +164,7 @@ class PredicateEvaluator:
         self._outcome = [0] * (layout.words + 1)
 
     def answer(self, who: int, words: Words) -> Records:
-        """Evaluate a group of invariants, or a goal, on a packed state, and record the result.
+        """Evaluate the invariant group or goal number `who` on a state, and record the result.
 
         Returns one dummy outcome if an invariant is broken or the goal is reached, and otherwise
         none. Nothing is evaluated twice on the same values.
@@ -246,6 +246,7 @@ class ResultCache:
         self._write_masks()
 
     def _write_masks(self) -> None:
+        """Build the masks of the bits that each step or predicate reads, and a new key buffer."""
         words = self.layout.words
         self._keys = Block(MOST_KEYS * (words + 2))
         self._masks = Block(len(self.reads) * words)
@@ -380,6 +381,7 @@ def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Gro
     counts: dict[frozenset[int], int] = {}
 
     def keys(parts: frozenset[int]) -> int:
+        """Return how many distinct cache keys the variables `parts` have in the sampled states."""
         if parts not in counts:
             mask = sum(((1 << width) - 1) << width * part for part in parts)
             counts[parts] = len(set(map(mask.__and__, sample)))
@@ -461,6 +463,7 @@ class GroupedCache(ResultCache):
         return GroupedCache(self._steps, groups)
 
     def _evaluate_steps(self, count: int, moved: int) -> None:
+        """Cache the missing results of the groups' steps, or of their guards if `moved` is set."""
         view, steps = self._context.view, self._steps
         view[k.NEXT], view[k.MOVED] = 0, moved
         while view[k.NEXT] < count:

@@ -179,6 +179,7 @@ class Partition:
         self._log.ensure_size((self.count + rows) * self.words)
 
     def _add_portion(self, machine: Kernels, last: int, portion: int) -> None:
+        """Add those of the `last` input states whose hash falls into slice number `portion`."""
         context, view, start = self._context, self._context.view, 0
         while start < last:
             self.attach(view, portion)
@@ -225,11 +226,11 @@ class Partition:
         return HALF << self._bits
 
     def growth_with(self, rows: int) -> int:
-        """Return by how many bytes the hash index may grow if `rows` more states are added."""
+        """Return the bytes that doubling the hash index takes if `rows` more overfill it, or 0."""
         return self.index_bytes if self.count + rows > int(FULL * (1 << self._bits)) else 0
 
     def bytes_for(self, rows: int) -> int:
-        """Return the bytes that this half of the visited set needs if both hold `rows` states."""
+        """Estimate the bytes that this half needs if the whole visited set has `rows` states."""
         return int(rows / PARTITIONS * (self.words * WORD + 2 * HALF / FULL))
 
     def reserve(self, rows: int) -> None:
@@ -268,7 +269,7 @@ def repack_into_halves(
     move: Repacking,
     source: tuple[int, int, int],
 ) -> None:
-    """Repack states in a new bit layout, and add each to its half of the visited set."""
+    """Repack the states at `source` (address, record size, count) and add them to `partitions`."""
     address, stride, count = source
     words = partitions[0].words
     copied = Block(min(count, buffers.rows) * words)
@@ -328,7 +329,7 @@ class RamBudget:
         self._first_bits = FIRST_BITS
 
     def presize(self, states: int) -> None:
-        """Presize the visited set for the expected number of states, if memory is plentiful."""
+        """Choose the first size of the hash index for `states` states, if memory is plentiful."""
         if self.folder is None and min(self.most, address_space_left()) > PLENTY:
             bits = int(min(states, MOST_EXPECTED) / PARTITIONS / FULL).bit_length()
             self._first_bits = max(FIRST_BITS, bits)
@@ -415,7 +416,7 @@ def memory_budget(
 
 
 def memory_allowed(root: Path = Path("/")) -> int:
-    """Return how many bytes this process may use, given the machine and its control groups."""
+    """Return the bytes that the machine and its control groups allow, less a share for others."""
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return int(min([machine, *memory_limits(root)]) * (1 - SPARED))
 

@@ -232,7 +232,7 @@ class Compiled:
         ends: Bounds,
         prepare: Callable[[int, memoryview], None] | None = None,
     ) -> Bounds:
-        """Run a compiled loop on the next batch of states in each half of the visited set.
+        """Run `kernel` on one batch of states per half, after `prepare(half, argument array)`.
 
         The batches begin at `firsts` and stop before `ends`. Returns the indices at which the next
         batches begin.
@@ -274,6 +274,7 @@ class Compiled:
         self.foreign, self._is_regrouped = len(self.bounds), True
 
     def _expand_layer(self) -> bool:
+        """Generate the successors of the current layer; return False if the search had to stop."""
         if self.states > LARGE and not self._is_regrouped:
             self._regroup()
         while self._firsts != self._to:
@@ -299,6 +300,7 @@ class Compiled:
         return True
 
     def _run_round(self, counted: int) -> None:
+        """Expand one batch of states. `counted` is the transition count to restore for a retry."""
         nexts = self.run_kernel(self.steps, self._expand, self._firsts, self._to)
         self._lookups += (sum(nexts) - sum(self._firsts)) * len(self.steps.active)
         self._misses += sum(each.context.view[k.MISS_COUNT] for each in self.buffers)
@@ -323,10 +325,12 @@ class Compiled:
         return False
 
     def _say(self, what: str) -> None:
+        """Pass a message to the warning callback, if there is one."""
         if self._warn is not None:
             self._warn(what)
 
     def _memory_stop_reason(self) -> str | None:
+        """Spill states if needed; if the search must stop, warn and return `memory` or `disk`."""
         stop = self._budget.stop_reason(self.partitions, PARTITIONS * self._room)
         if stop is None:
             return None
@@ -398,6 +402,7 @@ class Compiled:
             self._on_both_halves(self._store_new, size)
 
     def _store_new(self, number: int) -> None:
+        """Add the buffered successors that are new to half `number` of the visited set."""
         for each in self.buffers:
             self.partitions[number].add_states(self.machine, each.out(number))
 
@@ -443,6 +448,7 @@ class Compiled:
         self._allocate(self.states)
 
     def _new_layout(self, words: int, states: int) -> BitLayout:
+        """Return a bit layout of at least `words` words, with spare bits for growing variables."""
         while len(self._ages) > 1 and self._ages[1][0] * YOUNGER <= states:
             del self._ages[0]
         return layout_for([len(values) for values in self.tables.values], self._ages[0][1], words)
@@ -474,7 +480,7 @@ class Compiled:
         )
 
     def resume_from(self, place: Frontier, calls: "array[int]", rows: Sequence[bytes]) -> bool:
-        """Restore a checkpoint, and return whether the rules give the same results as before."""
+        """Restore a checkpoint; return False if a rule's result differs or an invariant breaks."""
         if not self._rules.repeat_calls(calls) or self._rules.checksum() != place.answer_sum:
             return False
         self._change_layout(place.layout)
@@ -490,7 +496,7 @@ class Compiled:
         return not any(starmap(self._check_states, pairwise([*self.bounds[judged:], self._to])))
 
     def _report_progress(self, frontier: int) -> None:
-        self.limits.speak(
+        self.limits.report_progress(
             lambda seconds: Progress(
                 model=self.tables.model.name,
                 layer=len(self.bounds) - 1,
@@ -511,7 +517,7 @@ NO_HITS: Hits = ([],) * PARTITIONS
 
 
 def trace_of(search: Compiled) -> Trace | None:
-    """Return a shortest counterexample, or None if no invariant is broken.
+    """Return a shortest counterexample; None if nothing is broken or repacking failed midway.
 
     Ties are broken by the order of the steps.
     """
@@ -596,6 +602,7 @@ def _matching_states(
     layer: tuple[Bounds, Bounds],
     prepare: Callable[[int, memoryview], None] = _no_arguments,
 ) -> Hits:
+    """Run `kernel` over all states of a layer, and return the states that it lists as hits."""
     firsts, ends = layer
     found: Hits = tuple([] for _ in range(PARTITIONS))
     while firsts != ends:

@@ -341,7 +341,7 @@ class Sources:
         return ast.fix_missing_locations(tree)
 
     def gaps(self, ran: Collection[int], is_imported: Callable[[str], bool]) -> Iterator[Gap]:
-        """Yield a "not compared" note for each change that never ran, or that no run can test."""
+        """Yield a "not compared" note for each probe not in `ran`, and each untestable change."""
         missed: dict[tuple[str, str], dict[int, CodeProbe]] = {}
         for number, each in enumerate(self.probes):
             if number not in ran:
@@ -366,7 +366,7 @@ class Sources:
 def declaration_gaps(
     path: str, name: str, old: Definition | None, new: Definition | None
 ) -> Iterator[Gap]:
-    """Yield a "not compared" note for a changed signature, constant or default value.
+    """Yield a "not compared" note if a declaration changed in a way that callers may notice.
 
     Running the code cannot show that such a change was exercised.
     """

@@ -6,7 +6,11 @@ from typing import Any
 
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import case_types
-from malachi_model.checker.model.cases.scope_cases import CaseModel, broken_reports, run_scope_case
+from malachi_model.checker.model.cases.scope_cases import (
+    CaseModel,
+    all_laws_as_broken,
+    run_scope_case,
+)
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
@@ -58,7 +62,7 @@ def model_of(version: SpecVersion, finding: Any) -> Model:  # noqa: ANN401 - of 
 
 
 def unlisted_model(version: SpecVersion, finding: Any) -> Iterator[Model]:  # noqa: ANN401 - of either
-    """Yield the model in which to search for a finding that this version does not list.
+    """Yield this version's model for a finding that only one of the two versions lists.
 
     A version that fixes a finding also removes it from its list. So the model is built from the
     finding's scope, with only the finding's invariant. Nothing is yielded if the version lacks that
@@ -67,7 +71,7 @@ def unlisted_model(version: SpecVersion, finding: Any) -> Iterator[Model]:  # no
     if version.overlay is None and version["scope_named"](finding.scope) is not None:
         with suppress(CommandError):  # the first release cannot add a law to a scope
             model = version["world_with"](finding.scope, {}, tempting=finding.law)
-            if any(each.name == finding.law for each in broken_reports(model)):
+            if any(each.name == finding.law for each in all_laws_as_broken(model)):
                 yield version["judged_by"](model, {finding.law})
 
 

@@ -178,7 +178,7 @@ class Suites:
         if found:
             is_judged, side = max(found)
             scenario = scenarios[side]
-            told = self._explain(
+            told = self._describe_difference(
                 side, scenario, scenario.steps, "replaced" if is_judged else "free"
             )
             result.differences.append(told)
@@ -206,9 +206,15 @@ class Suites:
             calls.append(made)
         cause = cause_of(self.pair, calls[0], calls[1], Origin("the control plane or a store"))
         cases = case_texts(self.pair, self.suites[1].version, scenarios[1], scenarios[1].steps)
-        return Comparison([first_difference("replaced", cause, name, (own[0], own[1]), cases)])
+        return Comparison([difference_entry("replaced", cause, name, (own[0], own[1]), cases)])
 
-    def _explain(self, side: int, scenario: Any, steps: Steps, kind: Kind) -> VersionDifference:  # noqa: ANN401
+    def _describe_difference(
+        self,
+        side: int,
+        scenario: Any,  # noqa: ANN401
+        steps: Steps,
+        kind: Kind,
+    ) -> VersionDifference:
         """Play steps on which the two brokers differ; return the difference with its cause."""
         suite, brokers = self.suites[side], [WatchedBroker(each) for each in self.suites]
         old, new = (suite.play(scenario, steps, each) for each in brokers)
@@ -217,7 +223,7 @@ class Suites:
         before, after = (each.calls.get(last["id"], []) for each in brokers)
         cause = cause_of(self.pair, before, after, Origin(last.get("op", "state"), "", clauses[:1]))
         cases = case_texts(self.pair, suite.version, scenario, steps)
-        return first_difference(kind, cause, scenario.id, (old, new), cases)
+        return difference_entry(kind, cause, scenario.id, (old, new), cases)
 
     def shrink(self, found: VersionDifference) -> VersionDifference:
         """Shrink a difference between brokers by removing the steps that it does not need."""
@@ -229,7 +235,9 @@ class Suites:
             """Return whether these steps still show a difference with the same cause."""
             if not first_divergence(*self._play_both(side, scenario, steps)):
                 return False
-            return self._explain(side, scenario, steps, found.kind).cause.is_like(found.cause)
+            return self._describe_difference(side, scenario, steps, found.kind).cause.is_like(
+                found.cause
+            )
 
         steps = scenario.steps
         if not still_differs(steps):
@@ -239,7 +247,9 @@ class Suites:
             fewer = steps[:at] + steps[at + 1 :]
             if getattr(steps[at], "op", "") != "open" and still_differs(fewer):
                 steps = fewer
-        return replace(self._explain(side, scenario, steps, found.kind), scenarios=found.scenarios)
+        return replace(
+            self._describe_difference(side, scenario, steps, found.kind), scenarios=found.scenarios
+        )
 
 
 def calls_to_divergence(old: Conversation, new: Conversation) -> list[Message]:
@@ -251,7 +261,7 @@ def calls_to_divergence(old: Conversation, new: Conversation) -> list[Message]:
 
 
 def run_lines(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
-    """Yield a line for each call of a run, and each action of the control plane or a store."""
+    """Yield a line for each call of a run, and for each step of another actor before a call."""
     coming = iter(steps)
     for call in calls:
         for step in takewhile(lambda each: not hasattr(each, "op"), coming):
@@ -261,7 +271,7 @@ def run_lines(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
         yield f"{call.get('broker')} calls {call.get('op')}({said})"
 
 
-def first_difference(
+def difference_entry(
     kind: Kind,
     cause: Origin,
     name: str,
@@ -324,7 +334,7 @@ def case_texts(pair: Pair, writer: SpecVersion, scenario: object, steps: Steps) 
 
 
 def with_expected_reply(version: SpecVersion, text: str) -> str:
-    """Run a case in a version; return its text with the last reply as the expected one."""
+    """Return a case's text, expecting this version's last reply; unchanged if it cannot run."""
     try:
         case = version["parse"](text)
         run = version["begun"](case)

@@ -14,7 +14,7 @@ from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.tools.compare import results, structural
-from malachi_model.checker.tools.compare.culprits import cause_of, clauses_at_issue, record_calls
+from malachi_model.checker.tools.compare.culprits import cause_of, fallback_clauses, record_calls
 from malachi_model.checker.tools.compare.product import Divergence, Product, SharedOutcome, StepEnd
 from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, Origin, ValueDiff
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
@@ -95,8 +95,8 @@ def definition_gaps(pair: Pair, name: str, old: Model, new: Model) -> Iterator[G
             yield Gap("scope", name, f"{only} has the parts {', '.join(parts)}")
         if not pair.sources.paths:
             continue
-        laws = {law.name for law in scope_cases.broken_reports(own)} - {
-            law.name for law in scope_cases.broken_reports(other)
+        laws = {law.name for law in scope_cases.all_laws_as_broken(own)} - {
+            law.name for law in scope_cases.all_laws_as_broken(other)
         }
         yield from (Gap("law", law, f"judged in some scopes by {only}") for law in sorted(laws))
         if fair := sorted(own.fair - other.fair):
@@ -147,7 +147,7 @@ class ScopeComparison:
             with record_calls(version) as made:
                 again()
             calls.append(made)
-        otherwise = Origin(f"the rule {parting.rule}", "", clauses_at_issue(*calls))
+        otherwise = Origin(f"the rule {parting.rule}", "", fallback_clauses(*calls))
         return cause_of(self.pair, calls[0], calls[1], otherwise)
 
     def told(
@@ -202,7 +202,7 @@ def displayed_states(stage: CaseModel, moves: Moves) -> list[Parts]:
 def as_case_steps(
     moves: Moves, shown: Sequence[Parts], apart: Sequence[str]
 ) -> Iterator[ScopeStep]:
-    """Convert a run to the steps of a case file.
+    """Convert a run to case steps. `shown` has its states, and `apart` the fields that differ.
 
     The last step also expects this version's value wherever the two versions differ.
     """

@@ -52,7 +52,7 @@ class Reachable:
         return len(own), trace_of_moves(self.model, way, LawReport("", "", "", "holds"))
 
     def lines(self, word: str, count: int, trace: Trace) -> Iterator[str]:
-        """Yield lines with the number of states gained or lost, and the run to the first."""
+        """Yield the count of the `new` or `lost` (`word`) states, and the run to the first."""
         if not count:
             yield f"No state is {word}."
             return

@@ -114,7 +114,7 @@ class ComparisonReport:
                 place = f" ({each.cause.place})" if each.cause.place else ""
                 said = f"Difference {number}, in {each.cause.function}{place}: {KINDS[each.kind]}"
                 yield "line", [said]
-                yield "run", [*self._run_lines(each)]
+                yield "run", [*self._difference_lines(each)]
         if result.verdicts:
             yield "heading", ["Scenarios whose verdict changes (old broker -> new broker)"]
             rows = [f"{x.name}, {x.suite} suite: {x.old} -> {x.new}" for x in result.verdicts]
@@ -164,8 +164,8 @@ class ComparisonReport:
             listed = ", ".join(self._abridged(result.functions) if many else result.functions)
             yield f"Edited and run, without a difference of their own: {listed}."
 
-    def _run_lines(self, found: results.VersionDifference) -> Iterator[str]:
-        """Yield the steps that show a difference, and how each version goes on."""
+    def _difference_lines(self, found: results.VersionDifference) -> Iterator[str]:
+        """Yield a difference's steps, each version's ending, and where the difference shows."""
         yield from (f"{at}. {label}" for at, label in enumerate(found.run, 1))
         last = len(found.run) + 1
         if found.old.outcome == found.new.outcome:

@@ -98,7 +98,7 @@ def record_calls(version: SpecVersion) -> Iterator[list[FunctionCall]]:
 def cause_of(
     pair: Pair, old: Sequence[FunctionCall], new: Sequence[FunctionCall], otherwise: Origin
 ) -> Origin:
-    """Return the cause of a difference, given the calls that each version made in its last step."""
+    """Return the function to blame, given each version's calls; `otherwise` if none is found."""
     if len(pair.overlays) == 1 and not pair.sources.paths:
         return cause_of_overlay(pair.new if pair.new.overlay else pair.old)
     values = CallValues()
@@ -118,7 +118,7 @@ def cause_of(
     return suspect or otherwise
 
 
-def clauses_at_issue(old: Sequence[FunctionCall], new: Sequence[FunctionCall]) -> tuple[str, ...]:
+def fallback_clauses(old: Sequence[FunctionCall], new: Sequence[FunctionCall]) -> tuple[str, ...]:
     """Return the clauses to cite for a difference when its causing function is unknown.
 
     `old` and `new` are the function calls of each version. If some repair functions ran in only one

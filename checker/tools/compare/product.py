@@ -60,7 +60,7 @@ class Divergence:
 
 
 def outcomes_of_step(step: Step | None, state: Parts) -> list[StepEnd]:
-    """Return the outcomes of a step in a state. An exception counts as an outcome."""
+    """Return a step's outcomes; none if it is missing or disabled. An exception counts as one."""
     if step is None or not passes_guard(step, state):
         return []
     try:
@@ -215,7 +215,7 @@ class Joint:
         return [Outcome(each.ends[1].label, each.numbers) for each in answer[0]] if answer else []
 
     def answer(self, numbers: Row) -> JointResult | None:
-        """Run this step in both versions, cache the result, and record its divergences.
+        """Run this step in both versions on the value pairs `numbers`; record its divergences.
 
         Returns the outcomes that agree and those that differ, or None if there are none.
         """
@@ -240,7 +240,7 @@ class Joint:
 def compare_verdicts(
     parting: Divergence, asks: Sequence[Callable[[], bool]]
 ) -> Iterator[Divergence]:
-    """Evaluate an invariant in both versions, and yield a divergence if the results differ."""
+    """Call `asks`, one invariant check per version; yield `parting` if their results differ."""
     said = tuple("holds" if ask() else "is broken" for ask in asks)
     if said[0] != said[1]:
         yield replace(parting, again=tuple(asks), holds=said)

@@ -165,5 +165,5 @@ class Comparison:
 
 
 def error_line(error: BaseException) -> str:
-    """Describe an exception in one line."""
+    """Return `raises TYPE: MESSAGE` for an exception, on one line."""
     return " ".join(f"raises {type(error).__name__}: {error}".split()).removesuffix(":")

@@ -82,14 +82,14 @@ class ValueComparer:
         key = id(old), id(new)
         known = self._known.get(key)
         if known is None:
-            known = self._known[key] = tuple(self._walk(old, new)), old, new
+            known = self._known[key] = tuple(self._nested_differences(old, new)), old, new
         return known[0] and tuple(each._replace(path=path + each.path) for each in known[0])
 
     def is_opaque(self, value: object) -> bool:
         """Return whether a value cannot be compared, such as a function."""
         return callable(value)
 
-    def _walk(self, old: Any, new: Any) -> Iterator[PathChange]:  # noqa: ANN401 - any values
+    def _nested_differences(self, old: Any, new: Any) -> Iterator[PathChange]:  # noqa: ANN401 - any values
         """Yield the differences between two values, by descending into their structure."""
         kinds = type(old), type(new)
         if kinds not in self._fields:

@@ -275,7 +275,7 @@ def root_of(name: str | None, stack: ExitStack) -> Path | None:
 
 
 def with_overlay(version: SpecVersion, name: str) -> SpecVersion:
-    """Return the version with the named defect or remedy applied, or raise CommandError."""
+    """Return the version with a defect, or a finding's remedy, applied; or raise CommandError."""
     if (defect := version["defect_named"](name)) is not None:
         return replace(version, name=f"the defect {defect.name}", defect=defect)
     finding = version["finding_named"](name)

@@ -76,7 +76,7 @@ def connect_scheduler(address: str) -> Iterator["Scheduler"]:
         try:
             timeout = min(patience, CONNECT_SECONDS)
             connect = partial(distributed.Client, timeout=timeout, set_as_default=False)
-            client = _call_within(timeout + LEAVING_SECONDS, connect, address.strip())
+            client = _call_with_timeout(timeout + LEAVING_SECONDS, connect, address.strip())
         except Exception as error:  # noqa: BLE001 - each transport has errors of its own
             said = f"no Dask scheduler answers at {address} ({_one_line(error)})"
             raise CommandError(f"{said}: give the address that `dask scheduler` prints") from None
@@ -90,7 +90,7 @@ class NoAnswerError(Exception):
     """Dask did not answer in time, or a signal ended the wait."""
 
 
-def _call_within(
+def _call_with_timeout(
     seconds: float, function: Callable[..., Any], *given: object, is_last: bool = False
 ) -> Any:  # noqa: ANN401 - Dask has few types
     """Return what a blocking Dask function returns, or raise NoAnswerError after `seconds`.
@@ -119,7 +119,7 @@ def _call_within(
 def _clean_up(function: Callable[..., Any], *given: object) -> None:
     """Call a function of Dask that cleans up. The scheduler may be gone, so failure is ignored."""
     with suppress(Exception):
-        _call_within(LEAVING_SECONDS, function, *given, is_last=True)
+        _call_with_timeout(LEAVING_SECONDS, function, *given, is_last=True)
 
 
 def _refuse_other_python(name: str, version: str) -> None:
@@ -143,7 +143,7 @@ def _silence_dask() -> Iterator[None]:
 
 
 def _one_line(error: BaseException) -> str:
-    """Return an error's message on one line, or else the name of its type."""
+    """Return an error's message as one line of up to 200 characters, or else its type's name."""
     return " ".join(str(error).split())[:200] or type(error).__name__
 
 
@@ -173,15 +173,15 @@ class Scheduler:
             raise CommandError(f"nothing was done: {self._trouble}", Exit.UNFINISHED)
 
     def _call_client(self, function: Callable[..., Any], *given: object) -> Any:  # noqa: ANN401 - Dask has few types
-        """Call a client function; after any failure, keep its reason and return only None."""
+        """Return a client function's result; once any call has failed, return None at once."""
         try:
-            return None if self._trouble else _call_within(self._patience, function, *given)
+            return None if self._trouble else _call_with_timeout(self._patience, function, *given)
         except Exception as error:  # noqa: BLE001 - Dask raises a bare Exception for a closed client
             self._trouble = "interrupted" if REQUEST.is_made else f"{GONE} ({_one_line(error)})"
             return None
 
     def _check_workers(self) -> bool:
-        """Poll the workers; return whether to keep waiting. Raises if a Python version differs."""
+        """Return whether to keep waiting for the workers; raise if one has another Python."""
         threads = self._call_client(self._client.nthreads) or {}
         if threads.keys() - self._known and (
             versions := self._call_client(self._client.get_versions)
@@ -262,7 +262,9 @@ class Scheduler:
         """
         try:
             seconds = self._patience
-            address, python, outcome, errors = _call_within(2 * seconds, future.result, seconds)
+            address, python, outcome, errors = _call_with_timeout(
+                2 * seconds, future.result, seconds
+            )
         except Exception as error:  # noqa: BLE001 - whatever Dask or a worker's machine raises
             if isinstance(error, TimeoutError | NoAnswerError) and future.status != "error":
                 raise TimeoutError from None

@@ -42,7 +42,7 @@ class Part(NamedTuple):
         return int.from_bytes(digest[:8]) % self.total == self.number - 1
 
     def narrow(self, model: Model) -> Model:
-        """Restrict a model that was not searched yet to the runs of this part, and return it."""
+        """Restrict an unsearched model, in place, to the runs of this part, and return it."""
         rule = model.steps[0].rule
         assert isinstance(rule, JudgedRule), f"{model.name} is a model of the cluster"
         assert isinstance(rule.space, OpenSpace), f"{model.name} is an open search"

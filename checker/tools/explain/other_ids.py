@@ -247,7 +247,7 @@ def describe_deviation(name: str) -> Facts:
     yield from clause_sentences([deviation.clause])
 
 
-def describe_check(name: str) -> Facts:
+def describe_log_check(name: str) -> Facts:
     """Describe a check that `judge` applies to event logs."""
     yield "it checks", LAWS[name].sentence
     yield "kinds to log", ", ".join(LAWS[name].kinds) or "any kind of a frontend's calls"
@@ -288,7 +288,7 @@ def describe_call(name: str) -> Facts:
 
 
 def mention_catalogue(field: str) -> Catalogue:
-    """Return the `Catalogue` of the functions, commands or replies that clauses mention."""
+    """Return the catalogue of the `functions`, `commands` or `replies` (`field`) in clauses."""
 
     def names() -> Iterator[str]:
         """Yield the names that clauses mention, except the calls, which have their own entries."""
@@ -361,12 +361,12 @@ OTHERS = (
     Catalogue(
         "known deviation", lambda: (it.name for it in known_deviations().kinds), describe_deviation
     ),
-    Catalogue("check of event logs", LAWS.keys, describe_check),
+    Catalogue("check of event logs", LAWS.keys, describe_log_check),
     Catalogue("event", lambda: (each for each in KIND_OF if each not in CALLS), describe_event),
     Catalogue("anomaly in a client history", MEANINGS.keys, describe_anomaly),
     word_catalogue("mode", glossary.modes),
     word_catalogue("protocol generation", glossary.generations),
-    word_catalogue("word", glossary.words),
+    word_catalogue("word", glossary.word_definitions),
 )
 PROOF = Catalogue("invariant of the proof", proof_invariants, describe_proof_invariant)
 """The catalogue of the proof's invariants. It is searched last, because it imports the solver."""

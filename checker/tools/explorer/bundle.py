@@ -117,7 +117,7 @@ def zip_sources(traces: Mapping[str, Trace]) -> bytes:
 def write_explorer(
     folder: Path, runtime: Mapping[str, bytes] | None, traces: Mapping[str, Trace]
 ) -> None:
-    """Write the explorer's web page to a folder.
+    """Write the explorer's page to a folder, with Pyodide's files (`runtime`) and the traces.
 
     Without the files of Pyodide, the page only explains how to run the explorer locally.
     """

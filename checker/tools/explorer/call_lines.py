@@ -13,7 +13,7 @@ LONGEST = 80
 
 
 def simplify(term: object, depth: int = 6) -> object:  # noqa: PLR0911 - a case for each sort
-    """Simplify a JSON value by replacing each record, batch and roll with its short name."""
+    """Shorten a JSON value for display: abbreviate records, batches and rolls; drop minor keys."""
     match term:
         case dict() | list() if not depth:
             return term

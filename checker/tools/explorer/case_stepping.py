@@ -90,7 +90,7 @@ class CallStepper:
         return [choice for choice, _ in self._next_steps(path)]
 
     def take(self, path: Path, token: str) -> Visit | None:
-        """Take the step `token` after the run `path`, check invariants, and return the state.
+        """Take the step `token` after `path`; return the new state, or None if not offered.
 
         Raises ExplorerError for a call that cannot be made.
         """
@@ -234,7 +234,7 @@ def calls_of(name: str, front: Frontend, fresh: str) -> Iterator[tuple[str, Call
 
 
 def describe_taken(step: AnyStep, made: MadeCall | None) -> str:
-    """Describe a step that was taken, with a summary of its reply."""
+    """Describe a step that was taken, with a summary of the reply if it made a call (`made`)."""
     if made is None:
         return describe_next(step)
     match made.reply:

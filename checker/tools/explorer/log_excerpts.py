@@ -55,7 +55,7 @@ Reading = Callable[[LogReport], Iterable[LogEvent]]
 
 
 def excerpt_of(name: str, read: Reading) -> Excerpt:
-    """Return the events of a log that lead up to the first one that no correct node could log.
+    """Return the excerpt that leads to a log's first impossible event. `read` reopens the log.
 
     If there is none, the excerpt leads to the first harm to clients, or else to the end of the log.
     """
@@ -96,7 +96,7 @@ def judge_log(read: Reading) -> tuple[LogReport, LogViolation | None, LogEvent]:
     """
     report, recent, refused = LogReport(), deque[LogEvent](maxlen=RECENT), list[LogEvent]()
 
-    def remembering_events() -> Iterator[LogEvent]:
+    def buffering_events() -> Iterator[LogEvent]:
         """Yield the log's events, and keep those that lead up to the first violation."""
         first = None
         for event in read(report):
@@ -106,7 +106,7 @@ def judge_log(read: Reading) -> tuple[LogReport, LogViolation | None, LogEvent]:
                 first = report.impossible[0]
                 refused[:] = recent
 
-    judge_events(remembering_events(), EventLogJudge(report), WAITING)
+    judge_events(buffering_events(), EventLogJudge(report), WAITING)
     if not recent:
         raise ExplorerError("; ".join(["this log has no event", *report.notes()[-1:]]))
     found = next(iter(report.impossible or report.harm), None)
@@ -174,7 +174,7 @@ class Frames:
         raise log_changed_error(min(due))
 
     def _is_relevant(self, event: LogEvent) -> bool:
-        """Return whether an event may read or change one of the tracked ranges."""
+        """Return whether an event is wanted, is an open or snapshot, or affects a drawn range."""
         place, line, ranges = event.place, event.fields, self._logged.ranges
         if place in self._pinned or place.name in {"open", "snapshot"} or not ranges:
             return True

@@ -63,7 +63,7 @@ def stamps_of(line: Line) -> tuple[Stamp, Stamp]:
 
 
 def latest_segments(ids: Iterable[SegmentId]) -> Iterator[SegmentId]:
-    """Yield the ids of the last few segments of each range."""
+    """Yield the ids of the last `SEGMENTS` segments of each range."""
     for _, some in groupby(sorted(ids), lambda each: each.range_id):
         yield from list(some)[-SEGMENTS:]
 
@@ -129,7 +129,7 @@ class LoggedState:
                     self._retired.update([range_id] * is_retired(one))
 
     def _apply_command(self, command: Term, reply: Term) -> None:  # noqa: C901 - a case a command
-        """Apply a logged command to the listed segments, unless it was refused."""
+        """Apply a logged command to the known segments and retired ranges, if it succeeded."""
         if reply != "ok" and not (isinstance(reply, dict) and "ok" in reply):
             return
         listed = self._listed
@@ -159,7 +159,7 @@ class LoggedState:
                 pass
 
     def _update_copy(self, event: LogEvent) -> None:
-        """Update the state of a segment's copy from an event of its store."""
+        """Update a segment's copy from its store's event; forget the oldest beyond a limit."""
         line, node = event.fields, event.place.node
         segment_id = log_format.segment_of(line.get("segment"), "segment")
         if event.place.name == "drop":
@@ -236,7 +236,7 @@ def range_box(
     nothing: str,
     is_over: bool,
 ) -> Box:
-    """Return the picture element for a range, with those of its segments that are in `shown`."""
+    """Return a range's box with its segments in `shown`, or the text `nothing` if it has none."""
     boxes: list[Box] = []
     ids = sorted(each for each in listed if each.range_id == range_id)
     for is_shown, some in groupby(ids, shown.__contains__):

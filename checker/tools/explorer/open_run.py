@@ -45,7 +45,7 @@ def violations_of_run(path: stages.Path) -> dict[str, Violated]:
     return found
 
 
-def is_played_alike(case: ScopeCase, trace: Trace) -> bool:
+def replays_as_trace(case: ScopeCase, trace: Trace) -> bool:
     """Return whether `malachi-model run` takes the same steps for a case as the trace has."""
     run = scope_cases.new_scope_run(case)
     with suppress(MalformedError):
@@ -80,7 +80,7 @@ class Walk:
         self._warn_if_link_differs(wanted)
 
     def _warn_if_link_differs(self, wanted: int) -> None:
-        """Add notices if the scope, state or version differs from what the link's author saw."""
+        """Add notices if the scope, state, version or run length differs from the link's."""
         link, notices = self.given, self.notices
         if link.scope not in {"", self.subject.scope}:
             notices.insert(0, f"The scope was {link.scope}, and is {self.subject.scope} now.")
@@ -190,7 +190,7 @@ class Walk:
     def search(self, seconds: float) -> ViolationSearch:
         """Search for the shortest path from here that breaks an invariant not yet broken."""
         if not isinstance(self.stage, stages.ModelStepper):
-            return self._look_ahead()
+            return self._next_violation()
         broken = violations_of_run(self.past)
         model = judged_by(self.stage.model, self.stage.laws.keys() - broken.keys())
         report = search(
@@ -218,7 +218,7 @@ class Walk:
         see = f" Findings in this scope, with their own invariant or mode: {', '.join(known)}."
         return ViolationSearch(said + see * bool(known))
 
-    def _look_ahead(self) -> ViolationSearch:
+    def _next_violation(self) -> ViolationSearch:
         """Look for a violation in the remaining steps of a case file that lists frontend calls.
 
         Unlike a scope, such a case has no bounds, so other runs cannot be searched.
@@ -255,7 +255,7 @@ class Walk:
         world = setup_for(self.subject.scope, self.rule)
         case = scope_cases.case_of(trace, world, self.stage.show, heading.name, heading.about)
         twins = [at for at, each in enumerate(self.past) if each.token.endswith(stages.TWIN)]
-        if twins and not is_played_alike(case, trace):
+        if twins and not replays_as_trace(case, trace):
             raise ExplorerError(
                 f"step {twins[0]} has the same words as another outcome, which a case would take"
                 " in its place: keep this run as a link"

@@ -210,7 +210,7 @@ class ClusterDrawing:
         detail, now = self.detail, self.cluster.now
 
         def fact_box(title: str, words: Iterable[str], nothing: str = "") -> list[Box]:
-            """Return a list with the box for one fact; an empty list if it has no text."""
+            """Return one box with `words`, or else with `nothing`; no box if both are empty."""
             text = ", ".join(words) or nothing
             return [Box("fact", title, text)] if text else []
 
@@ -317,7 +317,7 @@ class ClusterDrawing:
         return cell
 
     def segment_at(self, range_id: RangeId, offset: int) -> SegmentId | None:
-        """Return the last stored segment of a range that holds an offset or ends at it."""
+        """Return the last stored segment of a range that holds or ends at an offset, or None."""
         found = (
             each
             for each, held in self.cluster.copies.items()

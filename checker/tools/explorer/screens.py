@@ -161,7 +161,7 @@ def screen_of(walk: Walk) -> Screen:
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
 
     def sort_key(choice: Choice) -> tuple[bool, bool, bool, str]:
-        """Sort the case's own step first, then frontends, then others, and faults last."""
+        """Return a key that puts the case's step first, then frontends, others, and faults last."""
         group = choice.group
         return group != CASE, group == FAULTS, not group.startswith("Frontend"), group
 

@@ -122,7 +122,7 @@ def message_of(
 
 
 def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> DrawnCluster:
-    """Convert the components of a model state to a `DrawnCluster`, for drawing."""
+    """Convert a model state to a `DrawnCluster`. `show` formats variables of unknown types."""
     if any(isinstance(each, fencecore.Store) for each in parts.values()):
         return _fencecore_cluster(parts)
     cluster = DrawnCluster(now=NOW)
@@ -131,14 +131,16 @@ def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> DrawnCluster:
         owner = re.split(r"[./]", name)[0]
         if name in cluster.frontends or (value is None and name != "coordinator"):
             continue
-        if _add_stored(cluster, name, value) or _add_batch_or_fence(cluster, owner, name, value):
+        if _add_storage_state(cluster, name, value) or _add_batch_or_fence(
+            cluster, owner, name, value
+        ):
             continue
-        if not _add_scripted(cluster, name, value):
+        if not _add_script_state(cluster, name, value):
             _add_other(cluster, owner, name, value, show({name: value}))
     return cluster
 
 
-def _add_stored(cluster: DrawnCluster, name: str, value: Hashable) -> bool:
+def _add_storage_state(cluster: DrawnCluster, name: str, value: Hashable) -> bool:
     """Add the control plane's or a broker's state to `cluster`; return False for other values."""
     match value:
         case View() if cluster.plane is None:
@@ -192,7 +194,7 @@ def _add_batch_or_fence(cluster: DrawnCluster, owner: str, name: str, value: Has
     return True
 
 
-def _add_scripted(cluster: DrawnCluster, name: str, value: Hashable) -> bool:
+def _add_script_state(cluster: DrawnCluster, name: str, value: Hashable) -> bool:
     """Add a state component to `cluster` if it is specific to models that run a script.
 
     Return whether it was added. The brokers' disks must have been added before.
@@ -252,7 +254,7 @@ def _carried_message(task: Task) -> MessageInFlight | None:
 
 
 def _add_other(cluster: DrawnCluster, owner: str, name: str, value: Hashable, said: Parts) -> None:
-    """Add any other state component to `cluster`: as a pending read, a cursor or a line of text."""
+    """Add any other variable to `cluster`, as a read, a cursor or its display form `said`."""
     facts, words = cluster.facts, {key: shown(each) for key, each in said.items()}
     match value:
         case part.Reading(left, view, is_recovering):

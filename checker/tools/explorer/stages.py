@@ -107,10 +107,10 @@ class ModelStepper:
         case = ScopeCase(Heading(""), Setup(model.name), ())
         self._judge = scope_cases.ScopeRun(case, scope_cases.CaseModel(model, show))
         self._known: dict[Visit, dict[str, tuple[Choice, Step, Parts, str]]] = {}
-        self.first = Visit(model.initial, broken=tuple(self._judge.broken_in(model.initial)))
+        self.first = Visit(model.initial, broken=tuple(self._judge.state_violations(model.initial)))
 
     def _outcomes(self, visit: Visit) -> dict[str, tuple[Choice, Step, Parts, str]]:
-        """Return every outcome of every step in a state, by its id in a link."""
+        """Map each outcome's link id to its choice, step, next state and original label."""
         if visit not in self._known:
             found: dict[str, tuple[Choice, Step, Parts, str]] = {}
             for step in self.model.steps:
@@ -143,7 +143,10 @@ class ModelStepper:
         visit = path[-1]
         if token not in visit.following and token in self._outcomes(visit):
             _, step, after, label = self._outcomes(visit)[token]
-            broken = *self._judge.broken_by(step, visit.parts, after), *self._judge.broken_in(after)
+            broken = (
+                *self._judge.step_violations(step, visit.parts, after),
+                *self._judge.state_violations(after),
+            )
             visit.following[token] = Visit(after, token, step.name, label, broken)
         return visit.following.get(token)
 
@@ -199,7 +202,7 @@ def is_fault(step: Step, before: Parts, after: Parts) -> bool:
 
 
 def actor_of_script(task: Task, words: str) -> str:
-    """Return the name of the participant, such as a frontend, that performs a script's action.
+    """Guess from the label text `words` which participant performs a script's action.
 
     It cannot be derived from the step, as in other models: a script's step writes every component
     of the state, and `c0` or `b0` in its label may be the name of a record.

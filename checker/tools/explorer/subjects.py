@@ -107,13 +107,13 @@ def evidence_named(name: str) -> Evidence | None:
     return defect_named(name) or finding_named(name) or assumptions.assumption_named(name)
 
 
-def rule_of_repairs(repairs: Collection[str]) -> str:
+def rule_set_name(repairs: Collection[str]) -> str:
     """Return the explorer's name for the rules with these repairs, such as `repaired`."""
     return REPAIRED if len(repairs) == len(REPAIRS) else f"{REPAIRED}:{'+'.join(repairs)}"
 
 
 def repairs_in(rule: str) -> Collection[str]:
-    """Return the names of the repairs that the named set of rules includes."""
+    """Return the repairs that a name such as `repaired:A+B` selects; none for any other name."""
     kind, _, named = rule.partition(":")
     names = named.split("+") if named else list(REPAIRS)
     return names if kind == REPAIRED and {*names} <= REPAIRS.keys() else ()
@@ -272,7 +272,7 @@ def evidence_subject(found: Evidence) -> ExplorerSubject:
         return subject
     case = parse(text)
     assert isinstance(case, ScopeCase), "a search takes the steps of a world"
-    return with_run(subject, case)
+    return with_recorded_run(subject, case)
 
 
 def case_subject(case: Case) -> ExplorerSubject:
@@ -284,7 +284,7 @@ def case_subject(case: Case) -> ExplorerSubject:
         return replace(subject, recorded=(NEXT,) * len(case.steps))
     world = case.world
     rule = world.defect or world.finding or (world.remedy + REMEDY if world.remedy else SPECIFIED)
-    return with_run(ExplorerSubject(name, about, world.scope, rule), case)
+    return with_recorded_run(ExplorerSubject(name, about, world.scope, rule), case)
 
 
 def failure_in(case: CallCase) -> SavedFailure | None:
@@ -310,7 +310,7 @@ def check_length(steps: int) -> None:
         )
 
 
-def with_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubject:
+def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubject:
     """Play a case file as `malachi-model run` does, and return `subject` with that run stored.
 
     Some results need the whole run: outcomes that differ from what the case expects, and liveness

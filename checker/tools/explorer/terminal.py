@@ -99,7 +99,7 @@ def step_lines(screen: Screen) -> list[str]:
 
 
 def screen_lines(screen: Screen, width: int) -> Iterator[str]:
-    """Yield the lines of a whole screen."""
+    """Yield the lines of a whole screen, for a terminal that is `width` columns wide."""
     yield " ".join(screen.notices)
     yield from step_lines(screen)[: screen.at + 1][-RECENT:]
     if len(screen.sides) > 1 and width >= WIDE:
@@ -186,7 +186,7 @@ class Terminal:
         return [screen.title, screen.about, *screen_lines(screen, get_terminal_size().columns)]
 
     def ask(self, request: ScreenRequest) -> Iterable[str]:
-        """Perform a request, make its screen the current one, and return that screen's lines."""
+        """Perform a request, make its screen current, note any run left, and return the lines."""
         self.screen = screens.screen_for(request)
         self.branches.update([self.screen.left] if self.screen.left else [])
         return screen_lines(self.screen, get_terminal_size().columns)

@@ -92,7 +92,7 @@ class FailureRecorder:
 def run_tests(
     items: Sequence[pytest.Item], limits: Sequence[float], failures: FailureRecorder
 ) -> Iterator[Catch]:
-    """Run tests with time limits and yield each failure; stop after `PATIENCE` timeouts."""
+    """Run each test within its CPU time in `limits`; yield failures until `PATIENCE` time out."""
     late = 0
     for place, item in enumerate(items):
         following = items[place + 1] if place + 1 < len(items) else None
@@ -137,6 +137,7 @@ def scope_failure(scope: Scope, limit: float) -> Catch | None:
 
 
 def _recorded_size(scope: Scope) -> tuple[int, int, int]:
+    """Return a scope's recorded numbers of states and transitions, and its depth."""
     assert scope.size is not None
     return scope.size.states, scope.size.transitions, scope.size.depth
 
@@ -158,10 +159,10 @@ def first_wrong_result(notices: Iterator[Catch]) -> Catch | None:
 def cpu_time_limit(seconds: float) -> Iterator[None]:
     """Raise Overtime inside the `with` block if it uses more than `seconds` of CPU time."""
 
-    def end(_number: int, _frame: FrameType | None) -> None:
+    def raise_overtime(_number: int, _frame: FrameType | None) -> None:
         raise Overtime
 
-    signal.signal(signal.SIGPROF, end)
+    signal.signal(signal.SIGPROF, raise_overtime)
     signal.setitimer(signal.ITIMER_PROF, seconds, 1.0)
     try:
         yield
@@ -273,7 +274,7 @@ def verdict_of(notice: Catch | None) -> Answer:
 
 
 def run_in_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
-    """Run `action` on a request in a forked process, and return its answer."""
+    """Return `action(request)` from a forked process; if that dies, a `raised` verdict."""
     source, sink = os.pipe()
     child = os.fork()
     if child == 0:

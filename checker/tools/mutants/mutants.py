@@ -83,7 +83,7 @@ def mutants_of(folder: Path) -> tuple[Mutant, ...]:
 
 
 def sample_of(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
-    """Choose `count` mutants by a hash of their names, so that edits barely change the sample."""
+    """Choose `count` mutants (None: all) by a hash of seed and name, which is stable over edits."""
     ranked = sorted(mutants, key=lambda mutant: _sample_rank(mutant, seed))
     chosen = ranked if count is None else ranked[:count]
     return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))
@@ -126,7 +126,7 @@ def changed_function(page: Module, function: Function, edit: Edit) -> str:
 
 
 def _sections(page: Module) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
-    """Yield the sections of a module to mutate: its constants and defaults, then each function."""
+    """Yield (name, function, nodes, operators) for a module's constants, then for each function."""
     nobody = ast.FunctionDef("", ast.arguments([], [], None, [], [], None, []), [], [])
     constants = [node for each in _constants_and_defaults(page) for node in ast.walk(each)]
     yield OUTSIDE, nobody, list(constants), CONSTANTS

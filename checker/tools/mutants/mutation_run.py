@@ -130,7 +130,7 @@ class Pool:
         self.tests: tuple[str, ...] = ()
 
     def __enter__(self) -> Self:
-        """Wait until all the tests are collected."""
+        """Wait until every worker has collected the tests, and store their names in `tests`."""
         try:
             for server in self.servers:
                 self.tests = _collected_tests(self._read_answer(server))
@@ -369,6 +369,7 @@ class MutationRun:
         tests: Mapping[Probe, Sequence[Catcher]],
         scopes: Mapping[Probe, Sequence[Catcher]],
     ) -> dict[str, Any]:
+        """Build the request to try a mutant on tests and scopes that reach it, within budget."""
         by = self.plan.by
         told = catchers_of(mutant, tests) if by != "check" else []
         searched = catchers_of(mutant, scopes) if by != "tests" else []
@@ -400,7 +401,7 @@ def _state_count(scope: Scope) -> int:
 
 
 def catchers_by_probe(probed: Sequence[Mapping[str, Any]]) -> dict[Probe, list[Catcher]]:
-    """Map each statement to the tests or scopes that execute it."""
+    """Map each statement to the tests or scopes that execute it, from the coverage records."""
     reaches: dict[Probe, list[Catcher]] = defaultdict(list)
     for each in probed:
         judge = Catcher(each["name"], each["seconds"], len(each["reached"]))
@@ -533,7 +534,7 @@ class MutantScore:
         return [mutant for mutant in self.of("survived") if mutant.name not in self.reasons()]
 
     def problems(self) -> list[str]:
-        """Return a line for each reason why the mutation run fails.
+        """Return a line for each reason why the run fails; none unless tests and scopes ran.
 
         The reasons are a surviving mutant that `survivors.toml` does not list, an outdated entry in
         that file, and too small a fraction of killed mutants.

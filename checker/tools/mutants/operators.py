@@ -193,7 +193,7 @@ def operand_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
     """Mutate `a and b` to `a`, or to `b`."""
     if isinstance(node, ast.BoolOp):
         word = "and" if isinstance(node.op, ast.And) else "or"
-        for kept in each_left_out(operands(page, node)):
+        for kept in without_each_item(operands(page, node)):
             yield page.replaced(node, f"({f' {word} '.join(kept)})")
 
 
@@ -208,7 +208,7 @@ def operands(page: Module, node: ast.BoolOp) -> list[str]:
     return [*texts, page.source[start : page.end(node)].strip()]
 
 
-def each_left_out(texts: list[str]) -> Iterator[list[str]]:
+def without_each_item(texts: list[str]) -> Iterator[list[str]]:
     """Yield a copy of the list for each of its items, with that item left out."""
     return (texts[:place] + texts[place + 1 :] for place in range(len(texts)))
 
@@ -267,7 +267,7 @@ def off_by_one(page: Module, node: ast.AST) -> Iterator[Edit]:
 
 
 def last_for_first(page: Module, node: ast.AST) -> Iterator[Edit]:
-    """Mutate `a[0]` to `a[-1]`, and `a[-1]` to `a[0]`."""
+    """Mutate the index in `a[0]` to -1, and a negative index such as that in `a[-1]` to 0."""
     match node:
         case ast.Subscript(slice=ast.Constant(value=0) as place):
             yield page.replaced(place, "-1")
@@ -276,7 +276,7 @@ def last_for_first(page: Module, node: ast.AST) -> Iterator[Edit]:
 
 
 def word_changed(page: Module, node: ast.AST) -> Iterator[Edit]:
-    """Mutate a constant to its opposite: `True` to `False`, or `"hard"` to `"soft"`."""
+    """Flip a boolean constant, or swap a string in `WORDS`, such as `"hard"` to `"soft"`."""
     match node:
         case ast.Constant(value=bool(value)):
             yield page.replaced(node, str(not value))
@@ -292,7 +292,7 @@ def min_for_max(page: Module, node: ast.AST) -> Iterator[Edit]:
 
 
 def order_reversed(page: Module, node: ast.AST) -> Iterator[Edit]:
-    """Mutate `sorted(a)` to `sorted(a, reverse=True)`."""
+    """Add `reverse=True` to a call of `sorted` or `.sort` that has no `reverse` argument."""
     match node:
         case ast.Call(func=ast.Name(id="sorted") | ast.Attribute(attr="sort")):
             if "reverse" not in {keyword.arg for keyword in node.keywords}:
@@ -321,14 +321,14 @@ def field_not_updated(page: Module, node: ast.AST) -> Iterator[Edit]:
             texts += [
                 (f"{each.arg}=" if each.arg else "**") + page.text(each.value) for each in named
             ]
-            for kept in list(each_left_out(texts))[len(given) :]:
+            for kept in list(without_each_item(texts))[len(given) :]:
                 yield page.replaced(node, f"{name}({', '.join(kept)})")
 
 
 def union_dropped(page: Module, node: ast.AST) -> Iterator[Edit]:
-    """Mutate `(*a, b)` to `(*a,)`, or to `(b,)`."""
+    """Mutate a tuple with a starred item by dropping one item: `(*a, b)` to `(*a,)` or `(b,)`."""
     if isinstance(node, ast.Tuple) and any(isinstance(each, ast.Starred) for each in node.elts):
-        for kept in each_left_out([page.text(each) for each in node.elts]):
+        for kept in without_each_item([page.text(each) for each in node.elts]):
             yield page.replaced(node, f"({', '.join(kept)},)")
 
 
@@ -511,7 +511,7 @@ def alternative_moved(page: Module, node: ast.AST) -> Iterator[Edit]:
         texts = (
             [page.text(each) for each in giver.patterns] if isinstance(giver, ast.MatchOr) else []
         )
-        for moved, kept in zip(texts, each_left_out(texts), strict=True):
+        for moved, kept in zip(texts, without_each_item(texts), strict=True):
             given, taken = " | ".join(kept), f"{moved} | {page.text(taker)}"
             # Both change in one edit, with what stands between them.
             pair = sorted(((giver, given), (taker, taken)), key=lambda each: page.start(each[0]))

@@ -67,6 +67,7 @@ def _patch_methods(old: type, new: Any) -> None:  # noqa: ANN401 - whatever the 
 
 
 def _patch_function(old: FunctionType, new: FunctionType | None) -> None:
+    """Give `old` the defaults of `new`, and also its code unless `old` is a closure."""
     if new is None:
         return
     if not old.__code__.co_freevars:

@@ -35,7 +35,7 @@ def build(
     results: Sequence[Path] = (),
     pyodide: Mapping[str, bytes] | None = None,
 ) -> int:
-    """Write the site to a folder and return the number of pages.
+    """Write the site, with the conformance runs in the files `results`; return the page count.
 
     `chosen` limits the counterexamples. Without the files of Pyodide, the explorer's page only says
     how to run the explorer locally. Each broken link is reported on standard error.

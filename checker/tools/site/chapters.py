@@ -18,7 +18,7 @@ TESTS = 3
 def annotate_clauses(
     document: nodes.document, rows: Mapping[str, ClauseRow], told: Mapping[str, Story]
 ) -> None:
-    """Give each clause of a chapter its id as anchor, and put its evidence beside it."""
+    """Anchor each clause of a chapter, and add its code, tests and counterexamples (`told`)."""
     for section in list(document.findall(nodes.section)):
         title, *body = section.children
         row = rows.get(title.astext().partition(" ")[0])

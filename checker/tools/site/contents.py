@@ -36,7 +36,7 @@ EVIDENCE = {
 
 
 def contents(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> Book:
-    """Return the `Book` that describes the site, given counterexamples and conformance runs."""
+    """Return the site's `Book`, given the counterexamples (`told`) and conformance runs by name."""
     rows, graphs = available_rows(), {each.name: each for each in drawings()}
     pages = {manual.page_name(file): SitePage(file) for file in manual.manual_files(ROOT)}
     pages["index"] = SitePage("README.md", _link_lessons)

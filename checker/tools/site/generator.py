@@ -59,7 +59,7 @@ def setup(app: Sphinx) -> None:
 
 
 def generate(book: Book, folder: Path, show: Callable[[str], None]) -> list[str]:
-    """Write a book as HTML into a folder, and return a line for each broken link or warning."""
+    """Write a book as HTML, passing progress to `show`; return broken links and warnings."""
     warnings = StringIO()
     with TemporaryDirectory() as name, patch_docutils(), docutils_namespace():
         sources, parsed = Path(name, "pages"), Path(name, "parsed")

@@ -137,13 +137,13 @@ def table_gaps(table: tuple[ClauseRow, ...], root: Path = ROOT) -> tuple[str, ..
 
 
 def undefined_clauses(cited: Mapping[str, str], written: set[str]) -> Iterator[str]:
-    """Yield a message for each clause id that is cited, but that no chapter defines."""
+    """Yield a message for each id in `cited` (id to place) that is not a clause in `written`."""
     for each in sorted(cited.keys() - written):
         yield f"{each}: cited in {cited[each]}, and written in no chapter"
 
 
 def unmentioned_names(told: tuple[Clause, ...]) -> Iterator[str]:
-    """Yield a line for each property, function, command and error that no clause mentions."""
+    """Yield a line for each property, function, command and error that no given clause mentions."""
     tags = [each.tag for each in get_args(Command) if each is not OtherCommand]
     for kind, names, spoken in (
         ("property", list(properties()), {each for c in told for each in c.properties}),
@@ -246,7 +246,7 @@ def mutates_any(mutant: Mutant, places: Iterable[SourcePlace]) -> bool:
 
 
 def mutant_request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str, Any]:
-    """Return the request that asks a worker to run some tests against a mutant."""
+    """Return a worker request, labelled `name`, to run some tests against a mutant."""
     return {
         "name": name,
         "module": mutant.page.name,
@@ -273,7 +273,7 @@ def recheck_mutants(chosen: Iterable[Breaker], workers: int = 2) -> Iterator[tup
 
 
 def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker | None]]:
-    """For each clause, look for a mutant of its code that one of the clause's tests catches.
+    """For each clause, try a sample of its code's mutants until one of its tests kills one.
 
     Yield (clause id, result), where the result is None if no such mutant is found.
     """
@@ -302,6 +302,7 @@ def sample_evenly(mutants: list[Mutant]) -> list[Mutant]:
 def _first_killed(
     pool: Pool, clause: str, mutants: list[Mutant], tests: list[str]
 ) -> Breaker | None:
+    """Return an entry for the first of the mutants that one of the tests kills, or None."""
     for mutant in mutants:
         # One at a time: an answer that nobody waits for would be taken for the next one's.
         ((_, answer),) = pool.ask([mutant_request(mutant, tests, mutant.name)])
@@ -326,7 +327,7 @@ def row_cells(row: ClauseRow) -> tuple[str, *tuple[tuple[str, ...], ...]]:
 
 
 def as_text(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
-    """Format the table for a terminal: each clause, followed by everything linked to it."""
+    """Format the table for a terminal: each clause with its links, then the gaps (`holes`)."""
     lines: list[str] = []
     for row in table:
         title, *columns = row_cells(row)
@@ -350,7 +351,7 @@ def summary_line(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
 
 
 def as_markdown(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
-    """Format the traceability table as Markdown."""
+    """Format the traceability table as Markdown, followed by its missing links (`holes`)."""
     lines = [f"| {' | '.join(HEAD)} |", f"|{' --- |' * len(HEAD)}"]
     for row in table:
         title, *columns = row_cells(row)
@@ -360,7 +361,7 @@ def as_markdown(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
 
 
 def as_html(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
-    """Format the traceability table as a standalone HTML page."""
+    """Format the traceability table and its missing links (`holes`) as a standalone HTML page."""
     head = "".join(f'<th scope="col">{name}</th>' for name in HEAD)
     body = []
     for row in table:
@@ -382,7 +383,7 @@ def as_html(table: Sequence[ClauseRow], holes: Sequence[str]) -> str:
 
 
 def as_json(table: Sequence[ClauseRow], holes: Sequence[str]) -> dict[str, object]:
-    """Return the traceability table as a JSON object."""
+    """Return the traceability table and its missing links (`holes`) as a JSON object."""
     return {
         "clauses": [
             {

@@ -135,7 +135,7 @@ def report_necessity(names: Sequence[str], form: str) -> Exit:
 def necessity_lines(
     rows: Sequence[NecessityRow], wrong: Sequence[str], standing: Sequence[Exempt]
 ) -> Iterator[str]:
-    """Yield the lines of the text report of `defects --only`."""
+    """Yield the report of `defects --only`: rows, problems (`wrong`), exemptions (`standing`)."""
     for row in rows:
         yield f"[{row.law.clause}] {row.law.name}"
         yield f"  {row.words}"
@@ -222,7 +222,7 @@ def _search_negation(negated: necessity.NegatedInvariant) -> NegationResult:
 
 
 def refuse_unknown(names: Sequence[str], known: Collection[str], option: str) -> None:
-    """Raise an error for a name that is not among the `known` invariants."""
+    """Raise CommandError for a name not in `known`; it points to `defects` with `option`."""
     for name in names:
         if name not in known:
             raise unknown_name("invariant", name, sorted(known), f"malachi-model defects {option}")

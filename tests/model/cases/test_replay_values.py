@@ -7,7 +7,7 @@ import pytest
 
 from malachi_model.checker.model.calls import recorded_calls
 from malachi_model.checker.model.calls import recorded_calls as shown
-from malachi_model.checker.model.calls.recording_codecs import PLANE, STATE, STORE, form_of
+from malachi_model.checker.model.calls.recording_codecs import PLANE, STATE, STORE, codec_for
 from malachi_model.checker.model.calls.terms import MalformedError, Term, fields
 from malachi_model.checker.model.cases import broken_clauses
 from malachi_model.checker.model.cases.machine import CALLS
@@ -30,7 +30,7 @@ from tests.support.recordings import TRACES, Line
 
 PATHS = sorted(TRACES.rglob("*.jsonl"))[::12]
 RANGE = RangeId(TopicName("t"), Sequence(0))
-COMMAND = form_of(commands.Command)
+COMMAND = codec_for(commands.Command)
 VNODES = [(VnodeId("v0"), 1_000_000_000), (VnodeId("v1"), 4_000_000_000)]
 
 
@@ -122,14 +122,14 @@ def test_what_happens_to_topics_on_their_way_is_not_in_the_format() -> None:
 
 def test_the_last_of_two_positions_in_a_range_counts() -> None:
     """[RNG-24] A commit names each range once, or means the last."""
-    found = form_of(Positions).decode([[["t", 0], [0, 1]], [["t", 0], "start"]], "it")
+    found = codec_for(Positions).decode([[["t", 0], [0, 1]], [["t", 0], "start"]], "it")
 
     assert dict(found) == {RANGE: "start"}
 
 
 def test_done_is_no_position_to_commit_or_to_consume_from() -> None:
     with pytest.raises(MalformedError, match='it is "done", not a position'):
-        form_of(ConsumeCursor).decode("done", "it")
+        codec_for(ConsumeCursor).decode("done", "it")
 
 
 def test_a_recorded_view_keeps_what_recordings_do_not_show() -> None:

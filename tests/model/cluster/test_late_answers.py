@@ -4,7 +4,7 @@ import pytest
 
 from malachi_model.checker.model.calls.repairs import add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
-from malachi_model.checker.model.cluster.model import scripted
+from malachi_model.checker.model.cluster.model import scripted_model
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.search.explore import search
 
@@ -17,12 +17,12 @@ both_protocols = pytest.mark.parametrize(
 
 
 def broken(rules, *first, together=()):
-    report = search(scripted("", Script(first, together, (READ,)), 0, rules))
+    report = search(scripted_model("", Script(first, together, (READ,)), 0, rules))
     return report.trace and report.trace.law.name
 
 
 def due_after(*acts):
-    model = scripted("", Script(acts, (), ()), 0, RAFT)
+    model = scripted_model("", Script(acts, (), ()), 0, RAFT)
     parts = dict(model.initial)
     while ways := [way for step in model.steps for way in step.rule(*parts.values())]:
         parts = dict(zip(parts, ways[0].values, strict=True))

@@ -10,7 +10,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import with_dependencies
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.cluster import ACTS
-from malachi_model.checker.model.cluster.model import scripted
+from malachi_model.checker.model.cluster.model import scripted_model
 from malachi_model.checker.model.cluster.open_search import ACT
 from malachi_model.checker.model.cluster.settings import KINDS_OF_ACTS, Script
 from malachi_model.checker.model.defects.defects import DEFECTS
@@ -95,7 +95,7 @@ def test_a_rule_that_raises_is_blamed_on_its_step():
     rules = with_changes(RAFT, {"produce_plan": lambda *_: 1 // 0})
 
     with pytest.raises(ModelError, match="step an act begins raises ZeroDivisionError"):
-        search(scripted("", Script(acts=1, anytime=("produce",), frontends=1), 0, rules))
+        search(scripted_model("", Script(acts=1, anytime=("produce",), frontends=1), 0, rules))
 
 
 def test_the_default_check_judges_harm_in_400_000_states_from_six_starts_in_both_protocols():

@@ -9,7 +9,7 @@ from malachi_model.checker.commands.core.check_run import scopes_named, with_rep
 from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs, with_dependencies
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.holes import OPENINGS
-from malachi_model.checker.model.cluster.model import scripted
+from malachi_model.checker.model.cluster.model import scripted_model
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.defects.harms import HARMS
 from malachi_model.checker.model.defects.seeding import judged_by
@@ -69,7 +69,7 @@ NO_SPARE = {"any-replica", "confirm-end"}
 
 def strictly(name, rules=None, laws=(), **settings):
     world = settings_named(name)
-    model = scripted(
+    model = scripted_model(
         name, replace(world.script, **settings), world.faults, rules or rules_of(name), WATCHFUL
     )
     return search(judged_by(model, laws) if laws else model)
@@ -147,7 +147,7 @@ class Played:
 
     def __init__(self, *acts, together=(), last=(), **settings):
         script = Script(first=acts, together=together, last=last, **settings)
-        model = scripted("", script, 0, add_repairs(RAFT))
+        model = scripted_model("", script, 0, add_repairs(RAFT))
         assert search(model).trace is None
         self.parts, self.said = dict(model.initial), []
         while ways := [way for step in model.steps for way in step.rule(*self.parts.values())]:
@@ -324,7 +324,9 @@ def test_a_head_does_not_follow_the_move_of_its_sealed_segment():
     heard = "f2 tries to move r0.s1 to b1 b2 b4"
     first = ("f1 produces p0", "f2 refreshes", "f2 produces q0", *moved, heard, "f2 produces b0")
 
-    report = search(scripted("it", Script(first, brokers=4, replicas=3), 0, add_repairs(RAFT)))
+    report = search(
+        scripted_model("it", Script(first, brokers=4, replicas=3), 0, add_repairs(RAFT))
+    )
 
     assert report.verdict == "holds"
 
@@ -392,7 +394,7 @@ def test_a_failed_fence_excuses_produces_if_an_earlier_one_has_closed_the_segmen
     again = "f1 rolls, but the fence fails", "f1 produces b0"
     script = Script(("f1 produces p0",), (("f1 produces a0",), ("f1 rolls",), again))
 
-    assert search(scripted("", script, 0, add_repairs(RAFT))).verdict == "holds"
+    assert search(scripted_model("", script, 0, add_repairs(RAFT))).verdict == "holds"
 
 
 def test_a_head_with_a_fenced_follower_is_sealed():

@@ -8,10 +8,10 @@ import pytest
 from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs, with_dependencies
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.calls.todays_rules import ADOPTED
-from malachi_model.checker.model.cluster.model import scripted
+from malachi_model.checker.model.cluster.model import scripted_model
 from malachi_model.checker.model.cluster.monitors import MONITORS
 from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.defects.seeding import build_without, judged_by, names_of
+from malachi_model.checker.model.defects.seeding import build_without_laws, judged_by, names_of
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.scopes.naming import settings_named
@@ -317,7 +317,7 @@ def searched(slip):
         changes = REPAIRS[name].changes.items()
         rules = with_changes(rules, {k: v for k, v in changes if (name, k) != (own, slip.undone)})
     rules = replace(with_changes(rules, slip.changes), repairs=monitor.repairs)
-    return search(judged_by(scripted("", slip.script, 0, rules), {slip.invariant.__name__}))
+    return search(judged_by(scripted_model("", slip.script, 0, rules), {slip.invariant.__name__}))
 
 
 @pytest.mark.parametrize("slip", SLIPS.values(), ids=list(SLIPS))
@@ -365,10 +365,10 @@ def test_an_invariant_of_a_repair_can_be_left_out_by_name():
     rules = with_changes(add_repairs(RAFT), slip.changes)
 
     def build():
-        return scripted("", slip.script, 0, rules)
+        return scripted_model("", slip.script, 0, rules)
 
     assert search(build()).trace.law.name == slip.invariant.__name__
-    assert search(build_without(build, [slip.invariant.__name__])).verdict == "holds"
+    assert search(build_without_laws(build, [slip.invariant.__name__])).verdict == "holds"
 
 
 def test_a_simulated_run_reports_a_slip_as_harm_of_no_hole(monkeypatch):

@@ -9,7 +9,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import with_dependencies
 from malachi_model.checker.model.calls.rules import RAFT
 from malachi_model.checker.model.calls.todays_rules import with_todays_behaviour
-from malachi_model.checker.model.cluster.model import ScriptSpace, scripted
+from malachi_model.checker.model.cluster.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.stepping import Stepper
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
@@ -122,7 +122,7 @@ def test_the_old_cursor_of_f29_is_refused_until_the_new_log_reaches_it():
 def test_reads_of_one_node_overlap_only_with_the_documented_callers(callers, is_broken):
     together = (("f1 refreshes",), ("f1 refreshes",), ("f1 commits r0 at 0.1 for g",))
     script = Script(together=together, last=("f1 is asked",), frontends=1, callers=callers)
-    model = scripted(
+    model = scripted_model(
         "overlap", script, 0, with_todays_behaviour(RAFT) if callers == "today" else RAFT
     )
 

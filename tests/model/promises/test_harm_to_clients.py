@@ -11,14 +11,14 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.open_search import ACT, START
-from malachi_model.checker.model.cluster.scripts import actors_of, task_of
+from malachi_model.checker.model.cluster.scripts import actors_of, parse_task
 from malachi_model.checker.model.cluster.state import record_named
 from malachi_model.checker.model.cluster.stepping import UNMET
 from malachi_model.checker.model.defects.defects import DEFECTS, FAULTS, defect_named
 from malachi_model.checker.model.defects.harms import (
     CLIENT_SCOPES,
     HARMS,
-    harm_of,
+    find_harm,
     why_harmless,
     witness_of,
 )
@@ -75,13 +75,13 @@ def test_the_reference_harms_nobody_though_each_fault_happens_and_each_invariant
 @pytest.mark.slow_except(every=22)
 @pytest.mark.parametrize("defect", HARMFUL, ids=lambda defect: defect.name)
 def test_a_seeded_fault_harms_users_unless_the_list_says_why_not(defect):
-    assert harm_of(defect) is not None
+    assert find_harm(defect) is not None
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("defect", [*filter(why_harmless, DEFECTS)], ids=lambda defect: defect.name)
 def test_a_fault_that_is_listed_as_harmless_harms_nobody(defect):
-    assert harm_of(defect) is None
+    assert find_harm(defect) is None
 
 
 def test_the_command_fails_if_a_harmful_fault_is_listed_as_harmless(monkeypatch, capsys):
@@ -107,7 +107,7 @@ def test_nine_seeded_faults_in_ten_do_harm():
 
 def test_a_refusal_that_ends_the_wait_for_a_fence_fails_a_produce():
     """[ROL-20]"""
-    _, trace = harm_of(defect_named("D132"))
+    _, trace = find_harm(defect_named("D132"))
 
     assert trace.law.name == "no_request_fails_without_a_cause"
     assert trace.moves[-1].label.endswith("fails with sealed")
@@ -141,7 +141,7 @@ def test_every_act_is_searched_and_stands_in_the_manual():
         line.split("|")[1]
         for line in MANUAL.partition("| act |")[2].partition("\n\n")[0].splitlines()[2:]
     ]
-    shown = {task_of(each, is_whole=True).name for each in re.findall("`(.+?)`", "".join(rows))}
+    shown = {parse_task(each, is_whole=True).name for each in re.findall("`(.+?)`", "".join(rows))}
 
     written = {task.name for scope in CLIENT_SCOPES for task in tasks_in(scope)}
 
@@ -159,10 +159,10 @@ def test_a_line_is_one_act_or_is_refused_by_its_words():
         line = " ".join(filter(None, words))
         fitting = [name for name, act in ACTS.items() if re.fullmatch(act.phrase, line)]
         if fitting:
-            assert [task_of(line, is_whole=False).name] == fitting
+            assert [parse_task(line, is_whole=False).name] == fitting
         else:
             with pytest.raises(ValueError, match=re.escape(repr(line))):
-                task_of(line, is_whole=False)
+                parse_task(line, is_whole=False)
 
 
 @pytest.mark.parametrize("name", ["a0", "a_", "a-"])

@@ -9,7 +9,7 @@ import pytest
 
 from malachi_model.checker.model.calls.repairs import add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
-from malachi_model.checker.model.cluster.model import scripted
+from malachi_model.checker.model.cluster.model import scripted_model
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import record_named
 from malachi_model.checker.model.defects.seeding import judged_by
@@ -73,7 +73,7 @@ def hiding(read, *given):
 
 def broken(changes, *acts, together=()):
     script = Script(first=(*WRITTEN, *acts), together=together, last=(), brokers=3, replicas=3)
-    model = scripted("", script, 0, with_changes(add_repairs(RAFT), changes))
+    model = scripted_model("", script, 0, with_changes(add_repairs(RAFT), changes))
     trace = search(judged_by(model, INVARIANTS.keys())).trace
     return trace and trace.law.name
 

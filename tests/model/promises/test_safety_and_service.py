@@ -8,7 +8,7 @@ import pytest
 from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.cluster.auditing import Service
-from malachi_model.checker.model.cluster.model import ScriptSpace, scripted
+from malachi_model.checker.model.cluster.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.stepping import Stepper, initial_parts
 from malachi_model.checker.model.defects.seeding import judged_by
@@ -38,7 +38,7 @@ SEGMENT = SegmentId(RangeId("t", 0), 0)
 def broken(script, faults=0, *, without="", changes=None):
     """The promise to clients that a script breaks with all repairs but one, or None."""
     rules = with_changes(add_repairs(RAFT, REPAIRS.keys() - {without}), changes or {})
-    report = search(judged_by(scripted("", script, faults, rules), INVARIANTS.keys()))
+    report = search(judged_by(scripted_model("", script, faults, rules), INVARIANTS.keys()))
     assert report.stopped_by is None
     return report.trace and report.trace.law.name
 

@@ -7,7 +7,7 @@ import pytest
 
 from malachi_model.checker.commands.core import check_run
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.defects.seeding import build_without
+from malachi_model.checker.model.defects.seeding import build_without_laws
 from malachi_model.checker.model.scopes import counts, sizes
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
@@ -49,7 +49,7 @@ def test_the_counts_depend_on_neither_engine_nor_workers(name):
 def test_an_invariant_that_is_dropped_fails_the_check_until_it_is_recorded(
     record, monkeypatch, capsys, golden
 ):
-    weaker = replace(SCOPE, build=lambda: build_without(SCOPE.build, [LAW]))
+    weaker = replace(SCOPE, build=lambda: build_without_laws(SCOPE.build, [LAW]))
     monkeypatch.setattr(check_run, "scope_named", lambda _: weaker)
     before = record.read_text().splitlines()
 

@@ -7,7 +7,7 @@ from functools import cache
 import pytest
 
 from malachi_model.checker.conform.faulty import READS, broker_with_bug, faulty_broker_named
-from malachi_model.checker.model.calls.terms import write_line
+from malachi_model.checker.model.calls.terms import to_json_line
 from malachi_model.checker.observe.logs import controlplane, log_judge, segments, stamps, stores
 from malachi_model.checker.observe.logs.continuity import SETS, unexplained_field, unlogged_calls
 from malachi_model.checker.observe.logs.lines import events_in
@@ -260,7 +260,7 @@ def test_a_claim_that_nothing_can_decide_holds_up_no_other():
         {"format": FORMAT, "kinds": ["fence"], "skew_ms": 0, "since": 0},
     )
     events = enumerate([*OPENED, adopted(1), SEALED, fence(3)], 1)
-    lines = map(write_line, [header, *({"time": at, **each} for at, each in events)])
+    lines = map(to_json_line, [header, *({"time": at, **each} for at, each in events)])
 
     for event in events_in(lines, judge.report):
         judge.take(event)

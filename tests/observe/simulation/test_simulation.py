@@ -37,7 +37,7 @@ from malachi_model.checker.observe.simulation.campaign import (
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
-from malachi_model.checker.observe.simulation.monitor import judge_events, violations_in
+from malachi_model.checker.observe.simulation.monitor import check_invariants, violations_in
 from malachi_model.checker.observe.simulation.schedule import OF_NODES, WORK, Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import client_history_lines, play
 from malachi_model.checker.observe.simulation.shrinking import ScheduleShrinker
@@ -352,7 +352,7 @@ def test_a_run_without_steps_is_judged_as_the_detailed_run_is(shape):
     def essence(seed, *, needs_steps):
         members = [LocalMember(repairs=shape.repairs)] * 3
         played = play(schedule_of(seed, shape), members, needs_steps=needs_steps)
-        judge_events(played, members)
+        check_invariants(played, members)
         assert bool(played.steps) == needs_steps
         events = [(each.event.call, each.after) for each in played.events]
         facts = [each.facts for each in played.seen]

@@ -127,7 +127,7 @@ class G1Session(sessions.DemoSession):
             await asyncio.sleep(sessions.POLL)
 
     async def _acknowledge(self, asked: Fields) -> None:
-        """Commit a subscriber's position, and give it credit for more records."""
+        """Commit a subscriber's position and, if that succeeds, give it more credit."""
         with suppress(RequestError):
             await self._commit(asked)
             self._credit += asked["count"]

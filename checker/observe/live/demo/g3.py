@@ -160,7 +160,7 @@ class G3Session(DemoSession):
         await self.send(frames.success_frame(frames.PUSH, correlation, push))
 
     async def _end_if_moved(self, number: int) -> None:
-        """End a stream if another node now serves its range, or if its segment is closed."""
+        """End a stream if this node no longer serves its range, or a producer's segment rolled."""
         if (stream := self._streams.get(number)) is None:
             return
         range_id, is_rolled = stream.range_id, False
@@ -238,7 +238,7 @@ class G3Session(DemoSession):
     async def _answer_append(
         self, number: int, stream: Producer, sequence: int, answer: asyncio.Future[str]
     ) -> None:
-        """Wait for the result of an append, and acknowledge the appends in their order."""
+        """Await an append's result, acknowledge in order, and end the stream if it moved."""
         stream.ended[sequence], errors = await answer, []
         await self.wait_while_paused()
         while stream.answered in stream.ended:
@@ -291,7 +291,7 @@ class G3Session(DemoSession):
         return BEGINNING
 
     def _read_page(self, range_id: RangeId, cursor: Cursor, most: int, most_bytes: int) -> Fields:
-        """Read a page within the limits on records and bytes, and return it in the wire format."""
+        """Read a page in the wire format: at most `most` records, and about `most_bytes`."""
         page, homes = self.cluster.page(self.front, range_id, cursor, most)
         sizes = accumulate((len(each.value) for each in page.records), initial=0)
         fitting = max(1, len(list(takewhile(lambda size: size < most_bytes, sizes))))

@@ -98,14 +98,14 @@ class RunningCluster(Cluster):
         **_: Given.kwargs,
     ) -> None:
         """Start an action, such as a produce or a refresh, at a simulated frontend."""
-        self._step(Task(act.__name__, front, given))
+        self._run_task(Task(act.__name__, front, given))
 
-    def _step(self, task: Task) -> None:
+    def _run_task(self, task: Task) -> None:
         """Run one task, or postpone it while its node is halted, and send its messages."""
         if self.crash.done():
             return
         if task.incarnation is not None and task.front in self.halted and task.name not in ARRIVING:
-            asyncio.get_running_loop().call_later(TICK, self._step, task)
+            asyncio.get_running_loop().call_later(TICK, self._run_task, task)
             return
         self._switch_to(task.front)
         try:
@@ -116,8 +116,8 @@ class RunningCluster(Cluster):
 
     def _switch_to(self, front: str) -> None:
         """Set the simulated clock to the real time, and make `front` the current frontend."""
-        self.surround(now=vocabulary.Millis(1 + int((monotonic() - self._began) * 1000)))
-        self.turn_to(front)
+        self.set_surroundings(now=vocabulary.Millis(1 + int((monotonic() - self._began) * 1000)))
+        self.switch_to(front)
         self.is_stale = False
 
     def _send_messages(self) -> None:
@@ -128,7 +128,7 @@ class RunningCluster(Cluster):
         loop = asyncio.get_running_loop()
         for tasks, longest in ((self.following, DELAY), (self.late, LATE)):
             for each in tasks:
-                loop.call_later(self._random.random() * longest, self._step, each)
+                loop.call_later(self._random.random() * longest, self._run_task, each)
         self.following, self.late, self.possible = [], [], []
 
     async def run_timers(self, front: str) -> None:
@@ -150,7 +150,7 @@ class RunningCluster(Cluster):
                 self.do(coordinating.fail_over, front, None)
                 self.do(coordinating.seal_orphans, front)
 
-    def chooses(self, _kind: str) -> bool:
+    def is_fault_chosen(self, _kind: str) -> bool:
         """Return whether to lose a message: at random while the network fault is on, else not."""
         return self.is_lossy and self._random.random() < LOSS
 
@@ -191,7 +191,7 @@ class RunningCluster(Cluster):
 
     def known_ranges(self, front: str, topic: TopicName) -> tuple[RangeId, ...]:
         """Switch to a frontend, and return the topic's ranges that are active in its view."""
-        self.turn_to(front)
+        self.switch_to(front)
         return self.rules.active_range_ids(self.front, topic)
 
     def create(self, front: str, topic: TopicName) -> None:
@@ -219,7 +219,7 @@ class RunningCluster(Cluster):
     def page(
         self, front: str, range_id: RangeId, cursor: vocabulary.ConsumeCursor, most: int
     ) -> tuple[vocabulary.Page, list[RangeId]]:
-        """Read a page; return it with the range of each record. Raises RequestError."""
+        """Read a page; return it, and the range that each record came from. Raises RequestError."""
         sources: dict[bytes, RangeId] = {}
         self._switch_to(front)
         serve = partial(self._read, sources)
@@ -246,7 +246,7 @@ class RunningCluster(Cluster):
 
     def end_of(self, front: str, range_id: RangeId) -> int:
         """Switch to a frontend, and return a range's end offset according to its counter."""
-        self.turn_to(front)
+        self.switch_to(front)
         return self.front.offsets.get(range_id, 0)
 
     def commit(self, front: str, topic: TopicName, group: Group, positions: Positions) -> None:
@@ -257,7 +257,7 @@ class RunningCluster(Cluster):
 
     def committed(self, front: str, topic: TopicName, group: Group) -> Positions:
         """Switch to a frontend, and return a group's committed positions in its view."""
-        self.turn_to(front)
+        self.switch_to(front)
         return self.rules.committed_offsets(self.front, group, topic)
 
     def _raise_if_refused(self, reply: object) -> None:

@@ -101,7 +101,7 @@ class Demo:
         self._sessions.pop(session, None)
         session.close()
 
-    def hang_up(self, front: str | None = None) -> None:
+    def close_connections(self, front: str | None = None) -> None:
         """Close the client connections of one node, or of all nodes."""
         for each in [each for each in self._sessions if front in {None, each.front}]:
             self._drop(each)
@@ -134,7 +134,7 @@ class Demo:
         self.cluster.do(coordinating.stop, front, BROKERS[front])
 
     async def resume(self, variables: Variables) -> None:
-        """Resume a node, and restore the network."""
+        """Resume a paused or cut-off node, and stop the random loss of messages."""
         front = self._target_frontend(variables)
         self.cluster.halted.discard(front)
         self.cluster.is_lossy = False
@@ -144,7 +144,7 @@ class Demo:
         """Stop a node, and close its connections."""
         await self.pause(variables)
         self._killed.add(self._target_frontend(variables))
-        self.hang_up(self._target_frontend(variables))
+        self.close_connections(self._target_frontend(variables))
 
     async def start(self, variables: Variables) -> None:
         """Restart a node with its disk intact and its memory lost."""
@@ -162,7 +162,7 @@ class Demo:
         self.cluster.is_lossy = True
 
     async def split(self, variables: Variables) -> None:
-        """Split a range."""
+        """Split the range that the fault's variables `TOPIC` and `RANGE` name."""
         range_id = RangeId(TopicName(variables["TOPIC"]), Sequence(int(variables["RANGE"])))
         await self._split_or_merge(self._target_frontend(variables), (range_id,))
 
@@ -199,7 +199,7 @@ async def running_demo(wanted: DemoSettings) -> AsyncIterator[Demo]:
     demo = Demo(wanted)
     crash = demo.cluster.crash
     async with AsyncExitStack() as stack:
-        stack.callback(demo.hang_up)
+        stack.callback(demo.close_connections)
         stack.callback(crash.cancel)
         for number, front in enumerate(BROKERS):
             port = wanted.port and wanted.port + number

@@ -160,7 +160,7 @@ class DemoSession:
         return self.shared.groups[topic, asked["group"] or ""], active
 
     async def long_poll(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
-        """Poll `look` until it finds records or `wait_ms` has passed; return its last result."""
+        """Call `look`, which returns (result, records), until it has records or time is up."""
         deadline = monotonic() + min(wait_ms, LONGEST_WAIT_MS) / 1000
         while True:
             found, records = look()
