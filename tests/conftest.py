@@ -4,10 +4,12 @@ import gc
 import os
 import signal
 from collections.abc import Iterator
+from unittest.mock import patch
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from malachi_model.checker.commands.core import check_run
 from tests.support import sharing
 from tests.support.ordering import rank_by_changes
 from tests.support.sampling import mark_slow_cases
@@ -45,6 +47,13 @@ def folder_of_shared_searches(request, tmp_path_factory):
     """
     if hasattr(request.config, "workerinput"):
         sharing.use_folder(tmp_path_factory.getbasetemp().parent / "searches")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def without_random_runs() -> Iterator[None]:
+    """A `check` in this process plays no random runs, unless a test asks for some."""
+    with patch.dict(check_run.RUNS, dict.fromkeys(check_run.RUNS, 0)):
+        yield
 
 
 @pytest.hookimpl(wrapper=True)

@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 from coverage import Coverage
 
+from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.defects.harms import CLIENT_SCOPES
+from malachi_model.checker.model.sampling.campaign import Sample
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
@@ -21,6 +23,8 @@ LISTED = tomllib.loads((ROOT / "tests/data/unreached.toml").read_text("utf-8"))[
 REPAIRED = ("rolled", "split", "lagging", "healing", "expired", "operated", "pair", "single")
 SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" for it in REPAIRED))
 """Some default scopes, of the open ones two acts. They reach all that is not listed."""
+RUNS = 300
+"""The first random runs of `check` add the faults and the third acts."""
 
 
 def unreached(report):
@@ -46,6 +50,7 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
             assert scope_named(name).level is Level.QUICK
             fewer = f"{name}:acts=2,faults=0" if name.startswith("open-") else name
             assert search(scope_named(fewer).build()).verdict == "holds"
+        assert Sample(frozenset(REPAIRS), range(RUNS)).play().failing is None
     measure.json_report(outfile=str(tmp_path / "report.json"))
 
     found = list(unreached(json.loads((tmp_path / "report.json").read_text("utf-8"))))

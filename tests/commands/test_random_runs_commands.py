@@ -1,0 +1,137 @@
+"""The random runs of `check` and `simulate`, as their users see them."""
+
+import json
+import shlex
+import tomllib
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.commands.core import check_run, random_runs
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.calls import repairs
+from malachi_model.checker.model.calls.rules import with_changes
+from malachi_model.checker.model.sampling import campaign
+from malachi_model.checker.model.scopes import naming
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.model.scopes.scopes_file import mistakes_in
+from malachi_model.checker.report import expectations
+from malachi_model.checker.support.exits import Exit
+from tests.support.schemas import validator
+
+LOSSY = {"append": lambda append, log, records: (log, append(log, records)[1])}
+
+
+@pytest.fixture
+def small_check(monkeypatch):
+    """Let `check` search one small scope, and play 12 random runs."""
+    scope = replace(scope_named("client-wiping-repaired"), level=Level.QUICK)
+    monkeypatch.setattr(check_run, "SCOPES", [scope])
+    monkeypatch.setattr(expectations, "expected_records", list)
+    monkeypatch.setitem(check_run.RUNS, Level.QUICK, 12)
+
+
+@pytest.fixture
+def lossy(monkeypatch):
+    """Put a store that keeps nothing into the rules of the random runs, and of no listed scope."""
+    wrong = with_changes(repairs.rules_with(frozenset(repairs.REPAIRS)), LOSSY)
+    rules_of = naming.rules_of
+    monkeypatch.setattr(campaign, "rules_with", lambda _: wrong)
+    monkeypatch.setattr(
+        naming, "rules_of", lambda name: wrong if "steps=" in name else rules_of(name)
+    )
+
+
+def reported(capsys, *arguments):
+    code = run([*arguments, "--format", "json"])
+    report = json.loads(capsys.readouterr().out)
+    validator(arguments[0]).validate(report)
+    return code, report
+
+
+@pytest.mark.slow
+def test_a_check_tells_what_was_sampled_apart_from_what_was_searched(small_check, capsys):
+    assert run(["check", "--workers", "1"]) == Exit.OK
+    said = capsys.readouterr().out
+
+    assert "Sampled, which proves nothing: 12 random runs of the repaired protocol" in said
+    assert said.splitlines()[-1].startswith("holds: 1 scope, 140 states")
+
+
+@pytest.mark.slow
+def test_the_shards_of_a_check_share_its_runs(small_check, monkeypatch, capsys):
+    scopes = [*check_run.SCOPES, replace(scope_named("overlap"), level=Level.QUICK)]
+    monkeypatch.setattr(check_run, "SCOPES", scopes)
+    monkeypatch.setitem(check_run.RUNS, Level.QUICK, 7)
+
+    reports = [reported(capsys, "check", "--shard", f"{at}/2")[1] for at in (1, 2)]
+
+    assert [each["sampled"]["runs"] for each in reports] == [4, 3]
+
+
+@pytest.mark.slow
+def test_a_failing_run_fails_the_check_and_is_shrunk_saved_and_repeatable(
+    small_check, lossy, tmp_path, capsys
+):
+    junit = tmp_path / "junit.xml"
+
+    code, report = reported(capsys, "check", "--out", str(tmp_path), "--junit", str(junit))
+
+    seed, name = report["sampled"]["failing_seed"], report["scopes"][-1]["name"]
+    assert (code, report["verdict"]) == (Exit.BROKEN, "broken")
+    assert len(naming.settings_named(name).script.steps) == 1
+    assert "<failure" in junit.read_text("utf-8")
+    assert run(["run", str(tmp_path / f"seed-{seed}.toml")]) == Exit.OK
+    assert run(["check", name]) == Exit.BROKEN
+    entries = tomllib.loads((tmp_path / f"seed-{seed}.scope.txt").read_text("utf-8"))
+    assert [*entries] == [f"client-seed-{seed}", f"client-seed-{seed}-repaired"]
+    assert [mistake for each in entries.values() for mistake in mistakes_in(each)] == []
+    capsys.readouterr()
+    again = reported(capsys, "simulate", "--repaired", "--seed", str(seed), "--walks", "1")
+    assert (again[0], again[1]["scope"]) == (Exit.BROKEN, name)
+
+
+@pytest.mark.slow
+def test_the_printed_command_shows_the_failure_again(lossy, capsys):
+    assert run(["simulate", "--repaired", "--walks", "20"]) == Exit.BROKEN
+    (line,) = (it for it in capsys.readouterr().out.splitlines() if it.startswith("See it again"))
+
+    assert run(shlex.split(line)[4:]) == Exit.BROKEN
+
+
+@pytest.mark.slow
+def test_simulate_plays_its_share_and_stops_in_time(capsys):
+    code, report = reported(capsys, "simulate", "--repaired", "--walks", "9", "--shard", "2/2")
+    assert (code, report["walks"], report["verdict"]) == (Exit.OK, 4, "unbroken")
+
+    code, report = reported(capsys, "simulate", "--walks", "99999", "--max-seconds", "0.3")
+    assert (code, report["stopped_by"]) == (Exit.UNFINISHED, "max_seconds")
+
+
+def test_the_first_failing_seed_counts_in_whatever_order_samples_end():
+    tallies = [campaign.Tally(runs=5), *(campaign.Tally(runs=1, failing=it) for it in (5, 10))]
+
+    def last_first(_samples):
+        yield from reversed([*enumerate(tallies)])
+
+    total = random_runs.play_all([None] * 3, last_first)
+
+    assert (total.failing, total.runs) == (5, 6)
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ["simulate", "--steps", "5"],
+        ["simulate", "roll", "--shard", "1/2"],
+        ["check", "run:brokers=0,steps=1: f1 rolls"],
+        ["check", "run:steps=f1 rolls"],
+        ["check", "run:steps=1: f1 rols"],
+        ["check", "run:steps=1: f3 rolls"],
+    ],
+    ids=" ".join,
+)
+def test_a_wrong_command_line_about_a_run_gets_one_line(arguments, capsys):
+    assert run(arguments) == Exit.USAGE
+    assert capsys.readouterr().err.count("\n") == 1

@@ -1,0 +1,190 @@
+"""Random runs: what they reach, that they agree with the search, and what they have found."""
+
+import os
+import random
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+
+from bench.random_runs import runs_without
+from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.cluster.cluster import ACTS, TASKS
+from malachi_model.checker.model.cluster.ordered import RunStep, step_of
+from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
+from malachi_model.checker.model.invariants.run_judge import invariants_of_rules
+from malachi_model.checker.model.sampling.campaign import Protocol, Sample
+from malachi_model.checker.model.sampling.rule_invariants import REPLACED, in_force
+from malachi_model.checker.model.sampling.shrinking import script_of
+from malachi_model.checker.model.scopes.naming import (
+    model_named,
+    name_of_run,
+    settings_named,
+)
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.search.explore import search
+
+ALL = frozenset(REPAIRS)
+NOT_DRAWN = {"demand_service", "plan_at_the_leader", "probes_are_answered", "nothing_arrives"}
+"""The audit's own act, the messages of today's callers, and a step that a script has wrong."""
+WITHIN_A_STEP = {"has_healed", "has_settled", "release", "refresh", "send_fences"}
+
+
+def searched(steps, repairs=ALL, **settings):
+    script = Script(messages="apart", steps=tuple(steps), **settings)
+    return search(scope_named(name_of_run(script, repairs)).build())
+
+
+@pytest.mark.slow
+def test_they_reach_every_act_message_and_fault_and_the_repaired_protocol_holds():
+    tally = Sample(ALL, range(500)).play()
+
+    assert (tally.runs, tally.failing, tally.holes) == (500, None, {})
+    assert {name for name, each in ACTS.items() if each.kind} <= tally.reached
+    assert TASKS.keys() - NOT_DRAWN - WITHIN_A_STEP <= tally.reached
+    assert {*UNRELIABLE} <= tally.reached
+
+
+@pytest.mark.slow
+def test_in_the_documented_protocol_each_breach_belongs_to_a_hole():
+    tally = Sample(frozenset(), range(300)).play()
+
+    assert (tally.runs, tally.failing) == (300, None)
+    assert len(tally.holes) >= 8
+
+
+@pytest.mark.slow_except(every=10)
+@pytest.mark.parametrize("seed", range(1, 21))
+@pytest.mark.parametrize("repairs", [ALL, frozenset()], ids=["repaired", "documented"])
+def test_the_search_of_a_run_s_script_gives_the_run_s_verdict(repairs, seed):
+    player = Protocol(repairs).play(seed)
+    script = script_of(player)
+    name = name_of_run(script, repairs)
+
+    report = search(model_named(name))  # no hole is tolerated
+
+    assert settings_named(name).script == script
+    assert bool(report.trace) == bool(player.broken)
+    assert report.trace is None or report.trace.law.name in player.broken
+    assert report.states >= len(script.steps) + 1
+
+
+@pytest.mark.slow
+def test_a_seed_gives_the_same_run_whatever_the_hashes():
+    program = (
+        "from malachi_model.checker.model.sampling.campaign import *\n"
+        "from malachi_model.checker.model.calls.repairs import REPAIRS\n"
+        "for seed in range(30): print(script_of(Protocol(frozenset(REPAIRS)).play(seed)))"
+    )
+
+    one, other = (
+        subprocess.check_output(
+            [sys.executable, "-c", program], env=os.environ | {"PYTHONHASHSEED": each}
+        )
+        for each in "12"
+    )
+
+    assert one == other
+    assert len({*one.splitlines()}) == 30
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("repair", ["fetch-topic", "pass-closed", "keep-edge", "new-range-ids"])
+def test_without_a_repair_they_soon_break_a_promise(repair):
+    """`python -m bench.random_runs` does this for every repair."""
+    runs = zip(range(400), runs_without(repair, 0), strict=False)
+
+    assert any(broken for _, (_, broken) in runs)
+
+
+def test_a_repair_replaces_only_invariants_that_there_are():
+    replaced = {name for names in REPLACED.values() for name in names}
+
+    assert REPLACED.keys() <= ALL
+    assert replaced == invariants_of_rules() - in_force(ALL)
+    assert in_force(frozenset()) == invariants_of_rules()
+    assert len(in_force(ALL)) > 3 * len(replaced)
+
+
+def test_a_step_is_read_as_it_is_written():
+    draw = random.Random(45)
+    lines = ["", "f1 rolls", "f2 commits r1 at 0.2, r2 at start for g at once", "b1 stops"]
+    faults = ["it misses b2", "a read fails (2)", "seal_segment is late"]
+    for _ in range(300):
+        line, some = draw.choice(lines), tuple(draw.sample(faults, draw.randrange(3)))
+        step = RunStep(draw.randrange(1, 999), line, 1 if line else draw.randrange(1, 5), some)
+
+        assert step_of(str(step)) == step
+
+
+def test_a_numbered_fault_hits_the_later_chance():
+    steps = ["1: f1 splits r0 at once", "2: f1 produces a0 b3 and waits, but the batch is lost (2)"]
+
+    player = Protocol(ALL).new_player(1, Script())
+    for each in steps:
+        player.play(step_of(each))
+
+    assert [each.value for each in player.history.written] == [b"a0"]
+
+
+DAMAGED = ("1: f1 produces a0 at once", "2: the copies at b1 are damaged")
+
+
+def test_a_damaged_primary_s_empty_answer_is_believed_only_without_the_repair():
+    steps, cluster = (*DAMAGED, "3: the consumer reads through f1"), {"brokers": 3, "replicas": 3}
+
+    assert searched(steps, **cluster).but_for == ()
+    assert searched(steps, ALL - {"any-replica"}, **cluster).but_for == ("missing-copy",)
+
+
+FOUND = {
+    "a sealed topic is read": ("1: f1 produces a0 at once; 2: f1 seals t", {}),
+    "a sealed topic's head takes a batch": ("1: f1 produces a0; 2: f1 seals t; 1: goes on", {}),
+    "a damaged primary refuses a roll's fence": (
+        f"{'; '.join(DAMAGED)}; 3: f1 rolls at once",
+        {"brokers": 3, "replicas": 3},
+    ),
+    "a jump of the clock holds no producer": (
+        "1: f1 produces a0 at once; 2: f1 rolls at once, but seal_segment gets no answer;"
+        " 3: f1 produces b0 at once; 4: the clock of f1 jumps by -3; 5: time passes",
+        {},
+    ),
+    "a name waits for the broker of its old head": (
+        "1: f1 produces a0 at once; 2: b1 stops; 3: f1 deletes t at once",
+        {},
+    ),
+    "a refresh meets a new vnode that is silent": (
+        "1: t moves to a new vnode; 2: f1 refreshes at once, but v3 does not answer",
+        {"vnodes": 2},
+    ),
+    "a roll is owed in a retired range": (
+        "1: f2 produces a0 b0 at once; 2: f1 rolls at once; 3: f1 produces c0 at once;"
+        " 4: f1 drops r0.s0 at once; 5: f1 splits r0 at once; 6: f2 refreshes at once",
+        {"roll_at": 2},
+    ),
+    "the coordinator's fence excuses until its seal is sent": (
+        "1: f1 produces a0 at once; 2: f1 fails over from b1; 2: goes on;"
+        " 3: f2 looks for orphaned fences; 4: f2 produces b0 and waits",
+        {"brokers": 3, "replicas": 3},
+    ),
+}
+"""Runs in which the model or an invariant was wrong."""
+
+
+@pytest.mark.slow_except(every=4)
+@pytest.mark.parametrize("name", FOUND)
+def test_a_run_that_was_blamed_wrongly_holds(name):
+    steps, cluster = FOUND[name]
+
+    report = searched(steps.split("; "), **cluster)
+
+    assert (report.verdict, report.but_for) == ("holds", ())
+
+
+def test_a_step_without_its_message_says_so():
+    script = replace(Script(), steps=("1: f1 produces a0 at once", "1: goes on", "2: f1 seals v"))
+
+    trace = search(model_named(name_of_run(script, ALL))).trace
+
+    assert trace.moves[1].label == "1: goes on: it has no such message under way"
